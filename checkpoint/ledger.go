@@ -14,8 +14,8 @@ const (
 	unknown  = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNKNOWN
 )
 
-// usable tells whether the entry's files are there as they were entered, as far as the ledger knows.
-func usable(c *apiv1.Checkpoint) bool { return !c.GetTorn() && !c.GetPruned() }
+// usable tells whether the entry's files are there as they were entered and can be loaded, as far as the ledger knows.
+func usable(c *apiv1.Checkpoint) bool { return !c.GetTorn() && !c.GetPruned() && !c.GetSkipped() }
 
 // newestFirst orders the entries that may be resumed from: full training states before weights alone, then by step, then by the time at which
 // they were entered, then by their place in the ledger, which is oldest first. reconcileWithTimes corrects misleading steps.
@@ -51,7 +51,7 @@ func compareTimes(a, b *apiv1.Checkpoint) int {
 
 // Candidates returns the entries that an attempt may resume from, best first: complete ones by step, those of equal step by age, the
 // newest first, and weights alone after all full training states. From feature level 8 the last save comes first; see order.go.
-// Torn, pruned and excluded ones are no candidates.
+// Torn, pruned, skipped and excluded ones are no candidates.
 // If the job accepts those of which nobody can tell whether they are complete,
 // they follow after all complete ones. The ledger is the job's, oldest entry first; o may be nil.
 func Candidates(ledger []*apiv1.Checkpoint, o *apiv1.CheckpointOptions) []*apiv1.Checkpoint {

@@ -118,6 +118,8 @@ func (s *save) protection(policy Policy) string {
 	switch {
 	case c.GetPinned():
 		return "it is pinned"
+	case c.GetSkipped():
+		return "the job could not resume from it, and somebody may want to find out why"
 	case c.GetTorn():
 		return "it is torn, and only complete checkpoints are removed"
 	case c.GetVerdict() != complete:

@@ -9,6 +9,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/outputs"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/totals"
@@ -23,6 +24,7 @@ const (
 	classLaunch     = apiv1.FailureClass_FAILURE_CLASS_LAUNCH
 	classPreemption = apiv1.FailureClass_FAILURE_CLASS_PREEMPTION
 	classRequeued   = apiv1.FailureClass_FAILURE_CLASS_REQUEUED
+	classUserCode   = apiv1.FailureClass_FAILURE_CLASS_USER_CODE
 	classHang       = apiv1.FailureClass_FAILURE_CLASS_HANG
 	// classControlPlane has the consequences of classHardware for the job, and none for its budgets or the node.
 	classControlPlane = apiv1.FailureClass_FAILURE_CLASS_CONTROL_PLANE
@@ -104,8 +106,8 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 		if hasTimeMin { // The job accepts the limit that its deadline leaves.
 			s.TimeLimitS = min(s.TimeLimitS, next.TimeLimitS)
 		}
-		if showsProgress(&m.s.View, next) {
-			s.StalledRestarts = 0
+		if resumesFromProgress(&m.s.View, next) {
+			s.StalledRestarts, s.Streak = 0, nil
 		}
 		storageReached(s, c.Storage)
 		s.Preemption = m.preemptionAtStart(next)
@@ -181,6 +183,8 @@ type ending struct {
 	sentence string
 	fault    uint32 // node number; 0 if none
 	exit     exit
+	// symptom is the class before a fault of the cluster changed it; unspecified if none did.
+	symptom apiv1.FailureClass
 	// usersFault marks a launch failure that another try cannot cure.
 	usersFault bool
 	// storage marks a storage or name service outage, which the job waits out.
@@ -267,25 +271,23 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	if n := m.s.Node(e.fault); n != nil && !(e.usersFault && m.s.Level() >= level.UnstartedNeedsNoCleanup) {
 		next.FaultNode = n.Spec.Name
 	}
-	var reason apiv1.WaitReason
-	f := m.decideFollowUp(job, a, e)
-	if f.requeues {
-		next.FinalState = jobPending
-	} else {
-		next.FinalState, reason = finalOutcome(e)
-		if e.class == apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT && m.reachedDeadline(job, a) {
-			next.FinalState, reason = jobDeadline, apiv1.WaitReason_WAIT_REASON_DEADLINE
-		}
-	}
 	if m.s.Level() >= level.Recovery {
-		m.recordFollowUp(next, f)
 		next.FaultTime = faultTime(a, e)
 	}
+	ended := a
+	if m.s.Level() >= level.Diagnoses {
+		ended = next
+		m.dropGroupDiagnoses(next)
+	}
+	f := m.decideFollowUp(job, ended, e)
+	reason := m.recordOutcome(job, a, next, e, f)
 	if next.FinalState != jobCompleted {
 		m.forgetOutputs(next)
 	}
 	m.s.PutAttempt(next)
-	totals.CountFailure(m.tx(), e.class)
+	if !diagnosis.IsOpen(f.diagnosis) {
+		totals.CountFailure(m.tx(), e.class)
+	}
 	m.dropKept(next, func(l *apiv1.Leftover) bool {
 		return next.KeepUntil == nil || slices.Contains(NoticeOf(a).GetLeaving(), l.Node)
 	})
@@ -295,18 +297,9 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 		}
 	}
 	m.changeJob(job, func(s *apiv1.JobStatus) {
-		s.Completing, s.Sentence, s.Suspension = true, e.sentence, next.Suspension
+		s.Completing, s.Suspension, s.Observations = true, next.Suspension, nil
 		s.ExitCode, s.ExitSignal = e.exit.code, e.exit.signal
-		s.Observations = nil
-		if next.FinalState == jobPending {
-			s.TimeLimitS = limitAfter(next, s.TimeLimitS)
-			m.scheduleRestart(s, e, f)
-			return
-		}
-		s.Reason, s.EndTime, s.Ahead = reason, e.at, false
-		if next.FinalState == jobCancelled {
-			s.CancelledBy = m.cmd.Principal.Uid
-		}
+		m.showOutcome(s, next, e, f, reason)
 	})
 	if e.class == classLaunch && !e.usersFault && e.fault != 0 && !isUnprepared(a, e.fault) {
 		m.recordLaunchFailure(e.fault, e.sentence)
@@ -315,6 +308,39 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 		m.recordHardwareFault(forNode.fault, a.JobId, e.sentence)
 	}
 	m.touchAttempt(next)
+}
+
+// recordOutcome writes what follows into next, the ended copy of a. It returns the reason of a job that is not queued again.
+func (m *Machine) recordOutcome(job *apiv1.Job, a, next *apiv1.Attempt, e ending, f followUp) (reason apiv1.WaitReason) {
+	if m.s.Level() >= level.Recovery {
+		m.recordFollowUp(next, f)
+	}
+	switch {
+	case f.requeues:
+		next.FinalState = jobPending
+	case e.class == apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT && m.reachedDeadline(job, a):
+		next.FinalState, reason = jobDeadline, apiv1.WaitReason_WAIT_REASON_DEADLINE
+	default:
+		next.FinalState, reason = finalOutcome(e)
+	}
+	return reason
+}
+
+// showOutcome writes what follows on an ended attempt into its job's status.
+func (m *Machine) showOutcome(s *apiv1.JobStatus, a *apiv1.Attempt, e ending, f followUp, reason apiv1.WaitReason) {
+	s.Sentence = e.sentence
+	switch {
+	case diagnosis.IsOpen(f.diagnosis):
+		s.Reason, s.Ahead = apiv1.WaitReason_WAIT_REASON_CLEANING, true
+	case a.FinalState == jobPending:
+		s.TimeLimitS = limitAfter(a, s.TimeLimitS)
+		m.scheduleRestart(s, e, f)
+	default:
+		s.Reason, s.EndTime, s.Ahead = reason, e.at, false
+		if a.FinalState == jobCancelled {
+			s.CancelledBy = m.cmd.Principal.Uid
+		}
+	}
 }
 
 // faultTime returns when an attempt failed, if that was before its end.
@@ -341,7 +367,7 @@ func (m *Machine) scheduleRestart(s *apiv1.JobStatus, e ending, f followUp) {
 		s.NotBefore = e.notBefore
 	}
 	if m.s.Level() >= level.Recovery {
-		recordRequeue(s, e.class, f)
+		m.recordRequeue(s, e.class, f)
 	}
 	if e.storage {
 		m.waitForStorage(s, e)
@@ -355,6 +381,7 @@ func (m *Machine) scheduleRestart(s *apiv1.JobStatus, e ending, f followUp) {
 	if tries := m.s.Settings().LaunchTries; s.LaunchFailures >= tries {
 		s.Held, s.NotBefore = heldByOperator, nil
 		s.Sentence = fmt.Sprintf("held after %d failed launches, the last one: %s; release it when the cause is gone", s.LaunchFailures, e.sentence)
+		m.noteHeldByMuster(s)
 		return
 	}
 	// 2^(n-1) seconds after the n-th failure, up to an hour: a broken node costs little time, and a broken cluster gets few tries.
@@ -384,7 +411,9 @@ func (m *Machine) clearLaunchFailures(numbers []uint32) {
 // confirmCleanup records that nothing of an attempt is left on a node: its devices are free. The attempt has ended, or the node has
 // left it; the last node concludes an ended attempt.
 func (m *Machine) confirmCleanup(a *apiv1.Attempt, node uint32) {
-	m.confirmCleanupKeeping(a, node, nil)
+	if slices.Contains(a.Unaccounted, node) {
+		m.confirmCleanupKeeping(m.takeEvidence(a, node, false), node, nil)
+	}
 }
 
 // confirmCleanupKeeping confirms the cleanup on one node, and keeps the node for the job if kept is not nil.
@@ -416,6 +445,11 @@ func (m *Machine) confirmCleanupKeeping(a *apiv1.Attempt, node uint32, kept *api
 // concludeAttempt ends an attempt whose cleanup every node has confirmed. Once that holds for all attempts of the job, the job takes the state
 // decided at the last one's end. A later attempt may have been placed, and even have ended, while this one's cleanup was unconfirmed.
 func (m *Machine) concludeAttempt(a *apiv1.Attempt) {
+	if diagnosis.IsOpen(a.Diagnosis) {
+		m.concludeDiagnosis(a)
+		a = m.s.Attempt(a.JobId, a.Number)
+	}
+	m.recordUnfencedNodes(a, nil)
 	next := state.CopyAttempt(a)
 	next.State, next.Revision = attemptEnded, m.rev
 	m.s.PutAttempt(next)
@@ -462,7 +496,7 @@ func (m *Machine) markRequeued(s *apiv1.JobStatus) {
 // requeueEndedJob takes an ended job up again.
 func (m *Machine) requeueEndedJob(s *apiv1.JobStatus, sentence string, hold bool) {
 	s.State, s.EndTime, s.CancelledBy, s.Sentence, s.NotBefore = jobPending, nil, 0, sentence, nil
-	s.LaunchFailures, s.StalledRestarts = 0, 0
+	s.LaunchFailures, s.StalledRestarts, s.Streak = 0, 0, nil
 	if s.Attempt > 0 {
 		s.Restarts++
 		if m.s.Level() >= level.Recovery {

@@ -154,7 +154,12 @@ func (m *Machine) explainJobs(e *logv1.ExplainJobs) *logv1.Result {
 		if unchanged && m.s.Level() < level.DigestWithoutText {
 			continue
 		}
-		m.changeJob(job, func(s *apiv1.JobStatus) { s.Reason, s.Sentence, s.Obstacle = r.Reason, r.Sentence, r.Obstacle })
+		m.changeJob(job, func(s *apiv1.JobStatus) {
+			s.Reason, s.Sentence, s.Obstacle = r.Reason, r.Sentence, r.Obstacle
+			if r.Obstacle.GetKind() == apiv1.Obstacle_KIND_SCHEDULER_FAULT && s.Held != 0 {
+				m.noteHeldByMuster(s)
+			}
+		})
 	}
 	return &logv1.Result{}
 }

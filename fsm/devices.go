@@ -56,6 +56,7 @@ func (m *Machine) changeNode(n *apiv1.Node, change func(*apiv1.Node)) *apiv1.Nod
 	change(next)
 	m.putNode(next)
 	m.queueKeptCheck(next, n.Epoch)
+	m.queueReviewOf(n, next)
 	m.noteDueForRelease(next)
 	if isDueForReboot(next) {
 		m.dueForReboot = append(m.dueForReboot, next.Number)

@@ -1,10 +1,13 @@
 package fsm
 
 import (
+	"cmp"
+
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/recovery"
@@ -25,9 +28,11 @@ type followUp struct {
 	requeues bool
 	// The rest holds from feature level 3 on.
 	recovery.Decision
+	// diagnosis is set from level.Diagnoses on. While it is open, there is no decision yet.
+	diagnosis *apiv1.Diagnosis
 }
 
-// decideFollowUp says what follows on the end of an attempt.
+// decideFollowUp says what follows on an attempt that has its end time and class.
 func (m *Machine) decideFollowUp(job *apiv1.Job, a *apiv1.Attempt, e ending) followUp {
 	f := followUp{requeues: isRequeued(job.Spec, e)}
 	if m.s.Level() < level.Recovery {
@@ -42,16 +47,12 @@ func (m *Machine) decideFollowUp(job *apiv1.Job, a *apiv1.Attempt, e ending) fol
 	case classRequeued:
 		f.Action = actionRequeue
 	default:
-		if (!e.survived || e.class != classHardware) && !e.cancelled {
-			f.Decision = m.decideRecovery(job, a, e)
-			if e.class == classPreemption && movesInPlace(&m.s.View, a, f.Action) {
-				f.Action, f.Held = actionInPlace, ""
-			}
-			if f.Action == actionInPlace && staysAway(&m.s.View, a, e.class) {
-				f.Action = actionFront
-			}
-			f.requeues = f.Action != actionFail
-			return f
+		isFinal := e.cancelled || e.survived && e.class == classHardware
+		if !isFinal && m.s.Level() >= level.Diagnoses {
+			return m.diagnoseAttempt(job, a, e)
+		}
+		if !isFinal {
+			return adjustToNotice(&m.s.View, a, e.class, followUp{Decision: m.decideRecovery(job, a, e)})
 		}
 	}
 	if !f.requeues {
@@ -60,6 +61,19 @@ func (m *Machine) decideFollowUp(job *apiv1.Job, a *apiv1.Attempt, e ending) fol
 	return f
 }
 
+// adjustToNotice lets an attempt that had a notice keep its nodes, or not, as the notice's cause demands.
+func adjustToNotice(v *View, a *apiv1.Attempt, class apiv1.FailureClass, f followUp) followUp {
+	if class == classPreemption && movesInPlace(v, a, f.Action) {
+		f.Action, f.Held = actionInPlace, ""
+	}
+	if f.Action == actionInPlace && staysAway(v, a, class) {
+		f.Action = actionFront
+	}
+	f.requeues = f.Action != actionFail
+	return f
+}
+
+// decideRecovery decides below level.Diagnoses, when the attempt ends.
 func (m *Machine) decideRecovery(job *apiv1.Job, a *apiv1.Attempt, e ending) recovery.Decision {
 	decision := recovery.Decide(recovery.Case{
 		Spec: job.Spec, Status: job.Status, Settings: m.s.Settings(), Ledger: m.s.Ledger(job.Id), Attempt: a.Number,
@@ -72,27 +86,32 @@ func (m *Machine) decideRecovery(job *apiv1.Job, a *apiv1.Attempt, e ending) rec
 
 // recordFollowUp writes into an ended attempt what follows on it, and for how long its nodes are kept.
 func (m *Machine) recordFollowUp(a *apiv1.Attempt, f followUp) {
-	a.Action, a.KeepUntil = f.Action, nil
-	if f.Action == actionInPlace {
-		a.KeepUntil = &timestamppb.Timestamp{Seconds: m.now().Seconds + int64(m.s.Settings().KeepNodesS), Nanos: m.now().Nanos}
+	a.Action, a.Diagnosis, a.KeepUntil = f.Action, f.diagnosis, nil
+	if f.Action == actionInPlace || diagnosis.IsOpen(f.diagnosis) {
+		from := cmp.Or(f.diagnosis.GetDeadline(), m.now())
+		a.KeepUntil = &timestamppb.Timestamp{Seconds: from.Seconds + int64(m.s.Settings().KeepNodesS), Nanos: from.Nanos}
 	}
 }
 
 // recordRequeue writes into the status of a job that is queued again how it waits.
-func recordRequeue(s *apiv1.JobStatus, class apiv1.FailureClass, f followUp) {
+func (m *Machine) recordRequeue(s *apiv1.JobStatus, class apiv1.FailureClass, f followUp) {
 	s.StalledRestarts = f.Stalled
+	if f.diagnosis != nil || class != classLaunch {
+		s.Streak = f.diagnosis.GetStreak()
+	}
 	if class != classLaunch {
 		s.Ahead = f.Action == actionFront || f.Action == actionInPlace
 	}
 	if f.Held != "" {
 		s.Held, s.Sentence = heldByUser, f.Held
+		m.noteHeldByMuster(s)
 	}
 }
 
-// reconsiderRecovery decides once more what follows on an attempt that has ended, when a checkpoint of it came to light that shows that it got further.
+// reconsiderRecovery decides once more below level.Diagnoses, when a late checkpoint shows that an ended attempt got further.
 func (m *Machine) reconsiderRecovery(a *apiv1.Attempt) {
 	job := m.s.Job(a.JobId)
-	if records.IsLive(a) || a.FinalState != jobPending || job.Status.StalledRestarts == 0 {
+	if m.s.Level() >= level.Diagnoses || records.IsLive(a) || a.FinalState != jobPending || job.Status.StalledRestarts == 0 {
 		return
 	}
 	switch a.Failure {
@@ -117,7 +136,7 @@ func (m *Machine) reconsiderRecovery(a *apiv1.Attempt) {
 		if a.Action == actionHold {
 			s.Held, s.Sentence = 0, a.EndSentence
 		}
-		recordRequeue(s, a.Failure, f)
+		m.recordRequeue(s, a.Failure, f)
 	})
 }
 

@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"math/rand"
+	"slices"
 	"testing"
 	"unicode/utf8"
 
@@ -34,7 +35,19 @@ func logsToFuzz(t testing.TB) (logs []fuzzedLog) {
 			logs = append(logs, log[:min(len(log), 200)]) // Replaying more would take most of the time.
 		}
 	}
-	return logs
+	return append(logs, logOfADiagnosis(logs))
+}
+
+// logOfADiagnosis adds what the recorded logs are too old for to the first that ends an attempt.
+func logOfADiagnosis(logs []fuzzedLog) fuzzedLog {
+	for _, log := range logs {
+		if i := slices.IndexFunc(log, func(c *logv1.Command) bool { return c.GetEndAttempt() != nil }); i >= 0 {
+			review, end := proto.CloneOf(log[i]), log[i].GetEndAttempt()
+			review.Op = &logv1.Command_ReviewAttempt{ReviewAttempt: &logv1.ReviewAttempt{JobId: end.JobId, Attempt: end.Fence.GetAttempt(), Unfenced: []uint32{1}}}
+			return append(slices.Clone(log[:i+1]), review)
+		}
+	}
+	return nil
 }
 
 // choices makes the fuzzer's bytes a source of random numbers, one byte for each, so that a small mutation is a small change.

@@ -59,6 +59,7 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 	if op.isAudited(cmd) {
 		audit.RecordCommand(m.tx(), op.name, op.message, configuration, result)
 	}
+	m.reviewDiagnoses()
 	m.releaseWaiting()
 	archive.RemoveStandIns(m.tx(), standIns)
 	m.releaseUnusableKept()

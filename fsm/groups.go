@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/checkpoint"
@@ -71,10 +72,8 @@ func (m *Machine) mayVacate(a *apiv1.Attempt, node uint32) bool {
 	if index <= 0 {
 		return false
 	}
-	vacant := setOf(a.Membership.GetVacant())
-	vacant[node] = true
-	for group := range slices.Chunk(records.NodesOf(a.Placement), size) {
-		if !slices.ContainsFunc(group, func(n uint32) bool { return vacant[n] }) {
+	for other, group := range m.groupsOf(a) {
+		if other != index/size && canRun(a, other, group) {
 			return true
 		}
 	}
@@ -90,6 +89,7 @@ func (m *Machine) replacesFailedNode(a *apiv1.Attempt, node uint32) bool {
 // vacate takes a node out of its slot, ends the steps that it has, and returns the attempt.
 func (m *Machine) vacate(a *apiv1.Attempt, node uint32, change *apiv1.NodeChange) *apiv1.Attempt {
 	_, index := holding(a, node)
+	m.noteGroupLoss(a, node, change)
 	m.loseTasks(a, node, change.Message)
 	m.abandonSteps(a, node)
 	change.Slot = new(uint32(index))
@@ -106,6 +106,9 @@ func (m *Machine) vacate(a *apiv1.Attempt, node uint32, change *apiv1.NodeChange
 // replaceNodes gives slots other nodes. A drained or reported node leaves its slot now; without a replacement, the slot stays vacant.
 func (m *Machine) replaceNodes(c *logv1.ReplaceNodes) *logv1.Result {
 	a, refusal := m.runningAttempt(c.JobId, c.Fence)
+	if refusal == nil && len(c.Moving) > 0 {
+		return m.moveNodes(a, c)
+	}
 	if refusal == nil {
 		refusal = cmp.Or(m.checkJoining(a, c.Joining, a.Kept), m.checkReplacement(a, c))
 	}
@@ -147,7 +150,9 @@ func (m *Machine) checkReplacement(a *apiv1.Attempt, c *logv1.ReplaceNodes) *api
 	}
 	indexes := indexesOf(slots)
 	for _, node := range c.Leaving {
-		if index, has := indexes[node]; !has || index == 0 || !isVacant(a, node) && !m.s.Node(node).Drain && reportOn(a, node) == nil {
+		index, isMember := indexes[node]
+		runsScript := index == 0
+		if !isMember || runsScript || !m.hasReasonToLeave(a, node) {
 			return stale(fmt.Sprintf("node %d has no reason to leave", node))
 		}
 	}
@@ -172,6 +177,10 @@ func (m *Machine) checkReplacement(a *apiv1.Attempt, c *logv1.ReplaceNodes) *api
 		return stale("the job's IMEX channel is not free on a replacement")
 	}
 	return cmp.Or(gang.Check(&m.s.View, p, m.toleratingOwnNodes(job, a)), m.checkUse(a, next))
+}
+
+func (m *Machine) hasReasonToLeave(a *apiv1.Attempt, node uint32) bool {
+	return isVacant(a, node) || m.s.Node(node).Drain || reportOn(a, node) != nil
 }
 
 // indexesOf returns the slot of each node. It is only looked up.
@@ -201,14 +210,19 @@ func (m *Machine) fillSlots(a *apiv1.Attempt, vacated []uint32, joining []slot) 
 		members.Joined = append(members.Joined, &apiv1.JoinedNode{
 			Node: s.node, Placement: a.Fence.Placement + members.Generation, AfterS: uint32(max(0, m.now().Seconds-a.StartTime.Seconds)),
 		})
-		members.Changes = editChanges(members.Changes, func(c *apiv1.NodeChange) bool {
-			return c.Slot != nil && int(*c.Slot) == index && c.Replacement == ""
-		}, func(c *apiv1.NodeChange) {
-			c.Replacement, c.ReplaceTime, latest = m.s.Node(s.node).Spec.Name, m.now(), c
-		})
+		var filled *apiv1.NodeChange
+		members.Changes, filled = m.withReplacement(members.Changes, index, m.s.Node(s.node).Spec.Name)
+		latest = cmp.Or(filled, latest)
 	}
 	next.Placement, next.Membership = placementOf(slots), members
 	m.storeMembers(next, latest)
+}
+
+// withReplacement returns a history in which a node has taken a vacant slot, and the entry that says so; nil if that is forgotten.
+func (m *Machine) withReplacement(changes []*apiv1.NodeChange, index int, name string) (_ []*apiv1.NodeChange, filled *apiv1.NodeChange) {
+	isVacancy := func(c *apiv1.NodeChange) bool { return c.Slot != nil && int(*c.Slot) == index && c.Replacement == "" }
+	changes = editChanges(changes, isVacancy, func(c *apiv1.NodeChange) { c.Replacement, c.ReplaceTime, filled = name, m.now(), c })
+	return changes, filled
 }
 
 // editChanges returns a history in which some entries are replaced by edited copies.
@@ -216,10 +230,7 @@ func editChanges(changes []*apiv1.NodeChange, which func(*apiv1.NodeChange) bool
 	changes = slices.Clone(changes)
 	for i, c := range changes {
 		if which(c) {
-			changes[i] = &apiv1.NodeChange{
-				Cause: c.Cause, Node: c.Node, Time: c.Time, FaultTime: c.FaultTime, Message: c.Message,
-				Slot: c.Slot, Replacement: c.Replacement, ReplaceTime: c.ReplaceTime, RestartTime: c.RestartTime, Released: c.Released,
-			}
+			changes[i] = proto.CloneOf(c)
 			edit(changes[i])
 		}
 	}
@@ -243,6 +254,9 @@ func (m *Machine) sharesOfGroup(a *apiv1.Attempt, group uint32, shares []shape.S
 // noteGroupStart completes the step of a group that starts, and dates the replacements that have led to it.
 func (m *Machine) noteGroupStart(a *apiv1.Attempt, step *apiv1.Step) {
 	job := m.s.Job(a.JobId)
+	if others := withoutStoppedGroup(a.StoppedGroups, step.Spec.Group.Index); len(others) < len(a.StoppedGroups) { // by a later srun
+		a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.StoppedGroups = others })
+	}
 	step.Resume = a.Resume
 	if best := checkpoint.Candidates(m.s.Ledger(job.Id), job.Spec.Checkpoint); len(best) > 0 {
 		step.Resume = checkpoint.Point(best[0])
@@ -266,10 +280,10 @@ func (m *Machine) noteGroupStart(a *apiv1.Attempt, step *apiv1.Step) {
 
 // changeMembership stores an edit that changes no node.
 func (m *Machine) changeMembership(a *apiv1.Attempt, edit func(*apiv1.NodeMembership)) {
-	next := state.CopyAttempt(a)
-	next.Membership, next.Revision = copyMembership(a.Membership), m.rev
-	edit(next.Membership)
-	m.s.PutAttempt(next)
+	m.changeAttempt(a, func(a *apiv1.Attempt) {
+		a.Membership = copyMembership(a.Membership)
+		edit(a.Membership)
+	})
 }
 
 // scheduleVacancy is the notice of a drain for one node of a job with groups. The leader replaces the node by then, or vacates its slot.

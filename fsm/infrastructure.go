@@ -138,13 +138,13 @@ func (m *Machine) weighInfrastructureFaults(a *apiv1.Attempt, e ending) ending {
 		return e
 	}
 	if change := replacementBefore(a, cmp.Or(e.at, m.now())); change != nil {
-		e.class, e.sentence = classHardware, "the job failed after it had lost a node: "+change.Message
+		e.symptom, e.class, e.sentence = e.class, classHardware, "the job failed after it had lost a node: "+change.Message
 		return e
 	}
 	lastStep := m.s.LastStep(a.JobId, a.Number)
 	for _, f := range slices.Backward(a.InfrastructureFaults) {
 		if explainsFailure(f, lastStep, cmp.Or(e.at, m.now())) {
-			e.class, e.sentence = m.classOfFault(a, f), "the job failed after a fault of the cluster: "+f.Message
+			e.symptom, e.class, e.sentence = e.class, m.classOfFault(a, f), "the job failed after a fault of the cluster: "+f.Message
 			e.survived = m.s.Job(a.JobId).Spec.NoKill
 			break
 		}

@@ -10,8 +10,6 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 )
 
-const classUserCode = apiv1.FailureClass_FAILURE_CLASS_USER_CODE
-
 // faultyJob is a batch job that runs on n1 and n2.
 type faultyJob struct {
 	*rig

@@ -6,6 +6,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -20,6 +21,10 @@ func checkRecovering(v *View, job *apiv1.Job, a *apiv1.Attempt) error {
 		return fmt.Errorf("it is %s and keeps nodes until %v for a job that is not waiting to restart", a.State, a.KeepUntil.AsTime())
 	case len(a.Kept) > 0 && a.KeepUntil == nil && !records.IsLive(a):
 		return fmt.Errorf("it has ended and has %d nodes for ever", len(a.Kept))
+	case diagnosis.IsOpen(a.Diagnosis) && (!waits || a.State != attemptEnding):
+		return fmt.Errorf("it is %s, and its diagnosis is open", a.State)
+	case len(a.UndiagnosedSteps) > 0 && a.State != attemptRunning:
+		return fmt.Errorf("it is %s, and the diagnoses of steps %v are open", a.State, a.UndiagnosedSteps)
 	case a.Resume != nil && (a.StartTime == nil || a.Resume.Attempt >= a.Number):
 		return fmt.Errorf("it resumes from %s, which attempt %d wrote", a.Resume.Path, a.Resume.Attempt)
 	case a.LocalResume != nil && (a.StartTime == nil || a.LocalResume.Attempt >= a.Number):

@@ -38,7 +38,7 @@ func (m *Machine) keepIfHealthy(a *apiv1.Attempt, node uint32) *apiv1.Leftover {
 	}
 	n := m.s.Node(node)
 	l := &apiv1.Leftover{Node: node, Placement: a.Fence.Placement, Epoch: h.epoch, CpuMask: h.cpus, GpuMask: h.gpus, MemoryMb: h.memory, Gres: h.gres}
-	isSuspect := n.Suspect || n.Spec.Name == a.FaultNode || reportOn(a, node) != nil
+	isSuspect := n.Suspect || n.Spec.Name == a.FaultNode || isBlamed(a, n) || reportOn(a, node) != nil
 	if !isKeptUsable(n, l) || isSuspect || isUnprepared(a, node) || slices.Contains(NoticeOf(a).GetLeaving(), node) {
 		return nil
 	}

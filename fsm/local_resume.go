@@ -13,6 +13,9 @@ func acceptLocalResume(v *View, a *apiv1.Attempt, offered *apiv1.ResumePoint) *a
 	if offered == nil || last == nil || offered.SaveTime.CheckValid() != nil {
 		return nil
 	}
+	if last.Diagnosis.GetRemedy() == apiv1.Diagnosis_REMEDY_SKIP_CHECKPOINT {
+		return nil
+	}
 	// Any other set is from a branch of the training that the last attempt has abandoned.
 	wasResumedFrom := last.LocalResume != nil && offered.Attempt == last.LocalResume.Attempt && offered.Step == last.LocalResume.Step
 	isInLineage := offered.Attempt == last.Number || wasResumedFrom

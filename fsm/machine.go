@@ -116,6 +116,9 @@ type Machine struct {
 	rev *apiv1.Revision
 	// keptToCheck has the nodes that it may have made unusable for the jobs that keep them.
 	keptToCheck []uint32
+	// dueForReview has the attempts whose evidence it may have completed, and endedGroups the steps of replica groups that it has ended.
+	dueForReview []uint64
+	endedGroups  []*apiv1.Step
 	// dueForReboot has the nodes that it may have left idle while they wait for a reboot.
 	dueForReboot []uint32
 	// dueForRelease has the nodes that it may have left idle while they wait for their release.

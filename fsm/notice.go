@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -122,18 +123,21 @@ func (m *Machine) progressed(node uint32, line *logv1.TaskReport, p *logv1.Progr
 	if a == nil || a.State != attemptRunning || !slices.Contains(a.Unaccounted, node) {
 		return
 	}
-	old := a.Progress
-	if old != nil && m.now().Seconds < old.LastTime.Seconds+progressEveryS {
+	m.noteGroupProgress(a, node, p.Step)
+	progress := m.advanceProgress(a.Progress, p.Step)
+	if progress == a.Progress {
 		return
 	}
-	next := state.CopyAttempt(a)
-	next.Revision = m.rev
-	next.Progress = &apiv1.Progress{FirstTime: m.now(), LastTime: m.now(), Step: max(p.Step, old.GetStep())}
-	if old != nil {
-		next.Progress.FirstTime = old.FirstTime
-	}
-	m.s.PutAttempt(next)
+	m.changeAttempt(a, func(a *apiv1.Attempt) { a.Progress = progress })
 	if m.s.Job(a.JobId).Spec.Recovery.GetHang() != nil { // Its first node judges whether the attempt hangs.
 		m.s.Touch(a.Placement.Groups[0].Nodes[0])
 	}
+}
+
+// advanceProgress returns a record of progress with a new sign, or the old one, which may be nil, if that is recent.
+func (m *Machine) advanceProgress(old *apiv1.Progress, step uint64) *apiv1.Progress {
+	if old != nil && m.now().Seconds < old.LastTime.Seconds+progressEveryS {
+		return old
+	}
+	return &apiv1.Progress{FirstTime: cmp.Or(old.GetFirstTime(), m.now()), LastTime: m.now(), Step: max(step, old.GetStep())}
 }

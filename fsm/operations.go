@@ -56,6 +56,7 @@ var operations = map[protoreflect.Name]operation{
 	"change_spares":   {apply: method((*Machine).changeSpares), callers: controllers},
 	"replace_nodes":   {apply: method((*Machine).replaceNodes), callers: controllers},
 	"observe_attempt": {apply: method((*Machine).observeAttempt), callers: controllers},
+	"review_attempt":  {apply: method((*Machine).reviewAttempt), callers: controllers},
 	"start_step":      {apply: method((*Machine).startStep), callers: controllers},
 	"end_step":        {apply: method((*Machine).endStep), callers: controllers},
 	"explain_jobs":    {apply: method((*Machine).explainJobs), callers: controllers},

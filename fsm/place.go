@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/admission"
 	"github.com/muster-hpc/muster/fsm/internal/blobs"
 	"github.com/muster-hpc/muster/fsm/internal/containers"
+	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/gang"
 	"github.com/muster-hpc/muster/fsm/internal/outputs"
 	"github.com/muster-hpc/muster/fsm/internal/records"
@@ -99,7 +100,7 @@ func (m *Machine) place(p *logv1.Place) *logv1.Result {
 // beginsEarly reports whether a job may be placed though nodes have yet to account for its last attempt: it begins again in place, and has nodes
 // for as long as it keeps them.
 func beginsEarly(job *apiv1.Job, last *apiv1.Attempt) bool {
-	return job.Status.Completing && last.GetKeepUntil() != nil && last.FinalState == jobPending
+	return job.Status.Completing && last.GetKeepUntil() != nil && last.FinalState == jobPending && !diagnosis.IsOpen(last.Diagnosis)
 }
 
 // checkPlacing checks the job's side.

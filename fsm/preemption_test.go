@@ -87,6 +87,8 @@ func TestAVictimThatFailsInItsGracePeriodReleasesItsNodes(t *testing.T) {
 	r.must(member, preempting(job, fence, r.urgent(), 120))
 
 	r.must(member, &logv1.EndAttempt{JobId: job, Fence: fence, Failure: classHardware, Sentence: "a GPU has failed"})
+	r.report(1, job, fence, &logv1.AttemptReaped{})
+	r.report(2, job, fence, &logv1.AttemptReaped{})
 
 	if a := r.check().Attempt(job, 1); a.FinalState != jobPending || a.KeepUntil != nil {
 		t.Errorf("the attempt: %s", text(a))

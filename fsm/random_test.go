@@ -14,6 +14,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
@@ -34,6 +35,14 @@ type sent struct {
 func newWalk(t testing.TB, seed int64, options ...Option) *walk {
 	w := &walk{rig: newRig(t, options...), rng: rand.New(rand.NewSource(seed))}
 	w.rig.boot()
+	return w
+}
+
+// newTwinWalk begins a walk at the last level at which a failure is decided when the attempt ends, as the twin does. The diagnoses of later
+// levels are checked by their invariants.
+func newTwinWalk(t testing.TB, seed int64, options ...Option) *walk {
+	w := &walk{rig: newRig(t, options...), rng: rand.New(rand.NewSource(seed))}
+	w.rig.bootAt(level.Diagnoses - 1)
 	return w
 }
 
@@ -374,7 +383,7 @@ func answerOf(cmd *logv1.Command, r *logv1.Result) (reason, answer string) {
 
 // compareWithTwin runs a walk beside the twin and returns the first difference or broken invariant.
 func compareWithTwin(t testing.TB, seed int64, steps int, options ...Option) (*walk, error) {
-	w, twin := newWalk(t, seed, options...), newTwin()
+	w, twin := newTwinWalk(t, seed, options...), newTwin()
 	for range steps {
 		cmd, minted := w.next()
 		if cmd.RequestId != "" {
@@ -437,7 +446,7 @@ func TestWalksReachEveryState(t *testing.T) {
 	leftovers, restarts, repeated := 0, 0, 0
 	seen := make(launchCounts)
 	for seed := range int64(20) {
-		w := newWalk(t, seed)
+		w := newTwinWalk(t, seed)
 		for range steps {
 			cmd, minted := w.next()
 			if cmd.RequestId != "" {

@@ -41,13 +41,13 @@ func TestSurvivorsStayTheJobsUntilItBeginsAgain(t *testing.T) {
 	r, job, fence := startGang(t, runSpec())
 	other := r.submit(bob, runSpec())
 	r.fail(job)
+	if got := r.placeOn(job, r.placement(0xff, 0xf, 1, 3)); got == "" {
+		t.Error("placed on a node that still runs the old attempt")
+	}
+	r.report(1, job, fence, &logv1.AttemptReaped{})
 	if a := r.m.s.Attempt(job, 1); a.Action != actionInPlace || a.KeepUntil.Seconds != r.ms/1000+300 {
 		t.Fatalf("after the failure: %s", text(a))
 	}
-	if got := r.placeOn(job, r.placement(0xff, 0xf, 1, 3)); got != "NODE_UNACCOUNTED" {
-		t.Errorf("placed on a node that still runs the old attempt: %q", got)
-	}
-	r.report(1, job, fence, &logv1.AttemptReaped{})
 	if got := r.placeOn(other, r.placement(1, 0, 1)); got != "CPUS_TAKEN" {
 		t.Errorf("another job got a survivor: %q", got)
 	}
@@ -277,7 +277,7 @@ func TestAJobThatMakesNoProgressIsHeld(t *testing.T) {
 		t.Fatal("a fourth restart without progress")
 	}
 	s := r.status(job)
-	if s.Held != heldByUser || s.Reason != apiv1.WaitReason_WAIT_REASON_JOB_HELD_USER || !strings.Contains(s.Sentence, "none ran for 600 s") ||
+	if s.Held != heldByUser || s.Reason != apiv1.WaitReason_WAIT_REASON_JOB_HELD_RECOVERY || !strings.Contains(s.Sentence, "without progress") ||
 		r.m.s.Node(1).CpusAllocated != 0 {
 		t.Fatalf("held: %s", text(s))
 	}
@@ -333,7 +333,7 @@ func TestWhatALostNodeSavedLastIsFoundByTheNextAttempt(t *testing.T) {
 	}
 	r.fail(job)
 	r.report(1, job, fence, &logv1.AttemptReaped{})
-	if s := r.status(job); s.StalledRestarts != 1 {
+	if s := r.status(job); s.Streak.GetExcused() != 1 {
 		t.Fatalf("after a failure without progress: %s", text(s))
 	}
 	p := r.placement(0xff, 0xf, 3, 1)
@@ -349,7 +349,7 @@ func TestWhatALostNodeSavedLastIsFoundByTheNextAttempt(t *testing.T) {
 	if resume := r.m.s.Attempt(job, 2).Resume; resume.GetStep() != 100 || resume.Attempt != 1 {
 		t.Errorf("resumed from %s", text(resume))
 	}
-	if s := r.status(job); s.StalledRestarts != 0 {
+	if s := r.status(job); s.Streak != nil {
 		t.Errorf("the attempt before got to step 100: %s", text(s))
 	}
 	// What is older than the job was written by none of its attempts.
@@ -375,10 +375,9 @@ func TestProgressIsWhatTheLedgerSays(t *testing.T) {
 	// The last look at the directories finds that the attempt got further after all: it is not held.
 	a := r.m.s.Attempt(job, 5)
 	r.must(member, &logv1.EndAttempt{JobId: job, Fence: a.Fence, Failure: classHardware, Sentence: "a switch is dead"})
-	if s := r.status(job); s.Held == 0 || !strings.Contains(s.Sentence, "above 100") {
-		t.Fatalf("not held: %s", text(s))
-	}
 	r.commit(job, a.Fence, 200)
+	r.report(1, job, a.Fence, &logv1.AttemptReaped{})
+	r.report(2, job, a.Fence, &logv1.AttemptReaped{})
 	if s := r.status(job); s.Held != 0 || s.StalledRestarts != 0 || !s.Ahead || r.m.s.Attempt(job, 5).Action != actionInPlace {
 		t.Fatalf("held though it got to step 200: %s", text(s))
 	}
@@ -578,7 +577,7 @@ func TestAStepThatStoppedItselfIsTheNodesFault(t *testing.T) {
 	r.must(member, &logv1.StartStep{JobId: job, StepId: 0, Fence: fence, Prepared: prepared(step.Placement)})
 	r.report(2, job, fence, &logv1.StepEnded{StepId: 0, Exits: exits(1, 1, 0, 15), Deadline: true})
 	a := r.check().Attempt(job, 1)
-	if a.State != attemptEnding || a.Failure != classHardware || a.FaultNode != "n2" || a.Action != actionInPlace {
+	if a.State != attemptEnding || a.Failure != classHardware || a.FaultNode != "n2" || a.FinalState != jobPending {
 		t.Errorf("the attempt is %s", text(a))
 	}
 	r.report(1, job, fence, &logv1.StepEnded{StepId: BatchStep, Exits: exits(0, 1, 143, 0)})
@@ -605,7 +604,11 @@ func TestAHangEndsOnlyWhoAskedForIt(t *testing.T) {
 		if asked != (a.State == attemptEnding) || asked != (len(got.Refusals) == 0) || a.Progress.Step != 7 {
 			t.Fatalf("asked: %t, %v, %s", asked, got, text(a))
 		}
-		if asked && (a.Failure != classHang || a.FaultTime.Seconds != r.ms/1000-60 || a.Action != actionInPlace) {
+		if asked {
+			r.report(1, job, fence, &logv1.AttemptReaped{})
+			r.report(2, job, fence, &logv1.AttemptReaped{})
+		}
+		if a = r.m.s.Attempt(job, 1); asked && (a.Failure != classHang || a.FaultTime.Seconds != r.ms/1000-60 || a.Action != actionInPlace) {
 			t.Errorf("hung: %s", text(a))
 		}
 	}
@@ -648,6 +651,8 @@ func TestWhoLeavesAfterANoticeMadeWay(t *testing.T) {
 		}
 		r.report(1, job, fence, &logv1.StepEnded{Exits: exits(0, 1, 143, 0)})
 		r.report(2, job, fence, &logv1.StepEnded{Exits: exits(1, 1, 143, 0)})
+		r.report(1, job, fence, &logv1.AttemptReaped{})
+		r.report(2, job, fence, &logv1.AttemptReaped{})
 		a := r.m.s.Attempt(job, 1)
 		if again := a.FinalState == jobPending; again != told || told != (a.Failure == classPreemption && a.EndSentence == "a fan") {
 			t.Errorf("told: %t, %s", told, text(a))

@@ -89,6 +89,7 @@ func (m *Machine) attemptReaped(node uint32, line *logv1.TaskReport) {
 		// Nothing is left of work that should be there: that is a failure of the node.
 		a = m.loseFrom(a, m.s.Node(node), fmt.Sprintf("node %s reported that nothing is left of the attempt", m.s.Node(node).Spec.Name))
 	}
+	a = m.takeEvidence(a, node, true)
 	m.confirmCleanupKeeping(a, node, m.keepIfHealthy(a, node))
 }
 

@@ -230,6 +230,9 @@ func (m *Machine) leaveStep(step *apiv1.Step, node uint32) {
 	next.EndSentence = cmp.Or(next.EndSentence, result.sentence)
 	m.s.PutStep(next)
 	m.touchPlacement(next.Placement)
+	if isGroupStep(next) && m.s.Level() >= level.Diagnoses {
+		m.endedGroups = append(m.endedGroups, next)
+	}
 	m.stepOver(next, result)
 }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/access"
 	"github.com/muster-hpc/muster/fsm/internal/admission"
 	"github.com/muster-hpc/muster/fsm/internal/blobs"
+	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/requests"
@@ -53,6 +54,7 @@ func (m *Machine) changeJob(job *apiv1.Job, change func(*apiv1.JobStatus)) *apiv
 	}
 	next.Status.SpecialExit = next.Status.SpecialExit && next.Status.Held != 0
 	showRestoreHold(job.Status, next.Status)
+	m.followIntervention(next.Status)
 	m.forgetEarlierStart(job.Status, next.Status)
 	m.restoreTimeLimit(job, next)
 	m.s.PutJob(next)
@@ -95,6 +97,7 @@ func (m *Machine) submit(spec *apiv1.JobSpec, owner *apiv1.JobOwner, key string)
 		return &apiv1.SubmitResult{Refusal: refusal}
 	}
 	admission.FillAccount(&m.s.View, spec, m.cmd.Principal)
+	diagnosis.FillAutoResume(spec, firstPartitionOf(&m.s.View, spec))
 	refusal, warnings := admission.ValidateSpec(&m.s.View, spec, m.cmd.Principal)
 	if refusal == nil {
 		refusal = checkOutcomesKnown(&m.s.View, spec.Dependencies)
@@ -138,11 +141,16 @@ func (m *Machine) submit(spec *apiv1.JobSpec, owner *apiv1.JobOwner, key string)
 	return &apiv1.SubmitResult{JobId: id, Warnings: warnings}
 }
 
-func (m *Machine) firstStatus(spec *apiv1.JobSpec) *apiv1.JobStatus {
-	partition := m.s.DefaultPartition()
+// firstPartitionOf returns nil if that partition does not exist.
+func firstPartitionOf(v *View, spec *apiv1.JobSpec) *apiv1.Partition {
 	if len(spec.Partitions) > 0 {
-		partition = m.s.Partition(spec.Partitions[0])
+		return v.Partition(spec.Partitions[0])
 	}
+	return v.DefaultPartition()
+}
+
+func (m *Machine) firstStatus(spec *apiv1.JobSpec) *apiv1.JobStatus {
+	partition := firstPartitionOf(&m.s.View, spec)
 	s := &apiv1.JobStatus{
 		State: jobPending, SubmitTime: m.now(), EligibleTime: m.now(), Partition: partition.Name,
 		Priority: priorityOf(spec), TimeLimitS: admission.FirstTimeLimit(&m.s.View, spec, partition),

@@ -116,6 +116,7 @@ func (m *Machine) changeSpec(job *apiv1.Job, change func(*apiv1.JobSpec, *apiv1.
 	next.Revision = m.rev
 	change(next.Spec, next.Status)
 	showRestoreHold(job.Status, next.Status)
+	m.followIntervention(next.Status)
 	m.s.PutJob(next)
 	m.noteMove(job, next)
 	notify.JobChanged(m.tx(), job, next)
@@ -157,7 +158,7 @@ func (m *Machine) release(job *apiv1.Job) *apiv1.ErrorDetail {
 		return refusal
 	}
 	m.changeJob(job, func(s *apiv1.JobStatus) {
-		s.Held, s.Sentence = 0, ""
+		s.Held, s.Sentence, s.Streak = 0, "", nil
 		s.NotBefore, s.LaunchFailures, s.StalledRestarts, s.EligibleTime = nil, 0, 0, m.now()
 		if isHeldInCleanup {
 			return
@@ -214,6 +215,8 @@ func (m *Machine) requeue(job *apiv1.Job, r *apiv1.UpdateJobRequest) *apiv1.Erro
 	if m.s.Level() >= level.Recovery && attempt.FinalState == jobCancelled {
 		return txn.Refuse("JOB_ENDED", txn.JobSubject(job.Id), "job %d has been cancelled; it can be queued again once its processes have ended", job.Id)
 	}
+	attempt = m.abandonDiagnosis(attempt)
+	job = m.s.Job(job.Id)
 	if attempt.FinalState == jobPending && !hold {
 		return nil
 	}

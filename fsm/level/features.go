@@ -228,3 +228,17 @@ const (
 	// RootAccount gives root's jobs the account root, whether or not accounts are enforced.
 	RootAccount = 9
 )
+
+// Level 10.
+const (
+	// Diagnoses collects evidence from the nodes of a failed attempt or replica group before it decides what follows.
+	Diagnoses = 10
+	// AutoResume restarts a job after any failure, and skips a checkpoint from which it cannot resume.
+	AutoResume = 10
+	// Interventions records that a job waits for a person, and tells its owner.
+	Interventions = 10
+	// GroupRepairs completes a replica group with the nodes of a stopped one, and gives any running job its spares back.
+	GroupRepairs = 10
+	// NodeNetworks lets a node report its addresses on all its networks.
+	NodeNetworks = 10
+)

@@ -3,7 +3,7 @@ package level
 import "google.golang.org/protobuf/reflect/protoreflect"
 
 // Max is the highest level that this program knows.
-const Max uint32 = 9
+const Max uint32 = 10
 
 // Current returns the ladder of this program.
 func Current() *Ladder { return current }
@@ -75,6 +75,8 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"replace_nodes":    ReplicaGroups,
 	"observe_attempt":  Suspects,
 	"record_groups":    UserGroups,
+
+	"review_attempt": Diagnoses,
 }, map[protoreflect.FullName]uint32{
 	"muster.api.v1.ResourceRequest.relative":       2,
 	"muster.api.v1.ResourceRequest.exact":          2,
@@ -427,6 +429,23 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"muster.api.v1.UpdateJobRequest.special_exit":          JobControls,
 	"muster.api.v1.SignalOrder.notification":               JobControls,
 	"muster.log.v1.CancelJobs.notification":                JobControls,
+
+	"muster.api.v1.Attempt.diagnosis":             Diagnoses,
+	"muster.api.v1.Attempt.undiagnosed_steps":     Diagnoses,
+	"muster.api.v1.Attempt.stopped_groups":        Diagnoses,
+	"muster.api.v1.Step.diagnosis":                Diagnoses,
+	"muster.api.v1.Step.progress":                 Diagnoses,
+	"muster.api.v1.JobStatus.streak":              Diagnoses,
+	"muster.api.v1.JobStatus.avoided_nodes":       Diagnoses,
+	"muster.api.v1.RecoveryPolicy.auto_resume":    AutoResume,
+	"muster.api.v1.HangDetection.least_timeout_s": AutoResume,
+	"muster.api.v1.Partition.auto_resume":         AutoResume,
+	"muster.api.v1.Checkpoint.skipped":            AutoResume,
+	"muster.api.v1.JobStatus.intervention":        Interventions,
+	"muster.api.v1.WAIT_REASON_JOB_HELD_RECOVERY": Interventions,
+	"muster.api.v1.NodeChange.CAUSE_MOVED":        GroupRepairs,
+	"muster.log.v1.ReplaceNodes.moving":           GroupRepairs,
+	"muster.api.v1.NodeSpec.other_addresses":      NodeNetworks,
 }))
 
 func must(l *Ladder, err error) *Ladder {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -13,15 +14,11 @@ const (
 	actionNone    = apiv1.RecoveryAction_RECOVERY_ACTION_UNSPECIFIED
 	actionFail    = apiv1.RecoveryAction_RECOVERY_ACTION_FAIL
 	actionHold    = apiv1.RecoveryAction_RECOVERY_ACTION_HOLD
-	actionRequeue = apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE
 	actionInPlace = apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE
 )
 
-// names say what a class is, for sentences.
-var names = map[apiv1.FailureClass]string{
-	hardware: "failed hardware", preemption: "preemption", userCode: "errors of its program", memory: "a lack of memory",
-	timeLimit: "its time limit", hang: "hangs", controlPlane: "an outage of the control plane",
-}
+// names say what a class is, for messages.
+var names = diagnosis.ClassNames
 
 // Case is an attempt that failed, with what the decision depends on.
 type Case struct {
@@ -56,10 +53,10 @@ type Decision struct {
 	Stalled uint32
 }
 
-// Decide says what follows on a failure: the job's rule for the class, else the cluster's, else the default; and a hold instead of a restart when a
+// Decide says what follows on a failure below feature level 10: the job's rule for the class, else the cluster's, else the default; and a hold instead of a restart when a
 // budget is used up. An attempt that never ran, preemption and an outage of the control plane are charged to no budget.
 func Decide(c Case) Decision {
-	rule := ruleOf(c)
+	rule := diagnosis.RuleFor(c.Spec, c.Settings, c.Failure)
 	d := Decision{Action: rule.Action, Stalled: c.Status.StalledRestarts}
 	if d.Action == actionHold {
 		d.Held = fmt.Sprintf("held after %s, as its recovery policy says: %s; release it to let it begin again", names[c.Failure], cause(c))
@@ -75,7 +72,7 @@ func Decide(c Case) Decision {
 	tries := cmp.Or(c.Spec.GetRecovery().GetStalledTries(), c.Settings.GetStalledTries())
 	switch {
 	case d.Action == actionHold:
-	case rule.Tries > 0 && used(c.Status, c.Failure) >= rule.Tries:
+	case rule.Tries > 0 && diagnosis.UsedTries(c.Status, c.Failure) >= rule.Tries:
 		d.Action = actionHold
 		d.Held = fmt.Sprintf("held: it began again %d times because of %s, which is the most that its recovery policy allows; the last failure: %s; "+
 			"release it to let it begin again", rule.Tries, names[c.Failure], cause(c))
@@ -93,37 +90,6 @@ func cause(c Case) string {
 		return fmt.Sprintf("attempt %d ended because of %s", c.Attempt, names[c.Failure])
 	}
 	return c.Sentence
-}
-
-// ruleOf looks the rule up.
-func ruleOf(c Case) *apiv1.RecoveryRule {
-	if c.Failure == controlPlane {
-		c.Failure = hardware // The job has lost a node's tasks all the same.
-	}
-	find := func(rules []*apiv1.RecoveryRule) *apiv1.RecoveryRule {
-		if i := slices.IndexFunc(rules, func(r *apiv1.RecoveryRule) bool { return r.Failure == c.Failure }); i >= 0 {
-			return rules[i]
-		}
-		return &apiv1.RecoveryRule{}
-	}
-	own, cluster := find(c.Spec.GetRecovery().GetRules()), find(c.Settings.Recovery)
-	if own.Action != actionNone {
-		return own
-	}
-	rule := &apiv1.RecoveryRule{Failure: c.Failure, Action: cluster.Action, Tries: own.Tries}
-	rule.Tries = cmp.Or(rule.Tries, cluster.Tries)
-	switch {
-	case !c.Spec.Requeue: // Its user does not want it to begin again, whatever the cluster does with others.
-		rule.Action = actionFail
-	case rule.Action != actionNone:
-	case c.Failure == hardware || c.Failure == hang:
-		rule.Action = actionInPlace
-	case c.Failure == preemption:
-		rule.Action = actionRequeue
-	default:
-		rule.Action = actionFail
-	}
-	return rule
 }
 
 // Progressed reports whether an attempt got further than those before it: by the ledger, or for a job that has no checkpoints and declares no

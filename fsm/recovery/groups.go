@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -19,16 +20,8 @@ func JoinedNode(a *apiv1.Attempt, node uint32) *apiv1.JoinedNode {
 
 // MayReplace reports whether a job's rule for hardware failures allows one more replacement of a node.
 func MayReplace(spec *apiv1.JobSpec, status *apiv1.JobStatus, settings *apiv1.Settings) bool {
-	rule := ruleOf(Case{Spec: spec, Settings: settings, Failure: hardware})
-	return spec.Requeue && (rule.Tries == 0 || used(status, hardware) < rule.Tries)
-}
-
-// used returns how much of its budget for a class a job has used.
-func used(status *apiv1.JobStatus, class apiv1.FailureClass) uint32 {
-	if class == hardware {
-		return Restarts(status, class) + status.Replacements
-	}
-	return Restarts(status, class)
+	rule := diagnosis.RuleFor(spec, settings, hardware)
+	return spec.Requeue && (rule.Tries == 0 || diagnosis.UsedTries(status, hardware) < rule.Tries)
 }
 
 // checkGroups says why a job cannot have replica groups; "" if it can, or has none.

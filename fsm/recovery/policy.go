@@ -58,7 +58,7 @@ func CheckSpec(spec *apiv1.JobSpec) *apiv1.ErrorDetail {
 	}
 	allocation := spec.GetKind() == apiv1.JobKind_JOB_KIND_ALLOCATION
 	switch {
-	case allocation && slices.ContainsFunc(r.GetRules(), restarts):
+	case allocation && (r.GetAutoResume() || slices.ContainsFunc(r.GetRules(), restarts)):
 		return bad("recovery.rules", "an interactive allocation has no program that could begin again; submit a batch job to have it recover")
 	case r.GetStalledTries() > maxTries:
 		return bad("recovery.stalled_tries", "%d restarts without progress are allowed; at most %d are possible", r.GetStalledTries(), maxTries)
@@ -70,6 +70,9 @@ func CheckSpec(spec *apiv1.JobSpec) *apiv1.ErrorDetail {
 	if h := r.GetHang(); h != nil {
 		if h.TimeoutS != 0 && (h.TimeoutS < minHangS || h.TimeoutS > maxHangS) {
 			return bad("recovery.hang", "a job that hangs is found after %d to %d s, not %d; 0 finds it by its own rhythm", minHangS, maxHangS, h.TimeoutS)
+		}
+		if h.LeastTimeoutS > maxHangS {
+			return bad("recovery.hang", "the least timeout is %d s; at most %d are possible", h.LeastTimeoutS, maxHangS)
 		}
 		if h.File != "" {
 			if wrong := checkPath(h.File); wrong != "" {

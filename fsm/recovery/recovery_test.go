@@ -25,7 +25,7 @@ func TestWhatFollowsByClass(t *testing.T) {
 	}{
 		"hardware":                                  {class: hardware, requeue: true, want: actionInPlace},
 		"hardware, not to be repeated":              {class: hardware, want: actionFail},
-		"preemption":                                {class: preemption, requeue: true, want: actionRequeue},
+		"preemption":                                {class: preemption, requeue: true, want: apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE},
 		"preemption, not to be repeated":            {class: preemption, want: actionFail},
 		"hang":                                      {class: hang, requeue: true, want: actionInPlace},
 		"an error of the program":                   {class: userCode, requeue: true, want: actionFail},
@@ -33,7 +33,7 @@ func TestWhatFollowsByClass(t *testing.T) {
 		"the cluster's rule":                        {class: userCode, requeue: true, cluster: rule(userCode, front, 0), want: front},
 		"the cluster's rule, not to be repeated":    {class: userCode, cluster: rule(userCode, front, 0), want: actionFail},
 		"the job's rule before the cluster's":       {class: hardware, requeue: true, own: rule(hardware, actionHold, 0), cluster: rule(hardware, front, 0), want: actionHold},
-		"the job's own wish counts without requeue": {class: userCode, own: rule(userCode, actionRequeue, 0), want: actionRequeue},
+		"the job's own wish counts without requeue": {class: userCode, own: rule(userCode, apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE, 0), want: apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE},
 		"a rule of another class":                   {class: hardware, requeue: true, own: rule(userCode, actionHold, 0), want: actionInPlace},
 		"tries left":                                {class: hardware, requeue: true, own: rule(hardware, actionNone, 2), restarts: 1, want: actionInPlace},
 		"no tries left":                             {class: hardware, requeue: true, own: rule(hardware, actionNone, 2), restarts: 2, want: actionHold},
@@ -57,8 +57,8 @@ func TestWhatFollowsByClass(t *testing.T) {
 func TestAHoldSaysItsCauseWhenNobodyElseDid(t *testing.T) {
 	for name, c := range map[string]Case{
 		"held at once":     {Spec: &apiv1.JobSpec{Recovery: &apiv1.RecoveryPolicy{Rules: rule(userCode, actionHold, 0)}}, Status: &apiv1.JobStatus{}},
-		"no tries left":    {Spec: &apiv1.JobSpec{Recovery: &apiv1.RecoveryPolicy{Rules: rule(userCode, actionRequeue, 1)}}, Status: &apiv1.JobStatus{RestartsByClass: []*apiv1.ClassCount{{Failure: userCode, Count: 1}}}},
-		"without progress": {Spec: &apiv1.JobSpec{Recovery: &apiv1.RecoveryPolicy{Rules: rule(userCode, actionRequeue, 0)}}, Status: &apiv1.JobStatus{StalledRestarts: 3}},
+		"no tries left":    {Spec: &apiv1.JobSpec{Recovery: &apiv1.RecoveryPolicy{Rules: rule(userCode, apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE, 1)}}, Status: &apiv1.JobStatus{RestartsByClass: []*apiv1.ClassCount{{Failure: userCode, Count: 1}}}},
+		"without progress": {Spec: &apiv1.JobSpec{Recovery: &apiv1.RecoveryPolicy{Rules: rule(userCode, apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE, 0)}}, Status: &apiv1.JobStatus{StalledRestarts: 3}},
 	} {
 		c.Settings, c.Failure, c.Started, c.Attempt = state.Defaults(nil), userCode, true, 4
 		if d := Decide(c); !strings.Contains(d.Held, ": attempt 4 ended because of errors of its program; ") {
@@ -136,7 +136,7 @@ func TestSenselessPoliciesAreRefusedWithASentence(t *testing.T) {
 		"every 5 to 86400 s, not every 1":     batch(nil, &apiv1.CheckpointOptions{ScanIntervalS: 1}),
 		"at most 64 checkpoints can be kept":  batch(nil, &apiv1.CheckpointOptions{Keep: 65}),
 		"65 arguments":                        batch(nil, &apiv1.CheckpointOptions{ResumeArgs: make([]string, 65)}),
-		"no program that could begin again":   {Kind: apiv1.JobKind_JOB_KIND_ALLOCATION, Recovery: &apiv1.RecoveryPolicy{Rules: []*apiv1.RecoveryRule{{Failure: hardware, Action: actionRequeue}}}},
+		"no program that could begin again":   {Kind: apiv1.JobKind_JOB_KIND_ALLOCATION, Recovery: &apiv1.RecoveryPolicy{Rules: []*apiv1.RecoveryRule{{Failure: hardware, Action: apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE}}}},
 		"no program to which arguments could": {Kind: apiv1.JobKind_JOB_KIND_ALLOCATION, Checkpoint: &apiv1.CheckpointOptions{ResumeArgs: []string{"--resume"}}},
 	} {
 		if got := CheckSpec(spec).GetSentence(); !strings.Contains(got, want) {

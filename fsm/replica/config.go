@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -66,6 +67,8 @@ type Config struct {
 	QueueBytes int
 	// LevelOf is the feature level that a command needs. Open sets it to fsm.LevelOf.
 	LevelOf func(*logv1.Command) uint32
+	// AwaitTime is called before a command is stamped with the time; it may be nil.
+	AwaitTime func(context.Context)
 	// Observer is told the durations of commits and of writes to the log; it may be nil.
 	Observer Observer
 	// Faults is deprecated and has no effect.

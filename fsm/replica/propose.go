@@ -37,6 +37,9 @@ func (m *Member[V]) Propose(ctx context.Context, cmd *logv1.Command) (*logv1.Res
 	if refusal := cmp.Or(m.checkLevel(cmd), m.checkNotSkipped(cmd)); refusal != nil {
 		return &logv1.Result{Refusal: refusal}, nil
 	}
+	if m.cfg.AwaitTime != nil {
+		m.cfg.AwaitTime(ctx)
+	}
 	cmd.ProposedAt = timestamppb.New(clustertime.Now())
 	data, err := proto.Marshal(cmd)
 	if err != nil {

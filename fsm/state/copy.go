@@ -84,6 +84,9 @@ func copyJobStatusInto(to, from *apiv1.JobStatus) {
 		Observations:          from.Observations,
 		IdempotencyKey:        from.IdempotencyKey,
 		SpecialExit:           from.SpecialExit,
+		Streak:                from.Streak,
+		AvoidedNodes:          from.AvoidedNodes,
+		Intervention:          from.Intervention,
 	}
 }
 
@@ -188,6 +191,9 @@ func CopyAttempt(from *apiv1.Attempt) *apiv1.Attempt {
 		LocalResume:          from.LocalResume,
 		Membership:           from.Membership,
 		Observations:         from.Observations,
+		Diagnosis:            from.Diagnosis,
+		UndiagnosedSteps:     from.UndiagnosedSteps,
+		StoppedGroups:        from.StoppedGroups,
 	}
 }
 
@@ -223,6 +229,8 @@ func CopyStep(from *apiv1.Step) *apiv1.Step {
 		Containers:      from.Containers,
 		ProgressMessage: from.ProgressMessage,
 		Resume:          from.Resume,
+		Diagnosis:       from.Diagnosis,
+		Progress:        from.Progress,
 	}
 }
 
@@ -312,5 +320,6 @@ func CopyCheckpoint(from *apiv1.Checkpoint) *apiv1.Checkpoint {
 		OtherJobId:   from.OtherJobId,
 		Shared:       from.Shared,
 		Excluded:     from.Excluded,
+		Skipped:      from.Skipped,
 	}
 }

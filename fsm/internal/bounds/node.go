@@ -2,12 +2,15 @@ package bounds
 
 import (
 	"fmt"
+	"net/netip"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/shape"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/outage"
 )
 
 const (
@@ -32,6 +35,8 @@ func CheckNodeSpec(s *apiv1.NodeSpec) *apiv1.ErrorDetail {
 		return txn.Refuse("NODE_INVALID", "node "+s.GetName(), sentence, args...)
 	}
 	switch {
+	case len(s.GetOtherAddresses()) > outage.MaxOtherAddresses || slices.ContainsFunc(s.GetOtherAddresses(), isNoIPAddress):
+		return bad("node %s may have at most %d other addresses, each an IP address", s.GetName(), outage.MaxOtherAddresses)
 	case !IsName(s.GetName()):
 		return bad("the node's name %q is not a name: letters, digits, '_', '-' and '.' are allowed", s.GetName())
 	case s.Cpus == 0 || s.Cpus > MaxCPUs:
@@ -93,4 +98,9 @@ func SaturatingAdd(a, b uint64) uint64 {
 		return ^uint64(0)
 	}
 	return a + b
+}
+
+func isNoIPAddress(text string) bool {
+	address, err := netip.ParseAddr(text)
+	return err != nil || address.Zone() != ""
 }

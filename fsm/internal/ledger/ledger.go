@@ -38,7 +38,7 @@ func CheckEntry(e *apiv1.Checkpoint) *apiv1.ErrorDetail {
 // Enter enters a checked checkpoint under the fence of its writer, and reports whether that changed the ledger.
 func Enter(tx txn.Tx, job uint32, writer *apiv1.Fence, e *apiv1.Checkpoint, committed bool) bool {
 	e.JobId, e.Fence, e.CommitTime, e.Revision = job, writer, tx.Now(), tx.Revision
-	e.Pinned, e.Torn, e.Pruned = false, false, false
+	e.Pinned, e.Torn, e.Pruned, e.Skipped = false, false, false, false
 	var next []*apiv1.Checkpoint
 	var entered *apiv1.Checkpoint
 	if tx.State.Level() >= level.CheckpointOrigins {

@@ -24,7 +24,7 @@ const (
 
 // jobEvents is what one change of a job means for its mail.
 type jobEvents struct {
-	began, requeued, ended, reachedLimit, invalidDependency bool
+	began, requeued, ended, reachedLimit, invalidDependency, needsPerson bool
 	// ran is the attempt that the job had before the change; nil if it had none.
 	ran *apiv1.Attempt
 }
@@ -56,6 +56,7 @@ func eventsOf(v *state.View, old, job *apiv1.Job) jobEvents {
 	before, after := old.Status, job.Status
 	events := jobEvents{
 		began:             after.State == jobRunning && before.State != jobRunning,
+		needsPerson:       hasNewIntervention(before, after),
 		requeued:          after.Restarts > before.Restarts,
 		ended:             state.Ended(after.State) && !state.Ended(before.State),
 		invalidDependency: after.Reason == apiv1.WaitReason_WAIT_REASON_DEPENDENCY_NEVER_SATISFIED && before.Reason != apiv1.WaitReason_WAIT_REASON_DEPENDENCY_NEVER_SATISFIED,
@@ -77,12 +78,13 @@ func mailAboutJob(tx txn.Tx, job *apiv1.Job, events jobEvents) {
 	send(mailInvalidDepend, events.invalidDependency)
 	send(mailBegin, events.began)
 	send(mailRequeue, events.requeued)
+	send(mailFail, events.needsPerson)
 	send(finalMailType(job, isFailure(job.Status.State)), events.ended)
 }
 
 // mailAboutArray adds an element's events to its array's summary. Each kind of event is mailed once for the array.
 func mailAboutArray(tx txn.Tx, job *apiv1.Job, events jobEvents) {
-	if !events.began && !events.requeued && !events.ended && !events.invalidDependency {
+	if !events.began && !events.requeued && !events.ended && !events.invalidDependency && !events.needsPerson {
 		return
 	}
 	key := state.ArrayMailKey(job.Status.ArrayJobId)
@@ -98,6 +100,9 @@ func mailAboutArray(tx txn.Tx, job *apiv1.Job, events jobEvents) {
 	send(mailInvalidDepend, summary.InvalidDependency && !before.GetInvalidDependency())
 	send(mailBegin, summary.Began && !before.GetBegan())
 	send(mailRequeue, summary.Requeued && !before.GetRequeued())
+	if summary.Intervention && !before.GetIntervention() && wantsMail(job, mailFail) {
+		queueMail(tx, mailFail, job, events.ran, nil) // about the element, whose reason it gives
+	}
 	allEnded := events.ended && tx.State.ArrayUse(job.Status.ArrayJobId).Active == 0
 	send(finalMailType(job, slices.ContainsFunc(summary.States, isFailure)), allEnded)
 }
@@ -110,6 +115,7 @@ func summarizeArray(before *logv1.ArrayMail, element *apiv1.JobStatus, events jo
 	summary.Began = summary.Began || events.began
 	summary.Requeued = summary.Requeued || events.requeued
 	summary.InvalidDependency = summary.InvalidDependency || events.invalidDependency
+	summary.Intervention = summary.Intervention || events.needsPerson
 	if !events.ended {
 		return summary
 	}

@@ -94,6 +94,10 @@ func runTimeS(v *state.View, a *apiv1.Attempt) uint32 {
 
 func jobForMail(job *apiv1.Job, recipient string) *apiv1.Job {
 	spec, s := job.Spec, job.Status
+	var intervention *apiv1.Intervention
+	if s.Intervention != nil {
+		intervention = &apiv1.Intervention{Kind: s.Intervention.Kind, Message: ShortenText(s.Intervention.Message)}
+	}
 	return &apiv1.Job{
 		Id: job.Id, Owner: job.Owner,
 		Spec: &apiv1.JobSpec{
@@ -104,7 +108,7 @@ func jobForMail(job *apiv1.Job, recipient string) *apiv1.Job {
 		Status: &apiv1.JobStatus{
 			State: s.State, SubmitTime: s.SubmitTime, Partition: s.Partition, NodeList: omitLongList(s.NodeList), Restarts: s.Restarts,
 			ExitCode: s.ExitCode, ExitSignal: s.ExitSignal, DerivedExitCode: s.DerivedExitCode, DerivedExitSignal: s.DerivedExitSignal,
-			ArrayJobId: s.ArrayJobId, ArrayIndexes: omitLongList(s.ArrayIndexes),
+			ArrayJobId: s.ArrayJobId, ArrayIndexes: omitLongList(s.ArrayIndexes), Intervention: intervention,
 		},
 	}
 }

@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -36,6 +37,8 @@ const (
 	eventJobGPUsIdle     = "job.gpus_idle"
 	eventJobArrayEnded   = "job.array_ended"
 	eventJobBlocked      = "job.blocked"
+	eventJobNeedsPerson  = "job.needs_intervention"
+	eventJobGroupStopped = "job.group_stopped"
 	eventNodeJoined      = "node.joined"
 	eventNodeDown        = "node.down"
 	eventNodeReleased    = "node.released"
@@ -61,6 +64,9 @@ func checkEventTypes(w *apiv1.Webhook, at uint32) *apiv1.ErrorDetail {
 	known := eventTypes
 	if at >= level.Suspects {
 		known = slices.Concat(eventTypes, laterEventTypes)
+	}
+	if at >= level.Interventions {
+		known = append(known, eventJobNeedsPerson, eventJobGroupStopped)
 	}
 	for _, selector := range w.EventTypes {
 		if !slices.ContainsFunc(known, func(eventType string) bool { return selectsEvent(selector, eventType) }) {
@@ -156,6 +162,9 @@ func JobChanged(tx txn.Tx, old, job *apiv1.Job) {
 	if tx.State.Level() < level.PipelineEvents {
 		return
 	}
+	if hasNewIntervention(before, after) {
+		emitWithMessage(tx, eventJobNeedsPerson, job, after.Intervention.Message)
+	}
 	if isBlocked(after) && !isBlocked(before) {
 		emit(eventJobBlocked)
 	}
@@ -163,6 +172,23 @@ func JobChanged(tx txn.Tx, old, job *apiv1.Job) {
 	if hasEnded && after.ArrayJobId != 0 && tx.State.ArrayUse(after.ArrayJobId).Active == 0 {
 		emitEvent(tx, eventJobArrayEnded, job.Owner, func() *apiv1.WebhookEventData { return &apiv1.WebhookEventData{Job: describeArray(tx.View(), job)} })
 	}
+}
+
+func hasNewIntervention(before, after *apiv1.JobStatus) bool {
+	return after.Intervention != nil && after.Intervention.Kind != before.Intervention.GetKind()
+}
+
+// GroupStopped emits the event of a replica group that is not restarted.
+func GroupStopped(tx txn.Tx, job *apiv1.Job, group *apiv1.StoppedGroup) {
+	emitWithMessage(tx, eventJobGroupStopped, job, fmt.Sprintf("group %d: %s", group.Index, group.Message))
+}
+
+func emitWithMessage(tx txn.Tx, eventType string, job *apiv1.Job, message string) {
+	emitEvent(tx, eventType, job.Owner, func() *apiv1.WebhookEventData {
+		described := describeJob(tx.View(), nil, job)
+		described.Message = ShortenText(message)
+		return &apiv1.WebhookEventData{Job: described}
+	})
 }
 
 func isBlocked(s *apiv1.JobStatus) bool {

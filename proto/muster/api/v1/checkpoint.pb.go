@@ -288,7 +288,10 @@ type Checkpoint struct {
 	// Another job has it in its ledger too, so retention keeps it. Set by the controllers.
 	Shared bool `protobuf:"varint,21,opt,name=shared,proto3" json:"shared,omitempty"`
 	// It belongs to a series that is, or may be, another job's: it is not resumed from. Set by the controllers.
-	Excluded      bool `protobuf:"varint,22,opt,name=excluded,proto3" json:"excluded,omitempty"`
+	Excluded bool `protobuf:"varint,22,opt,name=excluded,proto3" json:"excluded,omitempty"`
+	// The job kept failing after it resumed from this checkpoint, and went back to an older one. Retention keeps it. Set by the controllers
+	// (feature level 10).
+	Skipped       bool `protobuf:"varint,23,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -474,6 +477,13 @@ func (x *Checkpoint) GetShared() bool {
 func (x *Checkpoint) GetExcluded() bool {
 	if x != nil {
 		return x.Excluded
+	}
+	return false
+}
+
+func (x *Checkpoint) GetSkipped() bool {
+	if x != nil {
+		return x.Skipped
 	}
 	return false
 }
@@ -1237,7 +1247,7 @@ var File_muster_api_v1_checkpoint_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\n" +
-	"\x1emuster/api/v1/checkpoint.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\x9b\x06\n" +
+	"\x1emuster/api/v1/checkpoint.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xb5\x06\n" +
 	"\n" +
 	"Checkpoint\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
@@ -1265,7 +1275,8 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\fother_job_id\x18\x14 \x01(\rR\n" +
 	"otherJobId\x12\x16\n" +
 	"\x06shared\x18\x15 \x01(\bR\x06shared\x12\x1a\n" +
-	"\bexcluded\x18\x16 \x01(\bR\bexcluded\"\x80\x01\n" +
+	"\bexcluded\x18\x16 \x01(\bR\bexcluded\x12\x18\n" +
+	"\askipped\x18\x17 \x01(\bR\askipped\"\x80\x01\n" +
 	"\x11RetentionDecision\x129\n" +
 	"\n" +
 	"checkpoint\x18\x01 \x01(\v2\x19.muster.api.v1.CheckpointR\n" +

@@ -837,6 +837,8 @@ type NodeSpec struct {
 	TmpDiskMb uint64 `protobuf:"varint,340,opt,name=tmp_disk_mb,json=tmpDiskMb,proto3" json:"tmp_disk_mb,omitempty"`
 	// Whether the node can run containers. Unset if its agent is too old to know them (feature level 8).
 	RunsContainers *bool `protobuf:"varint,320,opt,name=runs_containers,json=runsContainers,proto3,oneof" json:"runs_containers,omitempty"`
+	// IP addresses at which the agent also answers, one for each further network; at most 8 (feature level 10).
+	OtherAddresses []string `protobuf:"bytes,34,rep,name=other_addresses,json=otherAddresses,proto3" json:"other_addresses,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1059,6 +1061,13 @@ func (x *NodeSpec) GetRunsContainers() bool {
 		return *x.RunsContainers
 	}
 	return false
+}
+
+func (x *NodeSpec) GetOtherAddresses() []string {
+	if x != nil {
+		return x.OtherAddresses
+	}
+	return nil
 }
 
 // NodeFault is a failure that was attributed to a node.
@@ -2023,8 +2032,10 @@ type Partition struct {
 	MaxCpusPerNode uint32 `protobuf:"varint,22,opt,name=max_cpus_per_node,json=maxCpusPerNode,proto3" json:"max_cpus_per_node,omitempty"`
 	// As max_cpus_per_node, multiplied by the node's sockets.
 	MaxCpusPerSocket uint32 `protobuf:"varint,23,opt,name=max_cpus_per_socket,json=maxCpusPerSocket,proto3" json:"max_cpus_per_socket,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Its batch jobs get RecoveryPolicy.auto_resume unless they decline it, may not be requeued, or have no_kill (feature level 10).
+	AutoResume    bool `protobuf:"varint,24,opt,name=auto_resume,json=autoResume,proto3" json:"auto_resume,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Partition) Reset() {
@@ -2231,6 +2242,13 @@ func (x *Partition) GetMaxCpusPerSocket() uint32 {
 		return x.MaxCpusPerSocket
 	}
 	return 0
+}
+
+func (x *Partition) GetAutoResume() bool {
+	if x != nil {
+		return x.AutoResume
+	}
+	return false
 }
 
 // Settings are the cluster-wide settings. 0 means the default. docs/limits.md lists the valid ranges.
@@ -5255,7 +5273,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\aexpires\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12\x1b\n" +
 	"\tends_work\x18\n" +
 	" \x01(\bR\bendsWork\x12\x16\n" +
-	"\x06waived\x18\v \x01(\bR\x06waived\"\xed\a\n" +
+	"\x06waived\x18\v \x01(\bR\x06waived\"\x96\b\n" +
 	"\bNodeSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
 	"\ragent_address\x18\x02 \x01(\tR\fagentAddress\x12!\n" +
@@ -5285,7 +5303,8 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"can_reboot\x18! \x01(\bH\x01R\tcanReboot\x88\x01\x01\x12\x1f\n" +
 	"\vtmp_disk_mb\x18\xd4\x02 \x01(\x04R\ttmpDiskMb\x12-\n" +
-	"\x0fruns_containers\x18\xc0\x02 \x01(\bH\x02R\x0erunsContainers\x88\x01\x01B\x10\n" +
+	"\x0fruns_containers\x18\xc0\x02 \x01(\bH\x02R\x0erunsContainers\x88\x01\x01\x12'\n" +
+	"\x0fother_addresses\x18\" \x03(\tR\x0eotherAddressesB\x10\n" +
 	"\x0e_imex_channelsB\r\n" +
 	"\v_can_rebootB\x12\n" +
 	"\x10_runs_containers\"\x8a\x01\n" +
@@ -5375,7 +5394,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x06quorum\x18\x04 \x01(\rR\x06quorum\x12!\n" +
 	"\fextension_ms\x18\x05 \x01(\rR\vextensionMs\x12\x1f\n" +
 	"\vpolls_peers\x18\x06 \x01(\bR\n" +
-	"pollsPeers\"\xf4\x06\n" +
+	"pollsPeers\"\x95\a\n" +
 	"\tPartition\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05nodes\x18\x02 \x01(\tR\x05nodes\x12\x1d\n" +
@@ -5404,7 +5423,9 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\bdeny_qos\x18\x14 \x03(\tR\adenyQos\x12\x16\n" +
 	"\x06hidden\x18\x15 \x01(\bR\x06hidden\x12)\n" +
 	"\x11max_cpus_per_node\x18\x16 \x01(\rR\x0emaxCpusPerNode\x12-\n" +
-	"\x13max_cpus_per_socket\x18\x17 \x01(\rR\x10maxCpusPerSocket\"\x92\x13\n" +
+	"\x13max_cpus_per_socket\x18\x17 \x01(\rR\x10maxCpusPerSocket\x12\x1f\n" +
+	"\vauto_resume\x18\x18 \x01(\bR\n" +
+	"autoResume\"\x92\x13\n" +
 	"\bSettings\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12&\n" +
 	"\x0ffence_window_ms\x18\x02 \x01(\rR\rfenceWindowMs\x12\"\n" +

@@ -245,6 +245,8 @@ const (
 	WaitReason_WAIT_REASON_NODES_STARTING WaitReason = 430
 	// It needs nodes of a pool whose last request failed (feature level 8).
 	WaitReason_WAIT_REASON_POOL_UNAVAILABLE WaitReason = 431
+	// Held by Muster, because restarts did not help or a recovery rule says so (feature level 10).
+	WaitReason_WAIT_REASON_JOB_HELD_RECOVERY WaitReason = 28
 )
 
 // Enum value maps for WaitReason.
@@ -282,6 +284,7 @@ var (
 		111: "WAIT_REASON_JOB_HELD_RESTORE",
 		430: "WAIT_REASON_NODES_STARTING",
 		431: "WAIT_REASON_POOL_UNAVAILABLE",
+		28:  "WAIT_REASON_JOB_HELD_RECOVERY",
 	}
 	WaitReason_value = map[string]int32{
 		"WAIT_REASON_UNSPECIFIED":                0,
@@ -316,6 +319,7 @@ var (
 		"WAIT_REASON_JOB_HELD_RESTORE":           111,
 		"WAIT_REASON_NODES_STARTING":             430,
 		"WAIT_REASON_POOL_UNAVAILABLE":           431,
+		"WAIT_REASON_JOB_HELD_RECOVERY":          28,
 	}
 )
 
@@ -1339,6 +1343,8 @@ const (
 	NodeChange_CAUSE_DRAINED NodeChange_Cause = 3
 	// The job or an operator reported the node.
 	NodeChange_CAUSE_REPORTED NodeChange_Cause = 4
+	// The node's group was stopped, and the node has completed another group (feature level 10).
+	NodeChange_CAUSE_MOVED NodeChange_Cause = 5
 )
 
 // Enum value maps for NodeChange_Cause.
@@ -1349,6 +1355,7 @@ var (
 		2: "CAUSE_FAILED",
 		3: "CAUSE_DRAINED",
 		4: "CAUSE_REPORTED",
+		5: "CAUSE_MOVED",
 	}
 	NodeChange_Cause_value = map[string]int32{
 		"CAUSE_UNSPECIFIED": 0,
@@ -1356,6 +1363,7 @@ var (
 		"CAUSE_FAILED":      2,
 		"CAUSE_DRAINED":     3,
 		"CAUSE_REPORTED":    4,
+		"CAUSE_MOVED":       5,
 	}
 )
 
@@ -1386,6 +1394,199 @@ func (x NodeChange_Cause) Number() protoreflect.EnumNumber {
 // Deprecated: Use NodeChange_Cause.Descriptor instead.
 func (NodeChange_Cause) EnumDescriptor() ([]byte, []int) {
 	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{38, 0}
+}
+
+// Remedy is what a restart changes.
+type Diagnosis_Remedy int32
+
+const (
+	// Nothing: the same is tried again, or there is no restart.
+	Diagnosis_REMEDY_UNSPECIFIED Diagnosis_Remedy = 0
+	// The blamed nodes have failed, and others take their places.
+	Diagnosis_REMEDY_REPLACE_FAILED Diagnosis_Remedy = 1
+	// The blamed node keeps failing first, and another takes its place.
+	Diagnosis_REMEDY_REPLACE_SUSPECT Diagnosis_Remedy = 2
+	// The job resumes from the checkpoint before the one that keeps failing.
+	Diagnosis_REMEDY_SKIP_CHECKPOINT Diagnosis_Remedy = 3
+	// A replica group cannot recover alone, so srun ends all groups.
+	Diagnosis_REMEDY_END_ALL_GROUPS Diagnosis_Remedy = 4
+)
+
+// Enum value maps for Diagnosis_Remedy.
+var (
+	Diagnosis_Remedy_name = map[int32]string{
+		0: "REMEDY_UNSPECIFIED",
+		1: "REMEDY_REPLACE_FAILED",
+		2: "REMEDY_REPLACE_SUSPECT",
+		3: "REMEDY_SKIP_CHECKPOINT",
+		4: "REMEDY_END_ALL_GROUPS",
+	}
+	Diagnosis_Remedy_value = map[string]int32{
+		"REMEDY_UNSPECIFIED":     0,
+		"REMEDY_REPLACE_FAILED":  1,
+		"REMEDY_REPLACE_SUSPECT": 2,
+		"REMEDY_SKIP_CHECKPOINT": 3,
+		"REMEDY_END_ALL_GROUPS":  4,
+	}
+)
+
+func (x Diagnosis_Remedy) Enum() *Diagnosis_Remedy {
+	p := new(Diagnosis_Remedy)
+	*p = x
+	return p
+}
+
+func (x Diagnosis_Remedy) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Diagnosis_Remedy) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_job_proto_enumTypes[18].Descriptor()
+}
+
+func (Diagnosis_Remedy) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_job_proto_enumTypes[18]
+}
+
+func (x Diagnosis_Remedy) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Diagnosis_Remedy.Descriptor instead.
+func (Diagnosis_Remedy) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{81, 0}
+}
+
+// Kind says what was found.
+type Evidence_Kind int32
+
+const (
+	// Not used.
+	Evidence_KIND_UNSPECIFIED Evidence_Kind = 0
+	// The node fell silent, rebooted, or reported a failure while the job ran.
+	Evidence_KIND_NODE_FAILED Evidence_Kind = 1
+	// A health check or the GPU monitor found a failure of the node afterwards.
+	Evidence_KIND_CHECK_FAILED Evidence_Kind = 2
+	// The node did not answer before the deadline.
+	Evidence_KIND_NO_ANSWER Evidence_Kind = 3
+	// An InfrastructureFault preceded the failure.
+	Evidence_KIND_CLUSTER_FAULT Evidence_Kind = 4
+	// An outage of the controllers preceded the failure.
+	Evidence_KIND_OUTAGE Evidence_Kind = 5
+	// The first task that failed ran on the node.
+	Evidence_KIND_FAILED_FIRST Evidence_Kind = 6
+)
+
+// Enum value maps for Evidence_Kind.
+var (
+	Evidence_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "KIND_NODE_FAILED",
+		2: "KIND_CHECK_FAILED",
+		3: "KIND_NO_ANSWER",
+		4: "KIND_CLUSTER_FAULT",
+		5: "KIND_OUTAGE",
+		6: "KIND_FAILED_FIRST",
+	}
+	Evidence_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED":   0,
+		"KIND_NODE_FAILED":   1,
+		"KIND_CHECK_FAILED":  2,
+		"KIND_NO_ANSWER":     3,
+		"KIND_CLUSTER_FAULT": 4,
+		"KIND_OUTAGE":        5,
+		"KIND_FAILED_FIRST":  6,
+	}
+)
+
+func (x Evidence_Kind) Enum() *Evidence_Kind {
+	p := new(Evidence_Kind)
+	*p = x
+	return p
+}
+
+func (x Evidence_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Evidence_Kind) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_job_proto_enumTypes[19].Descriptor()
+}
+
+func (Evidence_Kind) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_job_proto_enumTypes[19]
+}
+
+func (x Evidence_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Evidence_Kind.Descriptor instead.
+func (Evidence_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{82, 0}
+}
+
+// Kind says what the job waits for.
+type Intervention_Kind int32
+
+const (
+	// Not used.
+	Intervention_KIND_UNSPECIFIED Intervention_Kind = 0
+	// Muster has held the job.
+	Intervention_KIND_HELD Intervention_Kind = 1
+	// Nothing proves that the job's tasks have ended on some nodes.
+	Intervention_KIND_UNFENCED_NODES Intervention_Kind = 2
+	// Too many nodes are down or drained for the job to restart.
+	Intervention_KIND_TOO_FEW_NODES Intervention_Kind = 3
+)
+
+// Enum value maps for Intervention_Kind.
+var (
+	Intervention_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "KIND_HELD",
+		2: "KIND_UNFENCED_NODES",
+		3: "KIND_TOO_FEW_NODES",
+	}
+	Intervention_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED":    0,
+		"KIND_HELD":           1,
+		"KIND_UNFENCED_NODES": 2,
+		"KIND_TOO_FEW_NODES":  3,
+	}
+)
+
+func (x Intervention_Kind) Enum() *Intervention_Kind {
+	p := new(Intervention_Kind)
+	*p = x
+	return p
+}
+
+func (x Intervention_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Intervention_Kind) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_job_proto_enumTypes[20].Descriptor()
+}
+
+func (Intervention_Kind) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_job_proto_enumTypes[20]
+}
+
+func (x Intervention_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Intervention_Kind.Descriptor instead.
+func (Intervention_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{86, 0}
 }
 
 // RecoveryRule sets the action for one class of failures.
@@ -1460,7 +1661,9 @@ type HangDetection struct {
 	// nodes gets at least 150.
 	TimeoutS uint32 `protobuf:"varint,1,opt,name=timeout_s,json=timeoutS,proto3" json:"timeout_s,omitempty"`
 	// Absolute filename pattern of a file whose modification counts as progress; empty means heartbeats only.
-	File          string `protobuf:"bytes,2,opt,name=file,proto3" json:"file,omitempty"`
+	File string `protobuf:"bytes,2,opt,name=file,proto3" json:"file,omitempty"`
+	// With timeout_s 0: the shortest pause that is a hang, in seconds, if that is more than the default (feature level 10).
+	LeastTimeoutS uint32 `protobuf:"varint,3,opt,name=least_timeout_s,json=leastTimeoutS,proto3" json:"least_timeout_s,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1510,6 +1713,13 @@ func (x *HangDetection) GetFile() string {
 	return ""
 }
 
+func (x *HangDetection) GetLeastTimeoutS() uint32 {
+	if x != nil {
+		return x.LeastTimeoutS
+	}
+	return 0
+}
+
 // RecoveryPolicy says how a job recovers from failures.
 type RecoveryPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1527,7 +1737,10 @@ type RecoveryPolicy struct {
 	Elastic *Elasticity `protobuf:"bytes,6,opt,name=elastic,proto3" json:"elastic,omitempty"`
 	// Divides the job's nodes, in rank order, into replica groups of this size. A failed node is then replaced in the running attempt, and
 	// only its steps end; see StepSpec.group. 0 means that the job restarts as a whole (feature level 9).
-	GroupSize     uint32 `protobuf:"varint,7,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`
+	GroupSize uint32 `protobuf:"varint,7,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`
+	// Restart after every failure but the time limit, and escalate if that does not help. It implies JobSpec.requeue,
+	// JobSpec.automatic_recovery and hang detection. Unset means Partition.auto_resume (feature level 10).
+	AutoResume    *bool `protobuf:"varint,8,opt,name=auto_resume,json=autoResume,proto3,oneof" json:"auto_resume,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1610,6 +1823,13 @@ func (x *RecoveryPolicy) GetGroupSize() uint32 {
 		return x.GroupSize
 	}
 	return 0
+}
+
+func (x *RecoveryPolicy) GetAutoResume() bool {
+	if x != nil && x.AutoResume != nil {
+		return *x.AutoResume
+	}
+	return false
 }
 
 // Elasticity is how a job changes its size. Each change is a restart in place, from a checkpoint.
@@ -3975,7 +4195,13 @@ type JobStatus struct {
 	// JobSubmission.idempotency_key; empty if the job has none, or was submitted below feature level 9.
 	IdempotencyKey string `protobuf:"bytes,60,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	// It was requeued and held with UpdateJobRequest.special_exit, and has not been released (feature level 9).
-	SpecialExit   bool `protobuf:"varint,61,opt,name=special_exit,json=specialExit,proto3" json:"special_exit,omitempty"`
+	SpecialExit bool `protobuf:"varint,61,opt,name=special_exit,json=specialExit,proto3" json:"special_exit,omitempty"`
+	// The failures since the job last made progress; unset if there were none (feature level 10).
+	Streak *FailureStreak `protobuf:"bytes,62,opt,name=streak,proto3" json:"streak,omitempty"`
+	// Nodes that the job has left because they kept failing first, oldest first; at most 256 (feature level 10).
+	AvoidedNodes []*AvoidedNode `protobuf:"bytes,63,rep,name=avoided_nodes,json=avoidedNodes,proto3" json:"avoided_nodes,omitempty"`
+	// What a person must do before the job can go on; unset if nothing (feature level 10).
+	Intervention  *Intervention `protobuf:"bytes,64,opt,name=intervention,proto3" json:"intervention,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4380,6 +4606,27 @@ func (x *JobStatus) GetSpecialExit() bool {
 		return x.SpecialExit
 	}
 	return false
+}
+
+func (x *JobStatus) GetStreak() *FailureStreak {
+	if x != nil {
+		return x.Streak
+	}
+	return nil
+}
+
+func (x *JobStatus) GetAvoidedNodes() []*AvoidedNode {
+	if x != nil {
+		return x.AvoidedNodes
+	}
+	return nil
+}
+
+func (x *JobStatus) GetIntervention() *Intervention {
+	if x != nil {
+		return x.Intervention
+	}
+	return nil
 }
 
 // Obstacle refines the reason of a pending job.
@@ -5121,7 +5368,13 @@ type Attempt struct {
 	// How its nodes have changed while it ran; unset if they have not (feature level 9).
 	Membership *NodeMembership `protobuf:"bytes,36,opt,name=membership,proto3" json:"membership,omitempty"`
 	// What was last seen to waste its time; unset if nothing (feature level 9).
-	Observations  *Observations `protobuf:"bytes,37,opt,name=observations,proto3" json:"observations,omitempty"`
+	Observations *Observations `protobuf:"bytes,37,opt,name=observations,proto3" json:"observations,omitempty"`
+	// Why it failed and what followed. Unset if it did not fail, or if its job ended at once without recovery (feature level 10).
+	Diagnosis *Diagnosis `protobuf:"bytes,38,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
+	// Ids of the steps of replica groups whose diagnosis is still collecting evidence (feature level 10).
+	UndiagnosedSteps []uint32 `protobuf:"varint,39,rep,packed,name=undiagnosed_steps,json=undiagnosedSteps,proto3" json:"undiagnosed_steps,omitempty"`
+	// Replica groups that have failed and are not restarted (feature level 10).
+	StoppedGroups []*StoppedGroup `protobuf:"bytes,40,rep,name=stopped_groups,json=stoppedGroups,proto3" json:"stopped_groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5419,6 +5672,27 @@ func (x *Attempt) GetMembership() *NodeMembership {
 func (x *Attempt) GetObservations() *Observations {
 	if x != nil {
 		return x.Observations
+	}
+	return nil
+}
+
+func (x *Attempt) GetDiagnosis() *Diagnosis {
+	if x != nil {
+		return x.Diagnosis
+	}
+	return nil
+}
+
+func (x *Attempt) GetUndiagnosedSteps() []uint32 {
+	if x != nil {
+		return x.UndiagnosedSteps
+	}
+	return nil
+}
+
+func (x *Attempt) GetStoppedGroups() []*StoppedGroup {
+	if x != nil {
+		return x.StoppedGroups
 	}
 	return nil
 }
@@ -8863,7 +9137,11 @@ type Step struct {
 	// What the nodes are doing while the step prepares, if they fetch an image (feature level 8).
 	ProgressMessage string `protobuf:"bytes,321,opt,name=progress_message,json=progressMessage,proto3" json:"progress_message,omitempty"`
 	// For the step of a replica group: the job's best checkpoint when it started; unset if there was none (feature level 9).
-	Resume        *ResumePoint `protobuf:"bytes,26,opt,name=resume,proto3" json:"resume,omitempty"`
+	Resume *ResumePoint `protobuf:"bytes,26,opt,name=resume,proto3" json:"resume,omitempty"`
+	// For the step of a replica group: why it failed and what followed; unset if it did not fail (feature level 10).
+	Diagnosis *Diagnosis `protobuf:"bytes,27,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
+	// For the step of a replica group: the progress that its nodes have reported, if the job detects hangs (feature level 10).
+	Progress      *Progress `protobuf:"bytes,28,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9098,6 +9376,20 @@ func (x *Step) GetProgressMessage() string {
 func (x *Step) GetResume() *ResumePoint {
 	if x != nil {
 		return x.Resume
+	}
+	return nil
+}
+
+func (x *Step) GetDiagnosis() *Diagnosis {
+	if x != nil {
+		return x.Diagnosis
+	}
+	return nil
+}
+
+func (x *Step) GetProgress() *Progress {
+	if x != nil {
+		return x.Progress
 	}
 	return nil
 }
@@ -9958,6 +10250,487 @@ func (x *PreemptionTimes) GetGraceEndTime() *timestamppb.Timestamp {
 	return nil
 }
 
+// Diagnosis says why an attempt or the step of a replica group has failed, and what followed. Until the evidence is complete it has a
+// deadline, and only symptom and evidence are valid.
+type Diagnosis struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How the failure first showed.
+	Symptom FailureClass `protobuf:"varint,1,opt,name=symptom,proto3,enum=muster.api.v1.FailureClass" json:"symptom,omitempty"`
+	// What was found; at most 256 entries.
+	Evidence []*Evidence `protobuf:"bytes,2,rep,name=evidence,proto3" json:"evidence,omitempty"`
+	// When the diagnosis is made without the nodes that have not answered; unset once it is made.
+	Deadline *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	// The class that the evidence shows.
+	Failure FailureClass `protobuf:"varint,4,opt,name=failure,proto3,enum=muster.api.v1.FailureClass" json:"failure,omitempty"`
+	// Why it is that class.
+	CauseMessage string `protobuf:"bytes,5,opt,name=cause_message,json=causeMessage,proto3" json:"cause_message,omitempty"`
+	// Names of the nodes that the restart does without.
+	BlamedNodes []string `protobuf:"bytes,6,rep,name=blamed_nodes,json=blamedNodes,proto3" json:"blamed_nodes,omitempty"`
+	// What follows. A replica group restarts with IN_PLACE, and stays stopped otherwise.
+	Action RecoveryAction `protobuf:"varint,7,opt,name=action,proto3,enum=muster.api.v1.RecoveryAction" json:"action,omitempty"`
+	// What the restart changes.
+	Remedy Diagnosis_Remedy `protobuf:"varint,8,opt,name=remedy,proto3,enum=muster.api.v1.Diagnosis_Remedy" json:"remedy,omitempty"`
+	// Why that follows.
+	ActionMessage string `protobuf:"bytes,9,opt,name=action_message,json=actionMessage,proto3" json:"action_message,omitempty"`
+	// The failures without progress, including this one.
+	Streak        *FailureStreak `protobuf:"bytes,10,opt,name=streak,proto3" json:"streak,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Diagnosis) Reset() {
+	*x = Diagnosis{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Diagnosis) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Diagnosis) ProtoMessage() {}
+
+func (x *Diagnosis) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Diagnosis.ProtoReflect.Descriptor instead.
+func (*Diagnosis) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *Diagnosis) GetSymptom() FailureClass {
+	if x != nil {
+		return x.Symptom
+	}
+	return FailureClass_FAILURE_CLASS_UNSPECIFIED
+}
+
+func (x *Diagnosis) GetEvidence() []*Evidence {
+	if x != nil {
+		return x.Evidence
+	}
+	return nil
+}
+
+func (x *Diagnosis) GetDeadline() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Deadline
+	}
+	return nil
+}
+
+func (x *Diagnosis) GetFailure() FailureClass {
+	if x != nil {
+		return x.Failure
+	}
+	return FailureClass_FAILURE_CLASS_UNSPECIFIED
+}
+
+func (x *Diagnosis) GetCauseMessage() string {
+	if x != nil {
+		return x.CauseMessage
+	}
+	return ""
+}
+
+func (x *Diagnosis) GetBlamedNodes() []string {
+	if x != nil {
+		return x.BlamedNodes
+	}
+	return nil
+}
+
+func (x *Diagnosis) GetAction() RecoveryAction {
+	if x != nil {
+		return x.Action
+	}
+	return RecoveryAction_RECOVERY_ACTION_UNSPECIFIED
+}
+
+func (x *Diagnosis) GetRemedy() Diagnosis_Remedy {
+	if x != nil {
+		return x.Remedy
+	}
+	return Diagnosis_REMEDY_UNSPECIFIED
+}
+
+func (x *Diagnosis) GetActionMessage() string {
+	if x != nil {
+		return x.ActionMessage
+	}
+	return ""
+}
+
+func (x *Diagnosis) GetStreak() *FailureStreak {
+	if x != nil {
+		return x.Streak
+	}
+	return nil
+}
+
+// Evidence is one finding about a failure.
+type Evidence struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What was found.
+	Kind Evidence_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=muster.api.v1.Evidence_Kind" json:"kind,omitempty"`
+	// Name of the node; empty if it is about no particular one.
+	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	// Details for people.
+	Message       string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Evidence) Reset() {
+	*x = Evidence{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Evidence) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Evidence) ProtoMessage() {}
+
+func (x *Evidence) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Evidence.ProtoReflect.Descriptor instead.
+func (*Evidence) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *Evidence) GetKind() Evidence_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Evidence_KIND_UNSPECIFIED
+}
+
+func (x *Evidence) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *Evidence) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+// FailureStreak counts what has happened since a job or a replica group last made progress.
+type FailureStreak struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Failures that count towards RecoveryPolicy.stalled_tries.
+	Stalled uint32 `protobuf:"varint,1,opt,name=stalled,proto3" json:"stalled,omitempty"`
+	// Failures that do not, because they blamed a node for the first time.
+	Excused uint32 `protobuf:"varint,2,opt,name=excused,proto3" json:"excused,omitempty"`
+	// Nodes that were replaced because they kept failing first.
+	ReplacedSuspects uint32 `protobuf:"varint,3,opt,name=replaced_suspects,json=replacedSuspects,proto3" json:"replaced_suspects,omitempty"`
+	// Unexplained failures before the first training step after a checkpoint.
+	FailedResumes uint32 `protobuf:"varint,4,opt,name=failed_resumes,json=failedResumes,proto3" json:"failed_resumes,omitempty"`
+	// Step of the checkpoint that was skipped; 0 if none was. Only a checkpoint beyond it is progress.
+	SkippedStep uint64 `protobuf:"varint,5,opt,name=skipped_step,json=skippedStep,proto3" json:"skipped_step,omitempty"`
+	// Consecutive unexplained failures after runs that were long enough to count as progress, but saved no known checkpoint.
+	UnsavedRuns   uint32 `protobuf:"varint,6,opt,name=unsaved_runs,json=unsavedRuns,proto3" json:"unsaved_runs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailureStreak) Reset() {
+	*x = FailureStreak{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailureStreak) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailureStreak) ProtoMessage() {}
+
+func (x *FailureStreak) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailureStreak.ProtoReflect.Descriptor instead.
+func (*FailureStreak) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *FailureStreak) GetStalled() uint32 {
+	if x != nil {
+		return x.Stalled
+	}
+	return 0
+}
+
+func (x *FailureStreak) GetExcused() uint32 {
+	if x != nil {
+		return x.Excused
+	}
+	return 0
+}
+
+func (x *FailureStreak) GetReplacedSuspects() uint32 {
+	if x != nil {
+		return x.ReplacedSuspects
+	}
+	return 0
+}
+
+func (x *FailureStreak) GetFailedResumes() uint32 {
+	if x != nil {
+		return x.FailedResumes
+	}
+	return 0
+}
+
+func (x *FailureStreak) GetSkippedStep() uint64 {
+	if x != nil {
+		return x.SkippedStep
+	}
+	return 0
+}
+
+func (x *FailureStreak) GetUnsavedRuns() uint32 {
+	if x != nil {
+		return x.UnsavedRuns
+	}
+	return 0
+}
+
+// AvoidedNode is a node that a job does not return to while it can run on others.
+type AvoidedNode struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the node.
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Node.resumes at the time. A node that was drained and resumed since is no longer avoided.
+	Resumes       uint32 `protobuf:"varint,2,opt,name=resumes,proto3" json:"resumes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AvoidedNode) Reset() {
+	*x = AvoidedNode{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[84]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AvoidedNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AvoidedNode) ProtoMessage() {}
+
+func (x *AvoidedNode) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[84]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AvoidedNode.ProtoReflect.Descriptor instead.
+func (*AvoidedNode) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{84}
+}
+
+func (x *AvoidedNode) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *AvoidedNode) GetResumes() uint32 {
+	if x != nil {
+		return x.Resumes
+	}
+	return 0
+}
+
+// StoppedGroup is a replica group that has failed and is not restarted.
+type StoppedGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Index of the group, from 0.
+	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// Why it is not restarted.
+	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoppedGroup) Reset() {
+	*x = StoppedGroup{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoppedGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoppedGroup) ProtoMessage() {}
+
+func (x *StoppedGroup) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoppedGroup.ProtoReflect.Descriptor instead.
+func (*StoppedGroup) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{85}
+}
+
+func (x *StoppedGroup) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *StoppedGroup) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+// Intervention says that a job cannot go on until a person acts.
+type Intervention struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the job waits for.
+	Kind Intervention_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=muster.api.v1.Intervention_Kind" json:"kind,omitempty"`
+	// The reason and the remedy.
+	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// Since when.
+	Time *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
+	// With UNFENCED_NODES: the attempt whose cleanup is not confirmed.
+	Attempt uint32 `protobuf:"varint,4,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// With UNFENCED_NODES: the numbers of the nodes, ascending.
+	Nodes         []uint32 `protobuf:"varint,5,rep,packed,name=nodes,proto3" json:"nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Intervention) Reset() {
+	*x = Intervention{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[86]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Intervention) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Intervention) ProtoMessage() {}
+
+func (x *Intervention) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[86]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Intervention.ProtoReflect.Descriptor instead.
+func (*Intervention) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{86}
+}
+
+func (x *Intervention) GetKind() Intervention_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Intervention_KIND_UNSPECIFIED
+}
+
+func (x *Intervention) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *Intervention) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *Intervention) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Intervention) GetNodes() []uint32 {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
 var File_muster_api_v1_job_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_job_proto_rawDesc = "" +
@@ -9966,10 +10739,11 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\fRecoveryRule\x125\n" +
 	"\afailure\x18\x01 \x01(\x0e2\x1b.muster.api.v1.FailureClassR\afailure\x125\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1d.muster.api.v1.RecoveryActionR\x06action\x12\x14\n" +
-	"\x05tries\x18\x03 \x01(\rR\x05tries\"@\n" +
+	"\x05tries\x18\x03 \x01(\rR\x05tries\"h\n" +
 	"\rHangDetection\x12\x1b\n" +
 	"\ttimeout_s\x18\x01 \x01(\rR\btimeoutS\x12\x12\n" +
-	"\x04file\x18\x02 \x01(\tR\x04file\"\xab\x02\n" +
+	"\x04file\x18\x02 \x01(\tR\x04file\x12&\n" +
+	"\x0fleast_timeout_s\x18\x03 \x01(\rR\rleastTimeoutS\"\xe1\x02\n" +
 	"\x0eRecoveryPolicy\x121\n" +
 	"\x05rules\x18\x01 \x03(\v2\x1b.muster.api.v1.RecoveryRuleR\x05rules\x12#\n" +
 	"\rstalled_tries\x18\x02 \x01(\rR\fstalledTries\x12\x16\n" +
@@ -9978,7 +10752,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04hang\x18\x05 \x01(\v2\x1c.muster.api.v1.HangDetectionR\x04hang\x123\n" +
 	"\aelastic\x18\x06 \x01(\v2\x19.muster.api.v1.ElasticityR\aelastic\x12\x1d\n" +
 	"\n" +
-	"group_size\x18\a \x01(\rR\tgroupSize\"4\n" +
+	"group_size\x18\a \x01(\rR\tgroupSize\x12$\n" +
+	"\vauto_resume\x18\b \x01(\bH\x00R\n" +
+	"autoResume\x88\x01\x01B\x0e\n" +
+	"\f_auto_resume\"4\n" +
 	"\n" +
 	"Elasticity\x12&\n" +
 	"\x0fgrow_interval_s\x18\x01 \x01(\rR\rgrowIntervalS\"\xe2\x02\n" +
@@ -10228,7 +11005,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\x95\x12\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xcd\x13\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -10298,7 +11075,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"nodeChange\x12?\n" +
 	"\fobservations\x18; \x01(\v2\x1b.muster.api.v1.ObservationsR\fobservations\x12'\n" +
 	"\x0fidempotency_key\x18< \x01(\tR\x0eidempotencyKey\x12!\n" +
-	"\fspecial_exit\x18= \x01(\bR\vspecialExit\"\xef\x03\n" +
+	"\fspecial_exit\x18= \x01(\bR\vspecialExit\x124\n" +
+	"\x06streak\x18> \x01(\v2\x1c.muster.api.v1.FailureStreakR\x06streak\x12?\n" +
+	"\ravoided_nodes\x18? \x03(\v2\x1a.muster.api.v1.AvoidedNodeR\favoidedNodes\x12?\n" +
+	"\fintervention\x18@ \x01(\v2\x1b.muster.api.v1.InterventionR\fintervention\"\xef\x03\n" +
 	"\bObstacle\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.muster.api.v1.Obstacle.KindR\x04kind\x12<\n" +
 	"\bresource\x18\x02 \x01(\x0e2 .muster.api.v1.Obstacle.ResourceR\bresource\"\xa4\x01\n" +
@@ -10365,7 +11145,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"batch_only\x18\x04 \x01(\bR\tbatchOnly\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04full\x12\"\n" +
 	"\fnotification\x18\x06 \x01(\tR\fnotificationB\a\n" +
-	"\x05_step\"\xff\x0e\n" +
+	"\x05_step\"\xa8\x10\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -10418,7 +11198,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"membership\x18$ \x01(\v2\x1d.muster.api.v1.NodeMembershipR\n" +
 	"membership\x12?\n" +
-	"\fobservations\x18% \x01(\v2\x1b.muster.api.v1.ObservationsR\fobservations\"\xbc\x01\n" +
+	"\fobservations\x18% \x01(\v2\x1b.muster.api.v1.ObservationsR\fobservations\x126\n" +
+	"\tdiagnosis\x18& \x01(\v2\x18.muster.api.v1.DiagnosisR\tdiagnosis\x12+\n" +
+	"\x11undiagnosed_steps\x18' \x03(\rR\x10undiagnosedSteps\x12B\n" +
+	"\x0estopped_groups\x18( \x03(\v2\x1b.muster.api.v1.StoppedGroupR\rstoppedGroups\"\xbc\x01\n" +
 	"\fObservations\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x128\n" +
 	"\n" +
@@ -10449,7 +11232,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\aafter_s\x18\x03 \x01(\rR\x06afterS\"S\n" +
 	"\rDrainDeadline\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12.\n" +
-	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xc9\x04\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xda\x04\n" +
 	"\n" +
 	"NodeChange\x125\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x1f.muster.api.v1.NodeChange.CauseR\x05cause\x12\x12\n" +
@@ -10463,13 +11246,14 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\freplace_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\vreplaceTime\x12=\n" +
 	"\frestart_time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\vrestartTime\x12<\n" +
 	"\breleased\x18\n" +
-	" \x01(\v2 .muster.api.v1.ReleasedResourcesR\breleased\"k\n" +
+	" \x01(\v2 .muster.api.v1.ReleasedResourcesR\breleased\"|\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eCAUSE_RELEASED\x10\x01\x12\x10\n" +
 	"\fCAUSE_FAILED\x10\x02\x12\x11\n" +
 	"\rCAUSE_DRAINED\x10\x03\x12\x12\n" +
-	"\x0eCAUSE_REPORTED\x10\x04B\a\n" +
+	"\x0eCAUSE_REPORTED\x10\x04\x12\x0f\n" +
+	"\vCAUSE_MOVED\x10\x05B\a\n" +
 	"\x05_slot\"n\n" +
 	"\x11ReleasedResources\x12\x14\n" +
 	"\x05nodes\x18\x01 \x01(\rR\x05nodes\x12\x12\n" +
@@ -10716,8 +11500,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\fmax_rss_node\x18\x06 \x01(\rR\n" +
 	"maxRssNode\x12 \n" +
 	"\ftotal_rss_kb\x18\a \x01(\x04R\n" +
-	"totalRssKb\"\x9f\n" +
-	"\n" +
+	"totalRssKb\"\x8c\v\n" +
 	"\x04Step\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x18\n" +
@@ -10757,7 +11540,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"containers\x18\xc0\x02 \x03(\v2\x18.muster.api.v1.ContainerR\n" +
 	"containers\x12*\n" +
 	"\x10progress_message\x18\xc1\x02 \x01(\tR\x0fprogressMessage\x122\n" +
-	"\x06resume\x18\x1a \x01(\v2\x1a.muster.api.v1.ResumePointR\x06resume\"\xd1\x01\n" +
+	"\x06resume\x18\x1a \x01(\v2\x1a.muster.api.v1.ResumePointR\x06resume\x126\n" +
+	"\tdiagnosis\x18\x1b \x01(\v2\x18.muster.api.v1.DiagnosisR\tdiagnosis\x123\n" +
+	"\bprogress\x18\x1c \x01(\v2\x17.muster.api.v1.ProgressR\bprogress\"\xd1\x01\n" +
 	"\x11CreateStepRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x15\n" +
@@ -10825,7 +11610,61 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0fPreemptionTimes\x12?\n" +
 	"\religible_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\feligibleTime\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12@\n" +
-	"\x0egrace_end_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\fgraceEndTime*b\n" +
+	"\x0egrace_end_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\fgraceEndTime\"\x8c\x05\n" +
+	"\tDiagnosis\x125\n" +
+	"\asymptom\x18\x01 \x01(\x0e2\x1b.muster.api.v1.FailureClassR\asymptom\x123\n" +
+	"\bevidence\x18\x02 \x03(\v2\x17.muster.api.v1.EvidenceR\bevidence\x126\n" +
+	"\bdeadline\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x125\n" +
+	"\afailure\x18\x04 \x01(\x0e2\x1b.muster.api.v1.FailureClassR\afailure\x12#\n" +
+	"\rcause_message\x18\x05 \x01(\tR\fcauseMessage\x12!\n" +
+	"\fblamed_nodes\x18\x06 \x03(\tR\vblamedNodes\x125\n" +
+	"\x06action\x18\a \x01(\x0e2\x1d.muster.api.v1.RecoveryActionR\x06action\x127\n" +
+	"\x06remedy\x18\b \x01(\x0e2\x1f.muster.api.v1.Diagnosis.RemedyR\x06remedy\x12%\n" +
+	"\x0eaction_message\x18\t \x01(\tR\ractionMessage\x124\n" +
+	"\x06streak\x18\n" +
+	" \x01(\v2\x1c.muster.api.v1.FailureStreakR\x06streak\"\x8e\x01\n" +
+	"\x06Remedy\x12\x16\n" +
+	"\x12REMEDY_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15REMEDY_REPLACE_FAILED\x10\x01\x12\x1a\n" +
+	"\x16REMEDY_REPLACE_SUSPECT\x10\x02\x12\x1a\n" +
+	"\x16REMEDY_SKIP_CHECKPOINT\x10\x03\x12\x19\n" +
+	"\x15REMEDY_END_ALL_GROUPS\x10\x04\"\x8a\x02\n" +
+	"\bEvidence\x120\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x1c.muster.api.v1.Evidence.KindR\x04kind\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\x9d\x01\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10KIND_NODE_FAILED\x10\x01\x12\x15\n" +
+	"\x11KIND_CHECK_FAILED\x10\x02\x12\x12\n" +
+	"\x0eKIND_NO_ANSWER\x10\x03\x12\x16\n" +
+	"\x12KIND_CLUSTER_FAULT\x10\x04\x12\x0f\n" +
+	"\vKIND_OUTAGE\x10\x05\x12\x15\n" +
+	"\x11KIND_FAILED_FIRST\x10\x06\"\xdd\x01\n" +
+	"\rFailureStreak\x12\x18\n" +
+	"\astalled\x18\x01 \x01(\rR\astalled\x12\x18\n" +
+	"\aexcused\x18\x02 \x01(\rR\aexcused\x12+\n" +
+	"\x11replaced_suspects\x18\x03 \x01(\rR\x10replacedSuspects\x12%\n" +
+	"\x0efailed_resumes\x18\x04 \x01(\rR\rfailedResumes\x12!\n" +
+	"\fskipped_step\x18\x05 \x01(\x04R\vskippedStep\x12!\n" +
+	"\funsaved_runs\x18\x06 \x01(\rR\vunsavedRuns\";\n" +
+	"\vAvoidedNode\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
+	"\aresumes\x18\x02 \x01(\rR\aresumes\">\n" +
+	"\fStoppedGroup\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\rR\x05index\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\x9c\x02\n" +
+	"\fIntervention\x124\n" +
+	"\x04kind\x18\x01 \x01(\x0e2 .muster.api.v1.Intervention.KindR\x04kind\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x12.\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x18\n" +
+	"\aattempt\x18\x04 \x01(\rR\aattempt\x12\x14\n" +
+	"\x05nodes\x18\x05 \x03(\rR\x05nodes\"\\\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
+	"\tKIND_HELD\x10\x01\x12\x17\n" +
+	"\x13KIND_UNFENCED_NODES\x10\x02\x12\x16\n" +
+	"\x12KIND_TOO_FEW_NODES\x10\x03*b\n" +
 	"\aJobKind\x12\x18\n" +
 	"\x14JOB_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eJOB_KIND_BATCH\x10\x01\x12\x10\n" +
@@ -10845,7 +11684,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x12JOB_STATE_DEADLINE\x10\n" +
 	"\x12\x17\n" +
 	"\x13JOB_STATE_PREEMPTED\x10\v\x12\x17\n" +
-	"\x13JOB_STATE_BOOT_FAIL\x10\f*\x82\b\n" +
+	"\x13JOB_STATE_BOOT_FAIL\x10\f*\xa5\b\n" +
 	"\n" +
 	"WaitReason\x12\x1b\n" +
 	"\x17WAIT_REASON_UNSPECIFIED\x10\x00\x12\x19\n" +
@@ -10880,7 +11719,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x13WAIT_REASON_RESTORE\x10n\x12 \n" +
 	"\x1cWAIT_REASON_JOB_HELD_RESTORE\x10o\x12\x1f\n" +
 	"\x1aWAIT_REASON_NODES_STARTING\x10\xae\x03\x12!\n" +
-	"\x1cWAIT_REASON_POOL_UNAVAILABLE\x10\xaf\x03*\xcf\x02\n" +
+	"\x1cWAIT_REASON_POOL_UNAVAILABLE\x10\xaf\x03\x12!\n" +
+	"\x1dWAIT_REASON_JOB_HELD_RECOVERY\x10\x1c*\xcf\x02\n" +
 	"\fFailureClass\x12\x1d\n" +
 	"\x19FAILURE_CLASS_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16FAILURE_CLASS_HARDWARE\x10\x01\x12\x18\n" +
@@ -11001,8 +11841,8 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_job_proto_rawDescData
 }
 
-var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 18)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
+var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 21)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -11022,314 +11862,340 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(Obstacle_Kind)(0),             // 15: muster.api.v1.Obstacle.Kind
 	(Obstacle_Resource)(0),         // 16: muster.api.v1.Obstacle.Resource
 	(NodeChange_Cause)(0),          // 17: muster.api.v1.NodeChange.Cause
-	(*RecoveryRule)(nil),           // 18: muster.api.v1.RecoveryRule
-	(*HangDetection)(nil),          // 19: muster.api.v1.HangDetection
-	(*RecoveryPolicy)(nil),         // 20: muster.api.v1.RecoveryPolicy
-	(*Elasticity)(nil),             // 21: muster.api.v1.Elasticity
-	(*Notice)(nil),                 // 22: muster.api.v1.Notice
-	(*ClassCount)(nil),             // 23: muster.api.v1.ClassCount
-	(*Progress)(nil),               // 24: muster.api.v1.Progress
-	(*FailedTask)(nil),             // 25: muster.api.v1.FailedTask
-	(*ResourceRequest)(nil),        // 26: muster.api.v1.ResourceRequest
-	(*LicenseRequest)(nil),         // 27: muster.api.v1.LicenseRequest
-	(*GresRequest)(nil),            // 28: muster.api.v1.GresRequest
-	(*TaskOptions)(nil),            // 29: muster.api.v1.TaskOptions
-	(*Container)(nil),              // 30: muster.api.v1.Container
-	(*ContainerMount)(nil),         // 31: muster.api.v1.ContainerMount
-	(*PinnedImage)(nil),            // 32: muster.api.v1.PinnedImage
-	(*RankProgram)(nil),            // 33: muster.api.v1.RankProgram
-	(*ResourceLimit)(nil),          // 34: muster.api.v1.ResourceLimit
-	(*WarnSignal)(nil),             // 35: muster.api.v1.WarnSignal
-	(*JobSpec)(nil),                // 36: muster.api.v1.JobSpec
-	(*Dependency)(nil),             // 37: muster.api.v1.Dependency
-	(*JobOwner)(nil),               // 38: muster.api.v1.JobOwner
-	(*JobStatus)(nil),              // 39: muster.api.v1.JobStatus
-	(*Obstacle)(nil),               // 40: muster.api.v1.Obstacle
-	(*JobInput)(nil),               // 41: muster.api.v1.JobInput
-	(*Job)(nil),                    // 42: muster.api.v1.Job
-	(*TraceContext)(nil),           // 43: muster.api.v1.TraceContext
-	(*NodeGroup)(nil),              // 44: muster.api.v1.NodeGroup
-	(*GresShare)(nil),              // 45: muster.api.v1.GresShare
-	(*Placement)(nil),              // 46: muster.api.v1.Placement
-	(*PreparedNode)(nil),           // 47: muster.api.v1.PreparedNode
-	(*SignalOrder)(nil),            // 48: muster.api.v1.SignalOrder
-	(*Attempt)(nil),                // 49: muster.api.v1.Attempt
-	(*Observations)(nil),           // 50: muster.api.v1.Observations
-	(*Straggler)(nil),              // 51: muster.api.v1.Straggler
-	(*NodeMembership)(nil),         // 52: muster.api.v1.NodeMembership
-	(*ReportedNode)(nil),           // 53: muster.api.v1.ReportedNode
-	(*JoinedNode)(nil),             // 54: muster.api.v1.JoinedNode
-	(*DrainDeadline)(nil),          // 55: muster.api.v1.DrainDeadline
-	(*NodeChange)(nil),             // 56: muster.api.v1.NodeChange
-	(*ReleasedResources)(nil),      // 57: muster.api.v1.ReleasedResources
-	(*InfrastructureFault)(nil),    // 58: muster.api.v1.InfrastructureFault
-	(*UnpreparedNode)(nil),         // 59: muster.api.v1.UnpreparedNode
-	(*Leftover)(nil),               // 60: muster.api.v1.Leftover
-	(*SubmitJobsRequest)(nil),      // 61: muster.api.v1.SubmitJobsRequest
-	(*JobSubmission)(nil),          // 62: muster.api.v1.JobSubmission
-	(*SubmitJobsResponse)(nil),     // 63: muster.api.v1.SubmitJobsResponse
-	(*SubmitResult)(nil),           // 64: muster.api.v1.SubmitResult
-	(*CancelJobsRequest)(nil),      // 65: muster.api.v1.CancelJobsRequest
-	(*CancelJobsResponse)(nil),     // 66: muster.api.v1.CancelJobsResponse
-	(*ArrayElements)(nil),          // 67: muster.api.v1.ArrayElements
-	(*JobFilter)(nil),              // 68: muster.api.v1.JobFilter
-	(*UpdateJobRequest)(nil),       // 69: muster.api.v1.UpdateJobRequest
-	(*JobEdit)(nil),                // 70: muster.api.v1.JobEdit
-	(*JobResize)(nil),              // 71: muster.api.v1.JobResize
-	(*NodeReport)(nil),             // 72: muster.api.v1.NodeReport
-	(*StepTimeLimit)(nil),          // 73: muster.api.v1.StepTimeLimit
-	(*DependencyChange)(nil),       // 74: muster.api.v1.DependencyChange
-	(*UpdateJobResponse)(nil),      // 75: muster.api.v1.UpdateJobResponse
-	(*GetJobRequest)(nil),          // 76: muster.api.v1.GetJobRequest
-	(*GetJobResponse)(nil),         // 77: muster.api.v1.GetJobResponse
-	(*NodeShare)(nil),              // 78: muster.api.v1.NodeShare
-	(*ListJobsRequest)(nil),        // 79: muster.api.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),       // 80: muster.api.v1.ListJobsResponse
-	(*WatchJobsRequest)(nil),       // 81: muster.api.v1.WatchJobsRequest
-	(*WatchJobsResponse)(nil),      // 82: muster.api.v1.WatchJobsResponse
-	(*StepSpec)(nil),               // 83: muster.api.v1.StepSpec
-	(*StepGroup)(nil),              // 84: muster.api.v1.StepGroup
-	(*StepUsage)(nil),              // 85: muster.api.v1.StepUsage
-	(*Step)(nil),                   // 86: muster.api.v1.Step
-	(*CreateStepRequest)(nil),      // 87: muster.api.v1.CreateStepRequest
-	(*CreateStepResponse)(nil),     // 88: muster.api.v1.CreateStepResponse
-	(*GetStepRequest)(nil),         // 89: muster.api.v1.GetStepRequest
-	(*GetStepResponse)(nil),        // 90: muster.api.v1.GetStepResponse
-	(*PublishOutputsRequest)(nil),  // 91: muster.api.v1.PublishOutputsRequest
-	(*PublishOutputsResponse)(nil), // 92: muster.api.v1.PublishOutputsResponse
-	(*GetOutputsRequest)(nil),      // 93: muster.api.v1.GetOutputsRequest
-	(*GetOutputsResponse)(nil),     // 94: muster.api.v1.GetOutputsResponse
-	(*Suspension)(nil),             // 95: muster.api.v1.Suspension
-	(*JobStorage)(nil),             // 96: muster.api.v1.JobStorage
-	(*StorageFault)(nil),           // 97: muster.api.v1.StorageFault
-	(*PreemptionTimes)(nil),        // 98: muster.api.v1.PreemptionTimes
-	nil,                            // 99: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 100: muster.api.v1.NodeShare.GresEntry
-	(*timestamppb.Timestamp)(nil),  // 101: google.protobuf.Timestamp
-	(*CheckpointOptions)(nil),      // 102: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 103: muster.api.v1.Revision
-	(*Fence)(nil),                  // 104: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 105: muster.api.v1.ResumePoint
-	(*ErrorDetail)(nil),            // 106: muster.api.v1.ErrorDetail
-	(*ReadOptions)(nil),            // 107: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 108: muster.api.v1.ReadInfo
-	(*Page)(nil),                   // 109: muster.api.v1.Page
-	(*TaskExit)(nil),               // 110: muster.api.v1.TaskExit
+	(Diagnosis_Remedy)(0),          // 18: muster.api.v1.Diagnosis.Remedy
+	(Evidence_Kind)(0),             // 19: muster.api.v1.Evidence.Kind
+	(Intervention_Kind)(0),         // 20: muster.api.v1.Intervention.Kind
+	(*RecoveryRule)(nil),           // 21: muster.api.v1.RecoveryRule
+	(*HangDetection)(nil),          // 22: muster.api.v1.HangDetection
+	(*RecoveryPolicy)(nil),         // 23: muster.api.v1.RecoveryPolicy
+	(*Elasticity)(nil),             // 24: muster.api.v1.Elasticity
+	(*Notice)(nil),                 // 25: muster.api.v1.Notice
+	(*ClassCount)(nil),             // 26: muster.api.v1.ClassCount
+	(*Progress)(nil),               // 27: muster.api.v1.Progress
+	(*FailedTask)(nil),             // 28: muster.api.v1.FailedTask
+	(*ResourceRequest)(nil),        // 29: muster.api.v1.ResourceRequest
+	(*LicenseRequest)(nil),         // 30: muster.api.v1.LicenseRequest
+	(*GresRequest)(nil),            // 31: muster.api.v1.GresRequest
+	(*TaskOptions)(nil),            // 32: muster.api.v1.TaskOptions
+	(*Container)(nil),              // 33: muster.api.v1.Container
+	(*ContainerMount)(nil),         // 34: muster.api.v1.ContainerMount
+	(*PinnedImage)(nil),            // 35: muster.api.v1.PinnedImage
+	(*RankProgram)(nil),            // 36: muster.api.v1.RankProgram
+	(*ResourceLimit)(nil),          // 37: muster.api.v1.ResourceLimit
+	(*WarnSignal)(nil),             // 38: muster.api.v1.WarnSignal
+	(*JobSpec)(nil),                // 39: muster.api.v1.JobSpec
+	(*Dependency)(nil),             // 40: muster.api.v1.Dependency
+	(*JobOwner)(nil),               // 41: muster.api.v1.JobOwner
+	(*JobStatus)(nil),              // 42: muster.api.v1.JobStatus
+	(*Obstacle)(nil),               // 43: muster.api.v1.Obstacle
+	(*JobInput)(nil),               // 44: muster.api.v1.JobInput
+	(*Job)(nil),                    // 45: muster.api.v1.Job
+	(*TraceContext)(nil),           // 46: muster.api.v1.TraceContext
+	(*NodeGroup)(nil),              // 47: muster.api.v1.NodeGroup
+	(*GresShare)(nil),              // 48: muster.api.v1.GresShare
+	(*Placement)(nil),              // 49: muster.api.v1.Placement
+	(*PreparedNode)(nil),           // 50: muster.api.v1.PreparedNode
+	(*SignalOrder)(nil),            // 51: muster.api.v1.SignalOrder
+	(*Attempt)(nil),                // 52: muster.api.v1.Attempt
+	(*Observations)(nil),           // 53: muster.api.v1.Observations
+	(*Straggler)(nil),              // 54: muster.api.v1.Straggler
+	(*NodeMembership)(nil),         // 55: muster.api.v1.NodeMembership
+	(*ReportedNode)(nil),           // 56: muster.api.v1.ReportedNode
+	(*JoinedNode)(nil),             // 57: muster.api.v1.JoinedNode
+	(*DrainDeadline)(nil),          // 58: muster.api.v1.DrainDeadline
+	(*NodeChange)(nil),             // 59: muster.api.v1.NodeChange
+	(*ReleasedResources)(nil),      // 60: muster.api.v1.ReleasedResources
+	(*InfrastructureFault)(nil),    // 61: muster.api.v1.InfrastructureFault
+	(*UnpreparedNode)(nil),         // 62: muster.api.v1.UnpreparedNode
+	(*Leftover)(nil),               // 63: muster.api.v1.Leftover
+	(*SubmitJobsRequest)(nil),      // 64: muster.api.v1.SubmitJobsRequest
+	(*JobSubmission)(nil),          // 65: muster.api.v1.JobSubmission
+	(*SubmitJobsResponse)(nil),     // 66: muster.api.v1.SubmitJobsResponse
+	(*SubmitResult)(nil),           // 67: muster.api.v1.SubmitResult
+	(*CancelJobsRequest)(nil),      // 68: muster.api.v1.CancelJobsRequest
+	(*CancelJobsResponse)(nil),     // 69: muster.api.v1.CancelJobsResponse
+	(*ArrayElements)(nil),          // 70: muster.api.v1.ArrayElements
+	(*JobFilter)(nil),              // 71: muster.api.v1.JobFilter
+	(*UpdateJobRequest)(nil),       // 72: muster.api.v1.UpdateJobRequest
+	(*JobEdit)(nil),                // 73: muster.api.v1.JobEdit
+	(*JobResize)(nil),              // 74: muster.api.v1.JobResize
+	(*NodeReport)(nil),             // 75: muster.api.v1.NodeReport
+	(*StepTimeLimit)(nil),          // 76: muster.api.v1.StepTimeLimit
+	(*DependencyChange)(nil),       // 77: muster.api.v1.DependencyChange
+	(*UpdateJobResponse)(nil),      // 78: muster.api.v1.UpdateJobResponse
+	(*GetJobRequest)(nil),          // 79: muster.api.v1.GetJobRequest
+	(*GetJobResponse)(nil),         // 80: muster.api.v1.GetJobResponse
+	(*NodeShare)(nil),              // 81: muster.api.v1.NodeShare
+	(*ListJobsRequest)(nil),        // 82: muster.api.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),       // 83: muster.api.v1.ListJobsResponse
+	(*WatchJobsRequest)(nil),       // 84: muster.api.v1.WatchJobsRequest
+	(*WatchJobsResponse)(nil),      // 85: muster.api.v1.WatchJobsResponse
+	(*StepSpec)(nil),               // 86: muster.api.v1.StepSpec
+	(*StepGroup)(nil),              // 87: muster.api.v1.StepGroup
+	(*StepUsage)(nil),              // 88: muster.api.v1.StepUsage
+	(*Step)(nil),                   // 89: muster.api.v1.Step
+	(*CreateStepRequest)(nil),      // 90: muster.api.v1.CreateStepRequest
+	(*CreateStepResponse)(nil),     // 91: muster.api.v1.CreateStepResponse
+	(*GetStepRequest)(nil),         // 92: muster.api.v1.GetStepRequest
+	(*GetStepResponse)(nil),        // 93: muster.api.v1.GetStepResponse
+	(*PublishOutputsRequest)(nil),  // 94: muster.api.v1.PublishOutputsRequest
+	(*PublishOutputsResponse)(nil), // 95: muster.api.v1.PublishOutputsResponse
+	(*GetOutputsRequest)(nil),      // 96: muster.api.v1.GetOutputsRequest
+	(*GetOutputsResponse)(nil),     // 97: muster.api.v1.GetOutputsResponse
+	(*Suspension)(nil),             // 98: muster.api.v1.Suspension
+	(*JobStorage)(nil),             // 99: muster.api.v1.JobStorage
+	(*StorageFault)(nil),           // 100: muster.api.v1.StorageFault
+	(*PreemptionTimes)(nil),        // 101: muster.api.v1.PreemptionTimes
+	(*Diagnosis)(nil),              // 102: muster.api.v1.Diagnosis
+	(*Evidence)(nil),               // 103: muster.api.v1.Evidence
+	(*FailureStreak)(nil),          // 104: muster.api.v1.FailureStreak
+	(*AvoidedNode)(nil),            // 105: muster.api.v1.AvoidedNode
+	(*StoppedGroup)(nil),           // 106: muster.api.v1.StoppedGroup
+	(*Intervention)(nil),           // 107: muster.api.v1.Intervention
+	nil,                            // 108: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 109: muster.api.v1.NodeShare.GresEntry
+	(*timestamppb.Timestamp)(nil),  // 110: google.protobuf.Timestamp
+	(*CheckpointOptions)(nil),      // 111: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 112: muster.api.v1.Revision
+	(*Fence)(nil),                  // 113: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 114: muster.api.v1.ResumePoint
+	(*ErrorDetail)(nil),            // 115: muster.api.v1.ErrorDetail
+	(*ReadOptions)(nil),            // 116: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 117: muster.api.v1.ReadInfo
+	(*Page)(nil),                   // 118: muster.api.v1.Page
+	(*TaskExit)(nil),               // 119: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
 	4,   // 1: muster.api.v1.RecoveryRule.action:type_name -> muster.api.v1.RecoveryAction
-	18,  // 2: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
-	19,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
-	21,  // 4: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
+	21,  // 2: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
+	22,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
+	24,  // 4: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
 	5,   // 5: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	101, // 6: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	101, // 7: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	110, // 6: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	110, // 7: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 8: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	101, // 9: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	101, // 10: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
-	101, // 11: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
-	28,  // 12: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
-	27,  // 13: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
-	26,  // 14: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
-	33,  // 15: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
-	34,  // 16: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
-	30,  // 17: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
-	31,  // 18: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
+	110, // 9: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	110, // 10: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	110, // 11: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	31,  // 12: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
+	30,  // 13: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
+	29,  // 14: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
+	36,  // 15: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
+	37,  // 16: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
+	33,  // 17: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
+	34,  // 18: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
 	6,   // 19: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
 	7,   // 20: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
 	8,   // 21: muster.api.v1.ContainerMount.kind:type_name -> muster.api.v1.ContainerMountKind
 	0,   // 22: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
-	26,  // 23: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	29,  // 24: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	101, // 25: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
-	35,  // 26: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	20,  // 27: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	102, // 28: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	37,  // 29: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	101, // 30: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	29,  // 23: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	32,  // 24: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	110, // 25: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	38,  // 26: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	23,  // 27: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	111, // 28: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	40,  // 29: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
+	110, // 30: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
 	9,   // 31: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
-	30,  // 32: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
+	33,  // 32: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
 	10,  // 33: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
 	1,   // 34: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
 	2,   // 35: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	101, // 36: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	101, // 37: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	101, // 38: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	101, // 39: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	101, // 40: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
-	23,  // 41: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
-	41,  // 42: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	95,  // 43: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	103, // 44: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	96,  // 45: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	97,  // 46: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	98,  // 47: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	110, // 36: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	110, // 37: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	110, // 38: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	110, // 39: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	110, // 40: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	26,  // 41: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
+	44,  // 42: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
+	98,  // 43: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	112, // 44: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	99,  // 45: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	100, // 46: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	101, // 47: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
 	14,  // 48: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
-	32,  // 49: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
-	30,  // 50: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
-	40,  // 51: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
-	56,  // 52: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
-	50,  // 53: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
-	15,  // 54: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
-	16,  // 55: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	103, // 56: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
-	36,  // 57: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
-	38,  // 58: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
-	39,  // 59: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
-	43,  // 60: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
-	45,  // 61: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
-	44,  // 62: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	103, // 63: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	104, // 64: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
-	11,  // 65: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
-	46,  // 66: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
-	47,  // 67: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	101, // 68: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	101, // 69: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	101, // 70: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
-	3,   // 71: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
-	48,  // 72: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
-	1,   // 73: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	60,  // 74: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	59,  // 75: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	60,  // 76: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	101, // 77: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	105, // 78: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
-	4,   // 79: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	101, // 80: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
-	22,  // 81: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
-	24,  // 82: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	101, // 83: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	95,  // 84: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	103, // 85: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
-	58,  // 86: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	105, // 87: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	52,  // 88: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
-	50,  // 89: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
-	101, // 90: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
-	51,  // 91: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
-	101, // 92: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
-	56,  // 93: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
-	54,  // 94: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
-	55,  // 95: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
-	53,  // 96: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
-	101, // 97: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
-	17,  // 98: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	101, // 99: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	101, // 100: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	101, // 101: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
-	101, // 102: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
-	57,  // 103: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
-	12,  // 104: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	101, // 105: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	45,  // 106: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	62,  // 107: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	36,  // 108: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	99,  // 109: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	64,  // 110: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	103, // 111: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	106, // 112: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	68,  // 113: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	106, // 114: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	103, // 115: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 116: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	101, // 117: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	101, // 118: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	67,  // 119: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	74,  // 120: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	101, // 121: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	101, // 122: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	26,  // 123: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	70,  // 124: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	73,  // 125: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	71,  // 126: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	72,  // 127: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
-	67,  // 128: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	36,  // 129: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	37,  // 130: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	106, // 131: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	103, // 132: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	107, // 133: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	42,  // 134: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	49,  // 135: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	86,  // 136: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	108, // 137: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	78,  // 138: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	100, // 139: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	68,  // 140: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	109, // 141: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	107, // 142: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	42,  // 143: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	86,  // 144: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	108, // 145: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	68,  // 146: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	103, // 147: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	42,  // 148: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	86,  // 149: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	103, // 150: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	26,  // 151: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	29,  // 152: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	83,  // 153: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	35,  // 154: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	84,  // 155: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	103, // 156: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	83,  // 157: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	13,  // 158: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	46,  // 159: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	110, // 160: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	101, // 161: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	101, // 162: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	101, // 163: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	47,  // 164: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	13,  // 165: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	85,  // 166: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	101, // 167: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	101, // 168: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	25,  // 169: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	43,  // 170: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	30,  // 171: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	105, // 172: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
-	83,  // 173: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	86,  // 174: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	78,  // 175: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	103, // 176: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	107, // 177: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	86,  // 178: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	78,  // 179: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	108, // 180: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	103, // 181: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	107, // 182: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	108, // 183: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	101, // 184: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	101, // 185: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	101, // 186: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	101, // 187: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	61,  // 188: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	65,  // 189: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	69,  // 190: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	76,  // 191: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	79,  // 192: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	81,  // 193: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	87,  // 194: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	89,  // 195: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	91,  // 196: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	93,  // 197: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	63,  // 198: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	66,  // 199: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	75,  // 200: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	77,  // 201: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	80,  // 202: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	82,  // 203: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	88,  // 204: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	90,  // 205: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	92,  // 206: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	94,  // 207: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	198, // [198:208] is the sub-list for method output_type
-	188, // [188:198] is the sub-list for method input_type
-	188, // [188:188] is the sub-list for extension type_name
-	188, // [188:188] is the sub-list for extension extendee
-	0,   // [0:188] is the sub-list for field type_name
+	35,  // 49: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
+	33,  // 50: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
+	43,  // 51: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
+	59,  // 52: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
+	53,  // 53: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
+	104, // 54: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
+	105, // 55: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
+	107, // 56: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
+	15,  // 57: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
+	16,  // 58: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
+	112, // 59: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	39,  // 60: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
+	41,  // 61: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
+	42,  // 62: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
+	46,  // 63: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
+	48,  // 64: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
+	47,  // 65: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
+	112, // 66: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	113, // 67: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	11,  // 68: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
+	49,  // 69: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
+	50,  // 70: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
+	110, // 71: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	110, // 72: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	110, // 73: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	3,   // 74: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
+	51,  // 75: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
+	1,   // 76: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
+	63,  // 77: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	62,  // 78: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	63,  // 79: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	110, // 80: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	114, // 81: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	4,   // 82: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
+	110, // 83: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	25,  // 84: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
+	27,  // 85: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
+	110, // 86: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	98,  // 87: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	112, // 88: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	61,  // 89: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
+	114, // 90: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	55,  // 91: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
+	53,  // 92: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
+	102, // 93: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
+	106, // 94: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
+	110, // 95: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	54,  // 96: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
+	110, // 97: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	59,  // 98: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
+	57,  // 99: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
+	58,  // 100: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
+	56,  // 101: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
+	110, // 102: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	17,  // 103: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
+	110, // 104: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	110, // 105: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	110, // 106: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	110, // 107: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	60,  // 108: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
+	12,  // 109: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	110, // 110: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	48,  // 111: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	65,  // 112: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	39,  // 113: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	108, // 114: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	67,  // 115: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	112, // 116: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	115, // 117: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	71,  // 118: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	115, // 119: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	112, // 120: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 121: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	110, // 122: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	110, // 123: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	70,  // 124: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	77,  // 125: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	110, // 126: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	110, // 127: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	29,  // 128: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	73,  // 129: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	76,  // 130: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	74,  // 131: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	75,  // 132: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	70,  // 133: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	39,  // 134: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	40,  // 135: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	115, // 136: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	112, // 137: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	116, // 138: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	45,  // 139: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	52,  // 140: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	89,  // 141: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	117, // 142: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	81,  // 143: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	109, // 144: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	71,  // 145: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	118, // 146: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	116, // 147: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	45,  // 148: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	89,  // 149: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	117, // 150: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	71,  // 151: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	112, // 152: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	45,  // 153: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	89,  // 154: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	112, // 155: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	29,  // 156: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	32,  // 157: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	86,  // 158: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	38,  // 159: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	87,  // 160: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	112, // 161: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	86,  // 162: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	13,  // 163: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	49,  // 164: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	119, // 165: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	110, // 166: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	110, // 167: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	110, // 168: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	50,  // 169: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	13,  // 170: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	88,  // 171: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	110, // 172: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	110, // 173: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	28,  // 174: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	46,  // 175: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	33,  // 176: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	114, // 177: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	102, // 178: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
+	27,  // 179: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
+	86,  // 180: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	89,  // 181: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	81,  // 182: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	112, // 183: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	116, // 184: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	89,  // 185: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	81,  // 186: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	117, // 187: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	112, // 188: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	116, // 189: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	117, // 190: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	110, // 191: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	110, // 192: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	110, // 193: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	110, // 194: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	3,   // 195: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
+	103, // 196: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
+	110, // 197: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	3,   // 198: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
+	4,   // 199: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
+	18,  // 200: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
+	104, // 201: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
+	19,  // 202: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
+	20,  // 203: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
+	110, // 204: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	64,  // 205: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	68,  // 206: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	72,  // 207: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	79,  // 208: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	82,  // 209: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	84,  // 210: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	90,  // 211: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	92,  // 212: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	94,  // 213: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	96,  // 214: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	66,  // 215: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	69,  // 216: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	78,  // 217: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	80,  // 218: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	83,  // 219: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	85,  // 220: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	91,  // 221: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	93,  // 222: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	95,  // 223: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	97,  // 224: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	215, // [215:225] is the sub-list for method output_type
+	205, // [205:215] is the sub-list for method input_type
+	205, // [205:205] is the sub-list for extension type_name
+	205, // [205:205] is the sub-list for extension extendee
+	0,   // [0:205] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -11340,6 +12206,7 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_checkpoint_proto_init()
 	file_muster_api_v1_common_proto_init()
 	file_muster_api_v1_exit_proto_init()
+	file_muster_api_v1_job_proto_msgTypes[2].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[8].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[12].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[19].OneofWrappers = []any{}
@@ -11382,8 +12249,8 @@ func file_muster_api_v1_job_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
-			NumEnums:      18,
-			NumMessages:   83,
+			NumEnums:      21,
+			NumMessages:   89,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -146,6 +146,7 @@ type Command struct {
 	//	*Command_ReplaceNodes
 	//	*Command_ObserveAttempt
 	//	*Command_RecordGroups
+	//	*Command_ReviewAttempt
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -712,6 +713,15 @@ func (x *Command) GetRecordGroups() *UserGroups {
 	return nil
 }
 
+func (x *Command) GetReviewAttempt() *ReviewAttempt {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ReviewAttempt); ok {
+			return x.ReviewAttempt
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -976,6 +986,11 @@ type Command_RecordGroups struct {
 	RecordGroups *UserGroups `protobuf:"bytes,51,opt,name=record_groups,json=recordGroups,proto3,oneof"`
 }
 
+type Command_ReviewAttempt struct {
+	// Make overdue diagnoses, and record the nodes for which an attempt needs proof of death (feature level 10).
+	ReviewAttempt *ReviewAttempt `protobuf:"bytes,52,opt,name=review_attempt,json=reviewAttempt,proto3,oneof"`
+}
+
 func (*Command_SubmitJobs) isCommand_Op() {}
 
 func (*Command_CancelJobs) isCommand_Op() {}
@@ -1080,6 +1095,8 @@ func (*Command_ObserveAttempt) isCommand_Op() {}
 
 func (*Command_RecordGroups) isCommand_Op() {}
 
+func (*Command_ReviewAttempt) isCommand_Op() {}
+
 // ObserveAttempt replaces the observations of a running attempt.
 type ObserveAttempt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1165,7 +1182,9 @@ type ReplaceNodes struct {
 	// Numbers of nodes whose slots are vacant, or that are drained or reported.
 	Leaving []uint32 `protobuf:"varint,4,rep,packed,name=leaving,proto3" json:"leaving,omitempty"`
 	// Replacements for the first of those, in the same order: spares of the attempt, or free nodes. The other slots stay vacant.
-	Joining       *v1.Placement `protobuf:"bytes,5,opt,name=joining,proto3" json:"joining,omitempty"`
+	Joining *v1.Placement `protobuf:"bytes,5,opt,name=joining,proto3" json:"joining,omitempty"`
+	// Nodes of stopped groups that move into the vacant slots of leaving, in the same order; joining is then unset (feature level 10).
+	Moving        []uint32 `protobuf:"varint,6,rep,packed,name=moving,proto3" json:"moving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1231,6 +1250,13 @@ func (x *ReplaceNodes) GetLeaving() []uint32 {
 func (x *ReplaceNodes) GetJoining() *v1.Placement {
 	if x != nil {
 		return x.Joining
+	}
+	return nil
+}
+
+func (x *ReplaceNodes) GetMoving() []uint32 {
+	if x != nil {
+		return x.Moving
 	}
 	return nil
 }
@@ -6830,13 +6856,77 @@ func (x *SnapshotTrailer) GetRecords() uint64 {
 	return 0
 }
 
+// ReviewAttempt is about an attempt that waits for its nodes. Diagnoses whose deadline has passed are made with the evidence at hand.
+type ReviewAttempt struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Job id.
+	JobId uint32 `protobuf:"varint,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// Attempt.
+	Attempt uint32 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// Numbers of the nodes whose cleanup only a person can confirm, ascending; empty if there are none any more.
+	Unfenced      []uint32 `protobuf:"varint,3,rep,packed,name=unfenced,proto3" json:"unfenced,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReviewAttempt) Reset() {
+	*x = ReviewAttempt{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReviewAttempt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReviewAttempt) ProtoMessage() {}
+
+func (x *ReviewAttempt) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReviewAttempt.ProtoReflect.Descriptor instead.
+func (*ReviewAttempt) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *ReviewAttempt) GetJobId() uint32 {
+	if x != nil {
+		return x.JobId
+	}
+	return 0
+}
+
+func (x *ReviewAttempt) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *ReviewAttempt) GetUnfenced() []uint32 {
+	if x != nil {
+		return x.Unfenced
+	}
+	return nil
+}
+
 var File_muster_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x19muster/api/v1/audit.proto\x1a\x1fmuster/api/v1/certificate.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1bmuster/api/v1/webhook.proto\x1a\x1bmuster/log/v1/archive.proto\x1a\x19muster/log/v1/audit.proto\x1a\x1amuster/log/v1/backup.proto\x1a\x1fmuster/log/v1/certificate.proto\x1a\x1fmuster/log/v1/idempotency.proto\x1a\x18muster/log/v1/mail.proto\x1a\x18muster/log/v1/pool.proto\x1a#muster/log/v1/recovery_totals.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x19muster/log/v1/token.proto\x1a\x1bmuster/log/v1/webhook.proto\";\n" +
 	"\x05Batch\x122\n" +
-	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xe3\x1d\n" +
+	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xaa\x1e\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12;\n" +
 	"\vproposed_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -6910,7 +7000,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\rchange_spares\x180 \x01(\v2\x1b.muster.log.v1.ChangeSparesH\x00R\fchangeSpares\x12B\n" +
 	"\rreplace_nodes\x181 \x01(\v2\x1b.muster.log.v1.ReplaceNodesH\x00R\freplaceNodes\x12H\n" +
 	"\x0fobserve_attempt\x182 \x01(\v2\x1d.muster.log.v1.ObserveAttemptH\x00R\x0eobserveAttempt\x12@\n" +
-	"\rrecord_groups\x183 \x01(\v2\x19.muster.log.v1.UserGroupsH\x00R\frecordGroupsB\x04\n" +
+	"\rrecord_groups\x183 \x01(\v2\x19.muster.log.v1.UserGroupsH\x00R\frecordGroups\x12E\n" +
+	"\x0ereview_attempt\x184 \x01(\v2\x1c.muster.log.v1.ReviewAttemptH\x00R\rreviewAttemptB\x04\n" +
 	"\x02op\"\xad\x01\n" +
 	"\x0eObserveAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
@@ -6918,7 +7009,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"stragglers\x18\x03 \x03(\v2\x18.muster.api.v1.StragglerR\n" +
 	"stragglers\x12\x1e\n" +
-	"\vgpus_idle_s\x18\x04 \x01(\rR\tgpusIdleS\"\xbf\x01\n" +
+	"\vgpus_idle_s\x18\x04 \x01(\rR\tgpusIdleS\"\xd7\x01\n" +
 	"\fReplaceNodes\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12\x1e\n" +
@@ -6926,7 +7017,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"generation\x18\x03 \x01(\rR\n" +
 	"generation\x12\x18\n" +
 	"\aleaving\x18\x04 \x03(\rR\aleaving\x122\n" +
-	"\ajoining\x18\x05 \x01(\v2\x18.muster.api.v1.PlacementR\ajoining\"\x97\x01\n" +
+	"\ajoining\x18\x05 \x01(\v2\x18.muster.api.v1.PlacementR\ajoining\x12\x16\n" +
+	"\x06moving\x18\x06 \x03(\rR\x06moving\"\x97\x01\n" +
 	"\fChangeSpares\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12*\n" +
@@ -7364,7 +7456,11 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\brevision\x18\x03 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x16\n" +
 	"\x06digest\x18\x04 \x01(\x04R\x06digest\"+\n" +
 	"\x0fSnapshotTrailer\x12\x18\n" +
-	"\arecords\x18\x01 \x01(\x04R\arecordsB8Z6github.com/muster-hpc/muster/proto/muster/log/v1;logv1b\x06proto3"
+	"\arecords\x18\x01 \x01(\x04R\arecords\"\\\n" +
+	"\rReviewAttempt\x12\x15\n" +
+	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x1a\n" +
+	"\bunfenced\x18\x03 \x03(\rR\bunfencedB8Z6github.com/muster-hpc/muster/proto/muster/log/v1;logv1b\x06proto3"
 
 var (
 	file_muster_log_v1_log_proto_rawDescOnce sync.Once
@@ -7378,7 +7474,7 @@ func file_muster_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_log_proto_rawDescData
 }
 
-var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
+var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
 var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Batch)(nil),                       // 0: muster.log.v1.Batch
 	(*Command)(nil),                     // 1: muster.log.v1.Command
@@ -7448,101 +7544,102 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Tombstone)(nil),                   // 65: muster.log.v1.Tombstone
 	(*SnapshotHeader)(nil),              // 66: muster.log.v1.SnapshotHeader
 	(*SnapshotTrailer)(nil),             // 67: muster.log.v1.SnapshotTrailer
-	(*timestamppb.Timestamp)(nil),       // 68: google.protobuf.Timestamp
-	(*v1.Principal)(nil),                // 69: muster.api.v1.Principal
-	(*ArchiveLookup)(nil),               // 70: muster.log.v1.ArchiveLookup
-	(*SettleRestore)(nil),               // 71: muster.log.v1.SettleRestore
-	(*ChangeBackups)(nil),               // 72: muster.log.v1.ChangeBackups
-	(*ChangeTokens)(nil),                // 73: muster.log.v1.ChangeTokens
-	(*ChangeCertificates)(nil),          // 74: muster.log.v1.ChangeCertificates
-	(*OpenBatch)(nil),                   // 75: muster.log.v1.OpenBatch
-	(*ReleaseBatch)(nil),                // 76: muster.log.v1.ReleaseBatch
-	(*RecallJobs)(nil),                  // 77: muster.log.v1.RecallJobs
-	(*ChangeWebhook)(nil),               // 78: muster.log.v1.ChangeWebhook
-	(*AcknowledgeWebhook)(nil),          // 79: muster.log.v1.AcknowledgeWebhook
-	(*RecordAudit)(nil),                 // 80: muster.log.v1.RecordAudit
-	(*ReportMail)(nil),                  // 81: muster.log.v1.ReportMail
-	(*ChangePower)(nil),                 // 82: muster.log.v1.ChangePower
-	(*v1.Fence)(nil),                    // 83: muster.api.v1.Fence
-	(*v1.Straggler)(nil),                // 84: muster.api.v1.Straggler
-	(*v1.Placement)(nil),                // 85: muster.api.v1.Placement
-	(*v1.ErrorDetail)(nil),              // 86: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 87: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 88: muster.api.v1.SubmitResult
-	(*v1.Configuration)(nil),            // 89: muster.api.v1.Configuration
-	(*Restore)(nil),                     // 90: muster.log.v1.Restore
-	(*v1.JobSpec)(nil),                  // 91: muster.api.v1.JobSpec
-	(*v1.TraceContext)(nil),             // 92: muster.api.v1.TraceContext
-	(*SubmissionKey)(nil),               // 93: muster.log.v1.SubmissionKey
-	(*v1.ArrayElements)(nil),            // 94: muster.api.v1.ArrayElements
-	(*v1.UpdateJobRequest)(nil),         // 95: muster.api.v1.UpdateJobRequest
-	(*v1.PreparedNode)(nil),             // 96: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 97: muster.api.v1.JobStorage
-	(*v1.ResumePoint)(nil),              // 98: muster.api.v1.ResumePoint
-	(v1.FailureClass)(0),                // 99: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 100: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 101: muster.api.v1.StepState
-	(*v1.PinnedImage)(nil),              // 102: muster.api.v1.PinnedImage
-	(*v1.InfrastructureFault)(nil),      // 103: muster.api.v1.InfrastructureFault
-	(*v1.Checkpoint)(nil),               // 104: muster.api.v1.Checkpoint
-	(*v1.TaskExit)(nil),                 // 105: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 106: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 107: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 108: muster.api.v1.StorageFault
-	(*v1.Instance)(nil),                 // 109: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 110: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 111: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 112: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 113: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 114: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 115: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 116: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 117: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 118: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 119: muster.api.v1.AcceptHardwareRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 120: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 121: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 122: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 123: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 124: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 125: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 126: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 127: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 128: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 129: muster.api.v1.Account
-	(*v1.User)(nil),                     // 130: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 131: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 132: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 133: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 134: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 135: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 136: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 137: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 138: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 139: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 140: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 141: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 142: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 143: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 144: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 145: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 146: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 147: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 148: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 149: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 150: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 151: muster.api.v1.PoolStatus
-	(*v1.ReservationUsage)(nil),         // 152: muster.api.v1.ReservationUsage
-	(*v1.Job)(nil),                      // 153: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 154: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 155: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 156: muster.api.v1.Node
+	(*ReviewAttempt)(nil),               // 68: muster.log.v1.ReviewAttempt
+	(*timestamppb.Timestamp)(nil),       // 69: google.protobuf.Timestamp
+	(*v1.Principal)(nil),                // 70: muster.api.v1.Principal
+	(*ArchiveLookup)(nil),               // 71: muster.log.v1.ArchiveLookup
+	(*SettleRestore)(nil),               // 72: muster.log.v1.SettleRestore
+	(*ChangeBackups)(nil),               // 73: muster.log.v1.ChangeBackups
+	(*ChangeTokens)(nil),                // 74: muster.log.v1.ChangeTokens
+	(*ChangeCertificates)(nil),          // 75: muster.log.v1.ChangeCertificates
+	(*OpenBatch)(nil),                   // 76: muster.log.v1.OpenBatch
+	(*ReleaseBatch)(nil),                // 77: muster.log.v1.ReleaseBatch
+	(*RecallJobs)(nil),                  // 78: muster.log.v1.RecallJobs
+	(*ChangeWebhook)(nil),               // 79: muster.log.v1.ChangeWebhook
+	(*AcknowledgeWebhook)(nil),          // 80: muster.log.v1.AcknowledgeWebhook
+	(*RecordAudit)(nil),                 // 81: muster.log.v1.RecordAudit
+	(*ReportMail)(nil),                  // 82: muster.log.v1.ReportMail
+	(*ChangePower)(nil),                 // 83: muster.log.v1.ChangePower
+	(*v1.Fence)(nil),                    // 84: muster.api.v1.Fence
+	(*v1.Straggler)(nil),                // 85: muster.api.v1.Straggler
+	(*v1.Placement)(nil),                // 86: muster.api.v1.Placement
+	(*v1.ErrorDetail)(nil),              // 87: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 88: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 89: muster.api.v1.SubmitResult
+	(*v1.Configuration)(nil),            // 90: muster.api.v1.Configuration
+	(*Restore)(nil),                     // 91: muster.log.v1.Restore
+	(*v1.JobSpec)(nil),                  // 92: muster.api.v1.JobSpec
+	(*v1.TraceContext)(nil),             // 93: muster.api.v1.TraceContext
+	(*SubmissionKey)(nil),               // 94: muster.log.v1.SubmissionKey
+	(*v1.ArrayElements)(nil),            // 95: muster.api.v1.ArrayElements
+	(*v1.UpdateJobRequest)(nil),         // 96: muster.api.v1.UpdateJobRequest
+	(*v1.PreparedNode)(nil),             // 97: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 98: muster.api.v1.JobStorage
+	(*v1.ResumePoint)(nil),              // 99: muster.api.v1.ResumePoint
+	(v1.FailureClass)(0),                // 100: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 101: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 102: muster.api.v1.StepState
+	(*v1.PinnedImage)(nil),              // 103: muster.api.v1.PinnedImage
+	(*v1.InfrastructureFault)(nil),      // 104: muster.api.v1.InfrastructureFault
+	(*v1.Checkpoint)(nil),               // 105: muster.api.v1.Checkpoint
+	(*v1.TaskExit)(nil),                 // 106: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 107: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 108: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 109: muster.api.v1.StorageFault
+	(*v1.Instance)(nil),                 // 110: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 111: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 112: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 113: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 114: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 115: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 116: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 117: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 118: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 119: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 120: muster.api.v1.AcceptHardwareRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 121: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 122: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 123: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 124: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 125: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 126: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 127: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 128: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 129: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 130: muster.api.v1.Account
+	(*v1.User)(nil),                     // 131: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 132: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 133: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 134: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 135: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 136: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 137: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 138: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 139: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 140: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 141: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 142: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 143: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 144: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 145: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 146: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 147: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 148: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 149: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 150: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 151: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 152: muster.api.v1.PoolStatus
+	(*v1.ReservationUsage)(nil),         // 153: muster.api.v1.ReservationUsage
+	(*v1.Job)(nil),                      // 154: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 155: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 156: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 157: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
-	68,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
-	69,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
-	70,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
+	69,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
+	70,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
+	71,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
 	10,  // 4: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
 	12,  // 5: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
 	13,  // 6: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
@@ -7574,186 +7671,187 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	52,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
 	53,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
 	55,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
-	71,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
-	72,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
+	72,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
+	73,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
 	42,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
 	56,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
 	57,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
 	58,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
-	73,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
-	74,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
-	75,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
-	76,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
-	77,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
-	78,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
-	79,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
-	80,  // 48: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
-	81,  // 49: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
-	82,  // 50: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
+	74,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
+	75,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
+	76,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
+	77,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
+	78,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
+	79,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
+	80,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
+	81,  // 48: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
+	82,  // 49: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
+	83,  // 50: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
 	34,  // 51: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
 	4,   // 52: muster.log.v1.Command.change_spares:type_name -> muster.log.v1.ChangeSpares
 	3,   // 53: muster.log.v1.Command.replace_nodes:type_name -> muster.log.v1.ReplaceNodes
 	2,   // 54: muster.log.v1.Command.observe_attempt:type_name -> muster.log.v1.ObserveAttempt
 	54,  // 55: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
-	83,  // 56: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
-	84,  // 57: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
-	83,  // 58: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
-	85,  // 59: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
-	83,  // 60: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
-	85,  // 61: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
-	86,  // 62: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	87,  // 63: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	88,  // 64: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	86,  // 65: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	89,  // 66: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
-	9,   // 67: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	68,  // 68: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	87,  // 69: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
-	7,   // 70: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	68,  // 71: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
-	8,   // 72: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
-	8,   // 73: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	90,  // 74: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
-	91,  // 75: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
-	11,  // 76: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	92,  // 77: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
-	93,  // 78: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
-	94,  // 79: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	95,  // 80: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	87,  // 81: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	85,  // 82: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	85,  // 83: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	83,  // 84: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	96,  // 85: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	16,  // 86: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	97,  // 87: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	98,  // 88: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	83,  // 89: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	99,  // 90: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	68,  // 91: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	100, // 92: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	11,  // 93: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	92,  // 94: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
-	83,  // 95: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	96,  // 96: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	83,  // 97: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	101, // 98: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	83,  // 99: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	25,  // 100: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	26,  // 101: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	27,  // 102: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	22,  // 103: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	23,  // 104: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	24,  // 105: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	102, // 106: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
-	103, // 107: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
-	104, // 108: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	105, // 109: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	68,  // 110: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	106, // 111: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	107, // 112: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	108, // 113: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	87,  // 114: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	108, // 115: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	109, // 116: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	21,  // 117: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	109, // 118: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	110, // 119: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	111, // 120: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	109, // 121: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	35,  // 122: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	87,  // 123: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	112, // 124: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	68,  // 125: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	68,  // 126: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	104, // 127: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	113, // 128: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	83,  // 129: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	114, // 130: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	115, // 131: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	116, // 132: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	117, // 133: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	118, // 134: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	119, // 135: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	89,  // 136: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	87,  // 137: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	120, // 138: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	121, // 139: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	122, // 140: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	50,  // 141: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	49,  // 142: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	83,  // 143: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	123, // 144: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	124, // 145: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	68,  // 146: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	120, // 147: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	125, // 148: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	87,  // 149: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	126, // 150: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	127, // 151: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	128, // 152: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	87,  // 153: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	129, // 154: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	130, // 155: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	131, // 156: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	132, // 157: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	133, // 158: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	134, // 159: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	135, // 160: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	127, // 161: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	136, // 162: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	137, // 163: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	138, // 164: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	139, // 165: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	140, // 166: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	141, // 167: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	142, // 168: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	143, // 169: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	144, // 170: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	145, // 171: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	146, // 172: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	147, // 173: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	148, // 174: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	149, // 175: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	150, // 176: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	151, // 177: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	54,  // 178: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	152, // 179: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	69,  // 180: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 181: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	68,  // 182: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	68,  // 183: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	87,  // 184: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	89,  // 185: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	87,  // 186: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	68,  // 187: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	87,  // 188: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	68,  // 189: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	7,   // 190: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	9,   // 191: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	36,  // 192: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	66,  // 193: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	62,  // 194: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	153, // 195: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	154, // 196: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	155, // 197: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	156, // 198: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	122, // 199: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	61,  // 200: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	60,  // 201: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	67,  // 202: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	65,  // 203: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	64,  // 204: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	59,  // 205: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	87,  // 206: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	104, // 207: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	87,  // 208: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	87,  // 209: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	210, // [210:210] is the sub-list for method output_type
-	210, // [210:210] is the sub-list for method input_type
-	210, // [210:210] is the sub-list for extension type_name
-	210, // [210:210] is the sub-list for extension extendee
-	0,   // [0:210] is the sub-list for field type_name
+	68,  // 56: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
+	84,  // 57: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
+	85,  // 58: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
+	84,  // 59: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
+	86,  // 60: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
+	84,  // 61: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
+	86,  // 62: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
+	87,  // 63: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	88,  // 64: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	89,  // 65: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	87,  // 66: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	90,  // 67: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	9,   // 68: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
+	69,  // 69: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	88,  // 70: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	7,   // 71: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
+	69,  // 72: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	8,   // 73: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
+	8,   // 74: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
+	91,  // 75: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
+	92,  // 76: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	11,  // 77: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
+	93,  // 78: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
+	94,  // 79: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
+	95,  // 80: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	96,  // 81: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	88,  // 82: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	86,  // 83: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	86,  // 84: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	84,  // 85: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	97,  // 86: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	16,  // 87: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	98,  // 88: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	99,  // 89: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	84,  // 90: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	100, // 91: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	69,  // 92: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	101, // 93: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	11,  // 94: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	93,  // 95: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
+	84,  // 96: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	97,  // 97: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	84,  // 98: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	102, // 99: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	84,  // 100: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	25,  // 101: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	26,  // 102: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	27,  // 103: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	22,  // 104: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	23,  // 105: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	24,  // 106: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	103, // 107: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
+	104, // 108: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
+	105, // 109: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	106, // 110: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	69,  // 111: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	107, // 112: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	108, // 113: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	109, // 114: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	88,  // 115: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	109, // 116: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	110, // 117: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	21,  // 118: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	110, // 119: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	111, // 120: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	112, // 121: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	110, // 122: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	35,  // 123: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	88,  // 124: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	113, // 125: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	69,  // 126: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	69,  // 127: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	105, // 128: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	114, // 129: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	84,  // 130: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	115, // 131: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	116, // 132: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	117, // 133: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	118, // 134: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	119, // 135: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	120, // 136: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	90,  // 137: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	88,  // 138: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	121, // 139: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	122, // 140: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	123, // 141: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	50,  // 142: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	49,  // 143: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	84,  // 144: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	124, // 145: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	125, // 146: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	69,  // 147: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	121, // 148: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	126, // 149: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	88,  // 150: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	127, // 151: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	128, // 152: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	129, // 153: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	88,  // 154: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	130, // 155: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	131, // 156: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	132, // 157: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	133, // 158: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	134, // 159: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	135, // 160: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	136, // 161: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	128, // 162: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	137, // 163: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	138, // 164: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	139, // 165: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	140, // 166: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	141, // 167: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	142, // 168: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	143, // 169: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	144, // 170: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	145, // 171: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	146, // 172: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	147, // 173: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	148, // 174: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	149, // 175: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	150, // 176: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	151, // 177: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	152, // 178: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	54,  // 179: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	153, // 180: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	70,  // 181: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 182: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	69,  // 183: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	69,  // 184: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	88,  // 185: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	90,  // 186: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	88,  // 187: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	69,  // 188: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	88,  // 189: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	69,  // 190: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	7,   // 191: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	9,   // 192: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	36,  // 193: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	66,  // 194: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	62,  // 195: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	154, // 196: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	155, // 197: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	156, // 198: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	157, // 199: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	123, // 200: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	61,  // 201: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	60,  // 202: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	67,  // 203: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	65,  // 204: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	64,  // 205: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	59,  // 206: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	88,  // 207: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	105, // 208: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	88,  // 209: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	88,  // 210: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	211, // [211:211] is the sub-list for method output_type
+	211, // [211:211] is the sub-list for method input_type
+	211, // [211:211] is the sub-list for extension type_name
+	211, // [211:211] is the sub-list for extension extendee
+	0,   // [0:211] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -7825,6 +7923,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Command_ReplaceNodes)(nil),
 		(*Command_ObserveAttempt)(nil),
 		(*Command_RecordGroups)(nil),
+		(*Command_ReviewAttempt)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[12].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[14].OneofWrappers = []any{}
@@ -7900,7 +7999,7 @@ func file_muster_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_log_proto_rawDesc), len(file_muster_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   68,
+			NumMessages:   69,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

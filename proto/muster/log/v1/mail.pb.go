@@ -332,8 +332,10 @@ type ArrayMail struct {
 	MaxSignal uint32 `protobuf:"varint,6,opt,name=max_signal,json=maxSignal,proto3" json:"max_signal,omitempty"`
 	// An element's dependencies could never be satisfied.
 	InvalidDependency bool `protobuf:"varint,7,opt,name=invalid_dependency,json=invalidDependency,proto3" json:"invalid_dependency,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// An element has needed a person (feature level 10).
+	Intervention  bool `protobuf:"varint,8,opt,name=intervention,proto3" json:"intervention,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ArrayMail) Reset() {
@@ -411,6 +413,13 @@ func (x *ArrayMail) GetMaxSignal() uint32 {
 func (x *ArrayMail) GetInvalidDependency() bool {
 	if x != nil {
 		return x.InvalidDependency
+	}
+	return false
+}
+
+func (x *ArrayMail) GetIntervention() bool {
+	if x != nil {
+		return x.Intervention
 	}
 	return false
 }
@@ -505,7 +514,7 @@ const file_muster_log_v1_mail_proto_rawDesc = "" +
 	"\x03job\x18\x03 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12\x1c\n" +
 	"\n" +
 	"run_time_s\x18\x04 \x01(\rR\brunTimeS\x12.\n" +
-	"\x05array\x18\x05 \x01(\v2\x18.muster.log.v1.ArrayMailR\x05array\"\x84\x02\n" +
+	"\x05array\x18\x05 \x01(\v2\x18.muster.log.v1.ArrayMailR\x05array\"\xa8\x02\n" +
 	"\tArrayMail\x12\x14\n" +
 	"\x05began\x18\x01 \x01(\bR\x05began\x12\x1a\n" +
 	"\brequeued\x18\x02 \x01(\bR\brequeued\x12/\n" +
@@ -514,7 +523,8 @@ const file_muster_log_v1_mail_proto_rawDesc = "" +
 	"\rmax_exit_code\x18\x05 \x01(\rR\vmaxExitCode\x12\x1d\n" +
 	"\n" +
 	"max_signal\x18\x06 \x01(\rR\tmaxSignal\x12-\n" +
-	"\x12invalid_dependency\x18\a \x01(\bR\x11invalidDependency\"V\n" +
+	"\x12invalid_dependency\x18\a \x01(\bR\x11invalidDependency\x12\"\n" +
+	"\fintervention\x18\b \x01(\bR\fintervention\"V\n" +
 	"\tMailTimer\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x18\n" +

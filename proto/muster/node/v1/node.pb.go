@@ -1729,7 +1729,9 @@ type DesiredAttempt struct {
 	// Positions in node_list whose nodes have left.
 	VacantSlots []uint32 `protobuf:"varint,40,rep,packed,name=vacant_slots,json=vacantSlots,proto3" json:"vacant_slots,omitempty"`
 	// The last change of its nodes, without its times and message.
-	LastChange    *v1.NodeChange `protobuf:"bytes,41,opt,name=last_change,json=lastChange,proto3" json:"last_change,omitempty"`
+	LastChange *v1.NodeChange `protobuf:"bytes,41,opt,name=last_change,json=lastChange,proto3" json:"last_change,omitempty"`
+	// A diagnosis waits for evidence: the node runs its failure checks and reads its GPUs before it confirms cleanup (feature level 10).
+	WantsEvidence bool `protobuf:"varint,42,opt,name=wants_evidence,json=wantsEvidence,proto3" json:"wants_evidence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2056,6 +2058,13 @@ func (x *DesiredAttempt) GetLastChange() *v1.NodeChange {
 		return x.LastChange
 	}
 	return nil
+}
+
+func (x *DesiredAttempt) GetWantsEvidence() bool {
+	if x != nil {
+		return x.WantsEvidence
+	}
+	return false
 }
 
 // DesiredRetention is what an attempt's first node is told about retention.
@@ -4266,7 +4275,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tnode_list\x18\x01 \x01(\tR\bnodeList\x12\"\n" +
 	"\rcpus_per_node\x18\x02 \x01(\tR\vcpusPerNode\x12$\n" +
 	"\x0etasks_per_node\x18\x03 \x01(\tR\ftasksPerNode\x12\x1b\n" +
-	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\xff\x0e\n" +
+	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\xa6\x0f\n" +
 	"\x0eDesiredAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12-\n" +
@@ -4320,7 +4329,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"generation\x12!\n" +
 	"\fvacant_slots\x18( \x03(\rR\vvacantSlots\x12:\n" +
 	"\vlast_change\x18) \x01(\v2\x19.muster.api.v1.NodeChangeR\n" +
-	"lastChange\"y\n" +
+	"lastChange\x12%\n" +
+	"\x0ewants_evidence\x18* \x01(\bR\rwantsEvidence\"y\n" +
 	"\x10DesiredRetention\x125\n" +
 	"\bprunable\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\bprunable\x12.\n" +
 	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\xb4\b\n" +

@@ -1,0 +1,244 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/internal/ledger"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/totals"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+// This file collects the evidence about a failed attempt, and carries out its diagnosis. A node gives its evidence by confirming its
+// cleanup: its conditions are then up to date.
+//
+// Invariants: while a diagnosis is open, the job keeps its nodes as if it restarted, and is not placed. An attempt that has ended on all
+// its nodes has no open diagnosis.
+
+// maxAvoidedNodes bounds a list that goes to every node of the job with each order.
+const maxAvoidedNodes = 256
+
+// diagnoseAttempt opens the diagnosis of an attempt that is ending, or makes it at once if no further evidence can change it.
+func (m *Machine) diagnoseAttempt(job *apiv1.Job, a *apiv1.Attempt, e ending) followUp {
+	d := diagnosis.With(&apiv1.Diagnosis{Symptom: cmp.Or(e.symptom, e.class)}, m.evidenceOfEnding(a, e))
+	if a.StartTime == nil || !diagnosis.NeedsEvidence(job.Spec, m.s.Settings(), e.class) {
+		return m.followDiagnosis(a, diagnosis.Diagnose(diagnosis.OfAttempt(&m.s.View, a, d)))
+	}
+	d.Deadline = diagnosis.Deadline(&m.s.View)
+	m.dueForReview = append(m.dueForReview, state.PackAttempt(a.JobId, a.Number))
+	return followUp{requeues: true, diagnosis: d}
+}
+
+// evidenceOfEnding returns what is known when an attempt ends; nil if nothing is.
+func (m *Machine) evidenceOfEnding(a *apiv1.Attempt, e ending) *apiv1.Evidence {
+	switch {
+	case e.class == classHardware && e.fault != 0:
+		return diagnosis.NodeFailed(m.s.Node(e.fault), e.sentence)
+	case e.class == classHardware && (e.symptom != 0 || len(a.InfrastructureFaults) > 0):
+		return &apiv1.Evidence{Kind: apiv1.Evidence_KIND_CLUSTER_FAULT, Message: e.sentence}
+	case e.class == classControlPlane:
+		return &apiv1.Evidence{Kind: apiv1.Evidence_KIND_OUTAGE, Message: e.sentence}
+	}
+	return nil
+}
+
+// followDiagnosis translates a diagnosis that is made.
+func (m *Machine) followDiagnosis(a *apiv1.Attempt, d *apiv1.Diagnosis) followUp {
+	f := followUp{diagnosis: d}
+	f.Action, f.Stalled = d.Action, d.Streak.Stalled
+	if d.Action == actionHold {
+		f.Held = fmt.Sprintf("%s; the last failure: %s; fix the cause, then run: muster release %d", d.ActionMessage, d.CauseMessage, a.JobId)
+	}
+	f = adjustToNotice(&m.s.View, a, d.Failure, f)
+	d.Action = f.Action
+	if !f.requeues && !diagnosis.IsOpen(a.Diagnosis) {
+		f.diagnosis = nil // Most failed jobs end so, and their records should stay small.
+	}
+	return f
+}
+
+// takeEvidence adds what a node shows when its cleanup is confirmed, and returns the attempt. isAlive says that its agent has confirmed it.
+func (m *Machine) takeEvidence(a *apiv1.Attempt, node uint32, isAlive bool) *apiv1.Attempt {
+	h, index := holding(a, node)
+	if !diagnosis.IsOpen(a.Diagnosis) || index < 0 {
+		return a
+	}
+	m.dueForReview = append(m.dueForReview, state.PackAttempt(a.JobId, a.Number))
+	n := m.s.Node(node)
+	found := diagnosis.OfConditions(n, h.cpus, h.gpus)
+	if !isAlive {
+		found = diagnosis.NodeFailed(n, fmt.Sprintf("node %s went down", n.Spec.Name))
+	}
+	if found == nil {
+		return a
+	}
+	next := state.CopyAttempt(a)
+	next.Diagnosis, next.Revision = diagnosis.With(a.Diagnosis, found), m.rev
+	m.s.PutAttempt(next)
+	return next
+}
+
+// queueReviewOf notes a change of a node that may complete the evidence of its attempts.
+func (m *Machine) queueReviewOf(before, n *apiv1.Node) {
+	if m.s.Level() >= level.Diagnoses && (diagnosis.IsLost(n) || before.Untested && !n.Untested) {
+		m.dueForReview = append(m.dueForReview, n.Owners...)
+	}
+}
+
+// reviewDiagnoses runs at the end of a command, and makes the diagnoses whose evidence it has completed. Each may lead to another.
+func (m *Machine) reviewDiagnoses() {
+	for len(m.dueForReview)+len(m.endedGroups) > 0 {
+		m.openGroupDiagnoses()
+		due := m.dueForReview
+		m.dueForReview = nil
+		for _, key := range due {
+			m.diagnoseIfDue(m.s.Attempt(state.UnpackAttempt(key)), false)
+		}
+	}
+}
+
+// reviewAttempt is the leader's command about an attempt that waits for its nodes.
+func (m *Machine) reviewAttempt(c *logv1.ReviewAttempt) *logv1.Result {
+	a := m.s.Attempt(c.JobId, c.Attempt)
+	if a == nil || a.State == attemptEnded {
+		return txn.Refused(txn.Refuse("ATTEMPT_ENDED", txn.JobSubject(c.JobId), "attempt %d of job %d has ended on all its nodes", c.Attempt, c.JobId))
+	}
+	m.diagnoseIfDue(a, true)
+	m.recordUnfencedNodes(m.s.Attempt(c.JobId, c.Attempt), c.Unfenced)
+	return &logv1.Result{Attempt: a.Number}
+}
+
+// diagnoseIfDue makes the diagnoses of an attempt and its groups that no node can add to. Only the leader enforces deadlines, because
+// after an outage the nodes' reports may be on their way.
+func (m *Machine) diagnoseIfDue(a *apiv1.Attempt, enforcesDeadlines bool) {
+	isOverdue := func(d *apiv1.Diagnosis) bool { return enforcesDeadlines && !records.Later(d.Deadline, m.now()) }
+	if diagnosis.IsOpen(a.GetDiagnosis()) && (isOverdue(a.Diagnosis) || !m.awaitsEvidence(a)) {
+		m.concludeDiagnosis(a)
+	}
+	for _, id := range a.GetUndiagnosedSteps() {
+		step := m.s.Step(a.JobId, a.Number, id)
+		if diagnosis.IsOpen(step.Diagnosis) && (isOverdue(step.Diagnosis) || !m.awaitsChecks(step)) {
+			m.concludeGroupDiagnosis(step)
+		}
+	}
+}
+
+func (m *Machine) awaitsEvidence(a *apiv1.Attempt) bool {
+	return slices.ContainsFunc(a.Unaccounted, func(node uint32) bool { return m.isUnheard(a, node) && !diagnosis.IsLost(m.s.Node(node)) })
+}
+
+// isUnheard reports whether a node that has not confirmed its cleanup has a part in the diagnosis, and is not known to have failed.
+func (m *Machine) isUnheard(a *apiv1.Attempt, node uint32) bool {
+	hasLeft := slices.ContainsFunc(a.Leftovers, func(l *apiv1.Leftover) bool { return l.Node == node })
+	return !hasLeft && m.s.Node(node).Spec.Name != a.FaultNode
+}
+
+// concludeDiagnosis makes an open diagnosis with the evidence at hand, and carries it out.
+func (m *Machine) concludeDiagnosis(a *apiv1.Attempt) {
+	more := []*apiv1.Evidence{diagnosis.OfFirstFailure(&m.s.View, diagnosis.FailedStep(&m.s.View, a))}
+	if a.Diagnosis.Symptom == classHang { // Its tasks were killed, and whichever failed of that shows nothing.
+		more = nil
+	}
+	for _, node := range a.Unaccounted {
+		if m.isUnheard(a, node) {
+			more = append(more, diagnosis.OfUnheard(m.s.Node(node)))
+		}
+	}
+	c := diagnosis.OfAttempt(&m.s.View, a, diagnosis.With(a.Diagnosis, more...))
+	d := diagnosis.Diagnose(c)
+	m.closeDiagnosis(a, d)
+	job := m.s.Job(a.JobId)
+	switch {
+	case d.Remedy == apiv1.Diagnosis_REMEDY_REPLACE_SUSPECT:
+		m.avoidSuspect(job, d)
+	case d.Remedy == apiv1.Diagnosis_REMEDY_SKIP_CHECKPOINT:
+		ledger.SkipTo(m.tx(), job, c.Older)
+	case d.Action == actionHold:
+		ledger.Unskip(m.tx(), job, d.Streak.SkippedStep)
+	}
+	if d.Failure == classHardware {
+		m.chargeBlamedNodes(a, d)
+	}
+}
+
+// abandonDiagnosis closes an open diagnosis for a command that cancels or requeues the job, and returns the attempt.
+func (m *Machine) abandonDiagnosis(a *apiv1.Attempt) *apiv1.Attempt {
+	if !diagnosis.IsOpen(a.GetDiagnosis()) {
+		return a
+	}
+	m.closeDiagnosis(a, &apiv1.Diagnosis{
+		Symptom: a.Diagnosis.Symptom, Evidence: a.Diagnosis.Evidence, Failure: a.Failure, CauseMessage: a.EndSentence, Action: actionInPlace,
+		ActionMessage: "a command came before the evidence was complete", Streak: diagnosis.OfAttempt(&m.s.View, a, a.Diagnosis).Streak,
+	})
+	return m.s.Attempt(a.JobId, a.Number)
+}
+
+// closeDiagnosis stores a diagnosis in place of the open one, and with it what follows on the attempt.
+func (m *Machine) closeDiagnosis(a *apiv1.Attempt, d *apiv1.Diagnosis) {
+	job, f := m.s.Job(a.JobId), m.followDiagnosis(a, d)
+	next := state.CopyAttempt(a)
+	next.Failure, next.Revision = d.Failure, m.rev
+	if d.Failure == classHardware && (a.Failure != classHardware || len(d.BlamedNodes) > 0) {
+		next.EndSentence = d.CauseMessage
+	}
+	if d.Failure == classHardware && len(d.BlamedNodes) > 0 {
+		next.FaultNode = d.BlamedNodes[0]
+	}
+	e := ending{class: d.Failure, sentence: next.EndSentence, at: a.EndTime, exit: exit{job.Status.ExitCode, job.Status.ExitSignal}}
+	reason := m.recordOutcome(job, a, next, e, f)
+	m.s.PutAttempt(next)
+	totals.CountFailure(m.tx(), d.Failure)
+	m.dropKept(next, func(l *apiv1.Leftover) bool { return next.KeepUntil == nil || isBlamed(next, m.s.Node(l.Node)) })
+	m.changeJob(job, func(s *apiv1.JobStatus) { m.showOutcome(s, next, e, f, reason) })
+}
+
+func isBlamed(a *apiv1.Attempt, n *apiv1.Node) bool {
+	return slices.Contains(a.Diagnosis.GetBlamedNodes(), n.Spec.Name)
+}
+
+// chargeBlamedNodes charges the failed nodes that the end of the attempt has not. None is charged for an outage that took many.
+func (m *Machine) chargeBlamedNodes(a *apiv1.Attempt, d *apiv1.Diagnosis) {
+	followsOutage := m.s.Outage() != nil && isWithinFaultWindow(m.s.Outage().EndTime, m.now())
+	for _, e := range d.Evidence {
+		isCharged := e.Kind == apiv1.Evidence_KIND_CHECK_FAILED || e.Kind == apiv1.Evidence_KIND_NODE_FAILED && !followsOutage
+		if isCharged && e.Node != a.FaultNode && slices.Contains(d.BlamedNodes, e.Node) {
+			m.recordHardwareFault(m.s.NodeByName(e.Node).GetNumber(), a.JobId, e.Message)
+		}
+	}
+}
+
+// avoidSuspect keeps a job away from the node that it has blamed without proof. The node's history shows that, and nothing drains it.
+func (m *Machine) avoidSuspect(job *apiv1.Job, d *apiv1.Diagnosis) {
+	n := m.s.NodeByName(d.BlamedNodes[0])
+	if n == nil { // It was removed since.
+		return
+	}
+	m.changeNode(n, func(n *apiv1.Node) {
+		n.Faults = withFault(n.Faults, &apiv1.NodeFault{Time: m.now(), JobId: job.Id, Sentence: d.ActionMessage, Reported: true})
+	})
+	m.changeJob(job, func(s *apiv1.JobStatus) {
+		avoided := slices.DeleteFunc(slices.Clone(s.AvoidedNodes), func(old *apiv1.AvoidedNode) bool { return old.Node == n.Spec.Name })
+		avoided = append(avoided, &apiv1.AvoidedNode{Node: n.Spec.Name, Resumes: n.Resumes})
+		s.AvoidedNodes = avoided[max(0, len(avoided)-maxAvoidedNodes):]
+	})
+}
+
+// resumesFromProgress reports whether a starting attempt shows progress of the one before, which that one's diagnosis may not have known:
+// local checkpoints, or the last saves of a first node that died.
+func resumesFromProgress(v *View, a *apiv1.Attempt) bool {
+	if v.Level() < level.Diagnoses {
+		return showsProgress(v, a)
+	}
+	last, resume := lastStartedBefore(v, a), cmp.Or(a.LocalResume, a.Resume)
+	if skipped := v.Job(a.JobId).Status.Streak.GetSkippedStep(); last == nil || resume == nil || skipped > 0 && resume.Step <= skipped {
+		return false
+	}
+	return showsProgress(v, a) || resume.Attempt == last.Number && resume.Step > cmp.Or(last.LocalResume, last.Resume).GetStep()
+}

@@ -1,0 +1,196 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// This file collects the evidence about the failed step of a replica group, and carries out its diagnosis. The group's nodes are marked
+// untested, and give their evidence by running their failure checks. srun reads from the diagnosis whether to create the step again.
+
+const (
+	// leastGroupHangS is the agents' least timeout for several nodes, whose progress arrives once a minute.
+	leastGroupHangS = 150
+	// autoGroupHangS stands in for the automatic timeout, because only agents know the pauses between training steps.
+	autoGroupHangS = 600
+)
+
+// noteGroupLoss tells the steps of a group why a node leaves them.
+func (m *Machine) noteGroupLoss(a *apiv1.Attempt, node uint32, change *apiv1.NodeChange) {
+	if m.s.Level() < level.Diagnoses {
+		return
+	}
+	for _, step := range slices.Collect(m.s.AttemptSteps(a.JobId, a.Number)) {
+		isUndecided := !state.StepEnded(step.State) || diagnosis.IsOpen(step.Diagnosis)
+		if !isGroupStep(step) || !isUndecided || !slices.Contains(records.NodesOf(step.Placement), node) {
+			continue
+		}
+		d := cmp.Or(step.Diagnosis, &apiv1.Diagnosis{Symptom: classPreemption})
+		if change.Cause == causeFailed {
+			d = diagnosis.With(d, diagnosis.NodeFailed(m.s.Node(node), change.Message))
+			d.Symptom = classHardware
+		}
+		m.storeGroupDiagnosis(step, d)
+		m.dueForReview = append(m.dueForReview, state.PackAttempt(a.JobId, a.Number))
+	}
+}
+
+func (m *Machine) storeGroupDiagnosis(step *apiv1.Step, d *apiv1.Diagnosis) {
+	next := state.CopyStep(step)
+	next.Diagnosis, next.Revision = d, m.rev
+	m.s.PutStep(next)
+}
+
+// openGroupDiagnoses opens those of the steps that the command has ended.
+func (m *Machine) openGroupDiagnoses() {
+	ended := m.endedGroups
+	m.endedGroups = nil
+	for _, step := range ended {
+		a, class := m.s.Attempt(step.JobId, step.Attempt), classOf(step.State)
+		if class == apiv1.FailureClass_FAILURE_CLASS_OUT_OF_MEMORY {
+			class = classUserCode
+		}
+		if a.State != attemptRunning || class != classHardware && class != classUserCode {
+			continue
+		}
+		d := diagnosis.With(cmp.Or(step.Diagnosis, &apiv1.Diagnosis{Symptom: class}))
+		if d.Symptom == classUserCode {
+			d = diagnosis.With(d, diagnosis.OfFirstFailure(&m.s.View, step))
+		}
+		d.Deadline = diagnosis.Deadline(&m.s.View)
+		m.storeGroupDiagnosis(step, d)
+		m.changeAttempt(a, func(a *apiv1.Attempt) { a.UndiagnosedSteps = append(slices.Clone(a.UndiagnosedSteps), step.Id) })
+		m.dueForReview = append(m.dueForReview, state.PackAttempt(a.JobId, a.Number))
+		for _, n := range m.remainingNodesOf(step) {
+			if d.Symptom != classPreemption {
+				m.changeNode(n, func(n *apiv1.Node) { n.Untested = true })
+				m.s.Touch(n.Number)
+			}
+		}
+	}
+}
+
+func (m *Machine) changeAttempt(a *apiv1.Attempt, change func(*apiv1.Attempt)) *apiv1.Attempt {
+	next := state.CopyAttempt(a)
+	next.Revision = m.rev
+	change(next)
+	m.s.PutAttempt(next)
+	return next
+}
+
+// remainingNodesOf returns the nodes of a step that are still in its attempt.
+func (m *Machine) remainingNodesOf(step *apiv1.Step) (nodes []*apiv1.Node) {
+	a := m.s.Attempt(step.JobId, step.Attempt)
+	for _, number := range records.NodesOf(step.Placement) {
+		if _, index := holding(a, number); index >= 0 {
+			nodes = append(nodes, m.s.Node(number))
+		}
+	}
+	return nodes
+}
+
+func (m *Machine) awaitsChecks(step *apiv1.Step) bool {
+	return slices.ContainsFunc(m.remainingNodesOf(step), func(n *apiv1.Node) bool { return n.Untested && !diagnosis.IsLost(n) })
+}
+
+// concludeGroupDiagnosis makes an open diagnosis with the evidence at hand, and carries it out.
+func (m *Machine) concludeGroupDiagnosis(step *apiv1.Step) {
+	a := m.s.Attempt(step.JobId, step.Attempt)
+	var more []*apiv1.Evidence
+	for _, n := range m.remainingNodesOf(step) {
+		h, _ := holding(a, n.Number)
+		if n.Untested {
+			more = append(more, diagnosis.OfUnheard(n))
+		} else {
+			more = append(more, diagnosis.OfConditions(n, h.cpus, h.gpus))
+		}
+	}
+	d := diagnosis.Diagnose(diagnosis.OfGroup(&m.s.View, step, diagnosis.With(step.Diagnosis, more...)))
+	if d.Failure == classPreemption || d.Action != actionFail && d.Action != actionHold { // A group is never requeued.
+		d.Action = actionInPlace
+	}
+	m.storeGroupDiagnosis(step, d)
+	m.changeAttempt(a, func(a *apiv1.Attempt) {
+		a.UndiagnosedSteps = withoutNode(a.UndiagnosedSteps, step.Id)
+		if d.Action != actionInPlace {
+			stopped := &apiv1.StoppedGroup{Index: step.Spec.Group.Index, Message: d.ActionMessage + "; the last failure: " + d.CauseMessage}
+			a.StoppedGroups = append(withoutStoppedGroup(a.StoppedGroups, stopped.Index), stopped)
+		}
+	})
+	if d.Action != actionInPlace {
+		m.announceStoppedGroup(m.s.Attempt(a.JobId, a.Number))
+	}
+	for _, name := range d.BlamedNodes {
+		m.removeBlamedNode(m.s.Attempt(a.JobId, a.Number), m.s.NodeByName(name).GetNumber(), d)
+	}
+}
+
+func withoutStoppedGroup(groups []*apiv1.StoppedGroup, index uint32) []*apiv1.StoppedGroup {
+	return slices.DeleteFunc(slices.Clone(groups), func(g *apiv1.StoppedGroup) bool { return g.Index == index })
+}
+
+// removeBlamedNode takes a node out of a running attempt, unless it has left already.
+func (m *Machine) removeBlamedNode(a *apiv1.Attempt, node uint32, d *apiv1.Diagnosis) {
+	if _, index := holding(a, node); index < 0 || a.State != attemptRunning {
+		return
+	}
+	if d.Remedy != apiv1.Diagnosis_REMEDY_REPLACE_SUSPECT {
+		m.failNode(a, ending{class: classHardware, fault: node, sentence: d.CauseMessage})
+		return
+	}
+	m.avoidSuspect(m.s.Job(a.JobId), d)
+	switch {
+	case m.mayVacate(a, node):
+		m.vacate(a, node, &apiv1.NodeChange{Cause: causeReported, Message: d.ActionMessage})
+	case reportOn(a, node) == nil: // The leader moves the whole job once it has a replacement.
+		report := &apiv1.ReportedNode{Node: node, Message: d.ActionMessage}
+		m.changeMembership(a, func(members *apiv1.NodeMembership) { members.Reported = append(slices.Clone(members.Reported), report) })
+	}
+}
+
+// dropGroupDiagnoses forgets the open diagnoses of an attempt that is about to be stored as ended. Its own diagnosis takes their place.
+func (m *Machine) dropGroupDiagnoses(next *apiv1.Attempt) {
+	for _, id := range next.UndiagnosedSteps {
+		m.storeGroupDiagnosis(m.s.Step(next.JobId, next.Number, id), nil)
+	}
+	next.UndiagnosedSteps = nil
+}
+
+// noteGroupProgress records the progress of a node's group, and ends the groups that have shown none for too long before.
+func (m *Machine) noteGroupProgress(a *apiv1.Attempt, node uint32, trainingStep uint64) {
+	job := m.s.Job(a.JobId)
+	hang := job.Spec.Recovery.GetHang()
+	if m.s.Level() < level.Diagnoses || groupSizeOf(job) == 0 || hang == nil {
+		return
+	}
+	steps := slices.DeleteFunc(slices.Collect(m.s.LiveSteps(a.JobId, a.Number)), func(s *apiv1.Step) bool {
+		return !isGroupStep(s) || s.State != apiv1.StepState_STEP_STATE_RUNNING || s.Ending
+	})
+	own := slices.IndexFunc(steps, func(s *apiv1.Step) bool { return slices.Contains(s.Unreported, node) })
+	if own < 0 {
+		return
+	}
+	before := steps[own].Progress
+	next := state.CopyStep(steps[own])
+	if next.Progress, next.Revision = m.advanceProgress(before, trainingStep), m.rev; next.Progress == before {
+		return
+	}
+	m.s.PutStep(next)
+	// The comparison is with this group's previous report. After an outage or a suspension, the others' reports may be just behind this one.
+	limitS := int64(max(cmp.Or(hang.TimeoutS, max(hang.LeastTimeoutS, autoGroupHangS)), leastGroupHangS))
+	for _, other := range steps {
+		if before == nil || other.Progress == nil || before.LastTime.Seconds-other.Progress.LastTime.Seconds <= limitS {
+			continue
+		}
+		message := fmt.Sprintf("group %d showed no progress for %d s while group %d went on",
+			other.Spec.Group.Index, m.now().Seconds-other.Progress.LastTime.Seconds, next.Spec.Group.Index)
+		m.storeGroupDiagnosis(m.orderStepEnd(other, apiv1.StepState_STEP_STATE_FAILED, message), &apiv1.Diagnosis{Symptom: classHang})
+	}
+}

@@ -1,0 +1,141 @@
+package diagnosis
+
+import (
+	"cmp"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
+)
+
+// recentFailures is how many unexplained failures a node's failing first is remembered for. Over a longer time, sound nodes of a
+// small job would fail first twice by chance.
+const recentFailures = 4
+
+// OfAttempt returns the case of an attempt that has ended. found has its symptom and evidence.
+func OfAttempt(v *state.View, a *apiv1.Attempt, found *apiv1.Diagnosis) Case {
+	job := v.Job(a.JobId)
+	c := Case{
+		Spec: job.Spec, Settings: v.Settings(), Symptom: found.Symptom, Message: a.EndSentence, Evidence: found.Evidence,
+		Nodes: len(a.Placement.Epochs), HasStarted: a.StartTime != nil, Progress: progressOfAttempt(v, job, a),
+		History: historyOf(diagnosesOfAttempts(v, a)),
+	}
+	c.UsedTries = func(class apiv1.FailureClass) uint32 { return UsedTries(job.Status, class) }
+	c.Streak = cmp.Or(proto.CloneOf(job.Status.Streak), &apiv1.FailureStreak{})
+	c.Streak.Stalled = job.Status.StalledRestarts
+
+	candidates := checkpoint.Candidates(v.Ledger(job.Id), job.Spec.Checkpoint)
+	resumed := cmp.Or(a.LocalResume, a.Resume).GetStep()
+	c.SavedStep = a.LocalResume.GetStep()
+	if len(candidates) > 0 {
+		c.SavedStep = max(c.SavedStep, candidates[0].Step)
+	}
+	c.FailedToResume = resumed > 0 && resumed == c.SavedStep && a.Progress.GetStep() <= resumed
+	if i := slices.IndexFunc(candidates, func(e *apiv1.Checkpoint) bool { return e.Step < resumed && !e.WeightsOnly }); i >= 0 {
+		c.Older = candidates[i]
+	}
+	return c
+}
+
+func progressOfAttempt(v *state.View, job *apiv1.Job, a *apiv1.Attempt) Progress {
+	ledger, options := v.Ledger(job.Id), job.Spec.Checkpoint
+	maySaveUnseen := len(ledger)+len(options.GetDirectories()) == 0 || options.GetLocalDirMb() > 0
+	switch {
+	case a.StartTime == nil:
+		return NoProgress
+	case checkpoint.Advanced(ledger, a.Number):
+		return Saved
+	case maySaveUnseen && suspension.Ran(a, cmp.Or(a.FaultTime, a.EndTime).AsTime()).Milliseconds()/1000 >= int64(v.Settings().ProgressAfterS):
+		return RanLong
+	}
+	return NoProgress
+}
+
+// diagnosesOfAttempts returns those of a job's attempts before one, oldest first.
+func diagnosesOfAttempts(v *state.View, before *apiv1.Attempt) (past []*apiv1.Diagnosis) {
+	for a := range v.Attempts(before.JobId) {
+		if a.Number < before.Number && a.Diagnosis != nil {
+			past = append(past, a.Diagnosis)
+		}
+	}
+	return past
+}
+
+// historyOf takes diagnoses, oldest first. A hold clears all suspects: what has failed was not a node.
+func historyOf(past []*apiv1.Diagnosis) History {
+	h := History{Blamed: map[string]bool{}, FailedFirst: map[string]bool{}}
+	remembered, isInStreak := recentFailures, true
+	for _, d := range slices.Backward(past) {
+		for _, name := range d.BlamedNodes {
+			h.Blamed[name] = h.Blamed[name] || isInStreak
+		}
+		isInStreak = isInStreak && d.Streak.GetStalled()+d.Streak.GetExcused() > 0
+		if d.Action == hold || d.Action == fail {
+			remembered = 0
+		}
+		if remembered == 0 || !isProgramFailure(d.Failure) {
+			continue
+		}
+		remembered--
+		for _, e := range d.Evidence {
+			h.FailedFirst[e.Node] = h.FailedFirst[e.Node] || e.Kind == apiv1.Evidence_KIND_FAILED_FIRST
+		}
+	}
+	return h
+}
+
+// OfGroup returns the case of a replica group's step that has ended. found has its symptom and evidence.
+func OfGroup(v *state.View, step *apiv1.Step, found *apiv1.Diagnosis) Case {
+	job, group := v.Job(step.JobId), step.Spec.Group
+	c := Case{
+		Spec: job.Spec, Settings: v.Settings(), Symptom: found.Symptom, Message: step.EndSentence, Evidence: found.Evidence,
+		Nodes: len(step.Placement.Epochs), HasStarted: true, Progress: progressOfGroup(v, step, found.Symptom), IsGroup: true,
+	}
+	var own []*apiv1.Diagnosis
+	restarts, isUp := map[apiv1.FailureClass]uint32{}, map[uint32]bool{}
+	for other := range v.AttemptSteps(step.JobId, step.Attempt) {
+		otherGroup := other.Spec.GetGroup()
+		if otherGroup == nil || other.Id == step.Id {
+			continue
+		}
+		isUp[otherGroup.Index] = other.State == apiv1.StepState_STEP_STATE_COMPLETED || other.State == apiv1.StepState_STEP_STATE_RUNNING && !other.Ending
+		if other.Diagnosis.GetAction() == noAction {
+			continue
+		}
+		if other.Diagnosis.Failure != hardware { // The job's status counts those when it replaces a node.
+			restarts[other.Diagnosis.Failure]++
+		}
+		if otherGroup.Index == group.Index {
+			own = append(own, other.Diagnosis)
+		}
+	}
+	for index := range job.Status.NumNodes / job.Spec.Recovery.GetGroupSize() {
+		c.OthersRun = c.OthersRun || index != group.Index && isUp[index]
+	}
+	c.History = historyOf(own)
+	c.UsedTries = func(class apiv1.FailureClass) uint32 { return restarts[class] }
+	if group.Restarts > 0 && len(own) > 0 {
+		c.Streak = own[len(own)-1].Streak
+	}
+	return c
+}
+
+// progressOfGroup goes by time, because a group takes its state from the others. Their checkpoints show that the state is kept.
+func progressOfGroup(v *state.View, step *apiv1.Step, symptom apiv1.FailureClass) Progress {
+	until := step.EndTime
+	if symptom == hang && step.Progress != nil {
+		until = step.Progress.LastTime
+	}
+	if step.StartTime == nil || until.Seconds-step.StartTime.Seconds < int64(v.Settings().ProgressAfterS) {
+		return NoProgress
+	}
+	if slices.ContainsFunc(v.Ledger(step.JobId), func(e *apiv1.Checkpoint) bool { return records.Later(e.CommitTime, step.StartTime) }) {
+		return Saved
+	}
+	return RanLong
+}

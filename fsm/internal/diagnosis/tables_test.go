@@ -1,0 +1,119 @@
+package diagnosis
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+const (
+	nodeFailed  = apiv1.Evidence_KIND_NODE_FAILED
+	checkFailed = apiv1.Evidence_KIND_CHECK_FAILED
+	failedFirst = apiv1.Evidence_KIND_FAILED_FIRST
+)
+
+func on(kind apiv1.Evidence_Kind, nodes ...string) (found []*apiv1.Evidence) {
+	for _, node := range nodes {
+		found = append(found, &apiv1.Evidence{Kind: kind, Node: node, Message: "something"})
+	}
+	return found
+}
+
+func crashOf(spec *apiv1.JobSpec, evidence []*apiv1.Evidence) Case {
+	return Case{
+		Spec: spec, Settings: &apiv1.Settings{StalledTries: 3}, Symptom: userCode, Evidence: evidence, Nodes: 4, HasStarted: true,
+		History: History{UsedTries: func(apiv1.FailureClass) uint32 { return 0 }},
+	}
+}
+
+func requeued() *apiv1.JobSpec { return &apiv1.JobSpec{Requeue: true, AutomaticRecovery: true} }
+
+func autoResumed() *apiv1.JobSpec {
+	spec := requeued()
+	spec.Recovery = &apiv1.RecoveryPolicy{AutoResume: new(true)}
+	return spec
+}
+
+func summary(d *apiv1.Diagnosis) string {
+	text := fmt.Sprint(d.Failure, d.BlamedNodes, d.Action)
+	return strings.NewReplacer("FAILURE_CLASS_", "", "RECOVERY_ACTION_", "").Replace(text)
+}
+
+func TestEvidenceDecidesTheClassAndTheBlame(t *testing.T) {
+	for want, evidence := range map[string][]*apiv1.Evidence{
+		"USER_CODE [] FAIL":         on(failedFirst, "a"),
+		"HARDWARE [b] IN_PLACE":     append(on(failedFirst, "a"), on(checkFailed, "b")...),
+		"HARDWARE [a b c] IN_PLACE": on(nodeFailed, "a", "b", "c"),
+		"HARDWARE [] IN_PLACE":      on(checkFailed, "a", "b", "c"), // Most nodes: the check or something shared is broken.
+		"CONTROL_PLANE [] IN_PLACE": on(apiv1.Evidence_KIND_OUTAGE, ""),
+	} {
+		if got := summary(Diagnose(crashOf(requeued(), evidence))); got != want {
+			t.Errorf("%v: %s, want %s", evidence, got, want)
+		}
+	}
+}
+
+// failUntilHeld diagnoses failures in a row, and returns a letter for each: retry, blame, suspect, checkpoint, hold.
+func failUntilHeld(next func(failure int) Case) string {
+	var past []*apiv1.Diagnosis
+	var streak *apiv1.FailureStreak
+	var letters string
+	for len(past) < 100 {
+		c := next(len(past))
+		history := historyOf(past)
+		c.Blamed, c.FailedFirst, c.Streak = history.Blamed, history.FailedFirst, streak
+		d := Diagnose(c)
+		if d.Action == hold {
+			return letters + "h"
+		}
+		past, streak, letters = append(past, d), d.Streak, letters+string("rbsc"[d.Remedy])
+	}
+	return letters
+}
+
+func TestRestartsEscalateAndEndInAHold(t *testing.T) {
+	for name, c := range map[string]struct {
+		next func(int) Case
+		want string
+	}{
+		"a bug in any rank": {func(i int) Case { return crashOf(autoResumed(), on(failedFirst, fmt.Sprint(i))) }, "rrrh"},
+		"a bug in one rank": {func(i int) Case { return crashOf(autoResumed(), on(failedFirst, fmt.Sprint(i/2))) }, "rsrsh"},
+		"a bug in the loader": {func(i int) Case {
+			c := crashOf(autoResumed(), on(failedFirst, fmt.Sprint(i)))
+			c.SavedStep, c.FailedToResume, c.Older = 200, true, &apiv1.Checkpoint{Step: 100}
+			return c
+		}, "rrch"},
+		"a node that returns and dies again": {func(int) Case { return crashOf(requeued(), on(nodeFailed, "a")) }, "bbbbh"},
+		"a job that brings its nodes down": {
+			func(i int) Case { return crashOf(requeued(), on(nodeFailed, fmt.Sprint(i))) }, strings.Repeat("b", maxExcused+3) + "h",
+		},
+		"a late bug without checkpoints": {func(i int) Case {
+			c := crashOf(autoResumed(), on(failedFirst, fmt.Sprint(i)))
+			c.Progress = RanLong
+			return c
+		}, strings.Repeat("r", maxUnsavedRuns) + "h"},
+		"crashes between checkpoints": {func(i int) Case {
+			c := crashOf(autoResumed(), on(failedFirst, fmt.Sprint(i)))
+			c.Progress = Saved
+			return c
+		}, strings.Repeat("r", 100)},
+	} {
+		if got := failUntilHeld(c.next); got != c.want {
+			t.Errorf("%s: %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestAGroupStaysDownOnlyWhileAnotherRuns(t *testing.T) {
+	c := crashOf(autoResumed(), on(failedFirst, "a"))
+	c.IsGroup, c.OthersRun, c.Streak = true, true, &apiv1.FailureStreak{Stalled: 3}
+	if d := Diagnose(c); d.Action != hold {
+		t.Errorf("beside another group: %v", d)
+	}
+	c.OthersRun, c.Streak = false, nil
+	if d := Diagnose(c); d.Remedy != apiv1.Diagnosis_REMEDY_END_ALL_GROUPS {
+		t.Errorf("as the last group: %v", d)
+	}
+}

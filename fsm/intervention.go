@@ -1,0 +1,73 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/muster-hpc/muster/fsm/internal/notify"
+	"github.com/muster-hpc/muster/fsm/level"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// JobStatus.intervention is the one place that says why a job waits for a person. Mail, events, metrics and commands all read it.
+
+const (
+	interventionHeld        = apiv1.Intervention_KIND_HELD
+	interventionUnfenced    = apiv1.Intervention_KIND_UNFENCED_NODES
+	interventionTooFewNodes = apiv1.Intervention_KIND_TOO_FEW_NODES
+)
+
+// noteHeldByMuster is for a status that has just been held, with the reason and the remedy in its sentence.
+func (m *Machine) noteHeldByMuster(s *apiv1.JobStatus) {
+	if m.s.Level() >= level.Interventions {
+		s.Intervention = &apiv1.Intervention{Kind: interventionHeld, Message: s.Sentence, Time: m.now()}
+		s.AvoidedNodes = nil // Other nodes have not helped.
+	}
+}
+
+// followIntervention keeps the intervention in step with a changed status.
+func (m *Machine) followIntervention(s *apiv1.JobStatus) {
+	if m.s.Level() < level.Interventions {
+		return
+	}
+	lacksNodes := s.State == jobPending && s.Restarts > 0 && s.Reason == apiv1.WaitReason_WAIT_REASON_REQ_NODE_NOT_AVAIL
+	switch kind := s.Intervention.GetKind(); {
+	case kind == interventionHeld && s.Held == 0, kind == interventionTooFewNodes && !lacksNodes:
+		s.Intervention = nil
+	case kind == interventionHeld:
+		s.Sentence = s.Intervention.Message
+		if s.Reason == apiv1.WaitReason_WAIT_REASON_JOB_HELD_USER {
+			s.Reason = apiv1.WaitReason_WAIT_REASON_JOB_HELD_RECOVERY
+		}
+	case s.Intervention == nil && lacksNodes:
+		message := "cannot restart: " + s.Sentence + "; repair or resume nodes (sinfo -R lists them)"
+		s.Intervention = &apiv1.Intervention{Kind: interventionTooFewNodes, Message: message, Time: m.now()}
+	}
+}
+
+// recordUnfencedNodes records for which nodes an attempt needs proof that its tasks have ended there.
+func (m *Machine) recordUnfencedNodes(a *apiv1.Attempt, nodes []uint32) {
+	job := m.s.Job(a.JobId)
+	old, isOpen := job.Status.Intervention, setOf(a.Unaccounted)
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n uint32) bool { return !isOpen[n] })
+	isAboutOther := old != nil && (old.Kind != interventionUnfenced || old.Attempt != a.Number)
+	if isAboutOther || slices.Equal(old.GetNodes(), nodes) {
+		return
+	}
+	m.changeJob(job, func(s *apiv1.JobStatus) {
+		if s.Intervention = nil; len(nodes) == 0 {
+			return
+		}
+		names := m.foldNames(nodes)
+		s.Intervention = &apiv1.Intervention{
+			Kind: interventionUnfenced, Time: m.now(), Attempt: a.Number, Nodes: nodes,
+			Message: fmt.Sprintf("waits for proof that its tasks on %s have ended; reboot the nodes, or power them off and run: "+
+				"muster nodes fenced %s --reason TEXT", names, names),
+		}
+	})
+}
+
+// announceStoppedGroup tells of the group that an attempt has stopped last.
+func (m *Machine) announceStoppedGroup(a *apiv1.Attempt) {
+	notify.GroupStopped(m.tx(), m.s.Job(a.JobId), a.StoppedGroups[len(a.StoppedGroups)-1])
+}
