@@ -4,13 +4,15 @@ import "slices"
 
 // Extension asks for further nodes for a running job. Job.TimeLimitS is the time that the job has left.
 type Extension struct {
-	// Replacement describes the job. The nodes in Leave are replaced ahead of the queue: by spares, by free nodes, or else by
-	// preemption, if Job.PreemptS allows it.
+	// Replacement describes the job. The nodes in Leave are replaced in that order, ahead of the queue: by spares, by free nodes, or
+	// else by preemption, if Job.PreemptS allows it.
 	Replacement
 	// Vacated are those of Leave that hold nothing of the job any more. One that works again may replace itself.
 	Vacated []NodeID
 	// Add is the number of spares to add. They come from behind the queue, and so delay no backfill reservation.
 	Add int
+	// Refills is set if they replace spares that the job has lost. Those come ahead of the queue.
+	Refills bool
 }
 
 // Extended is the answer to an Extension.
@@ -47,7 +49,11 @@ func (e *extender) replaceNodes() {
 		}
 		var replaced []NodeID
 		var replacements, unreplaced []Group
-		for _, gap := range gapsOf(shares, request.Leave) {
+		gaps := gapsOf(shares, request.Leave)
+		slices.SortFunc(gaps, func(a, b int) int {
+			return slices.Index(request.Leave, shares[a].Nodes[0]) - slices.Index(request.Leave, shares[b].Nodes[0])
+		})
+		for _, gap := range gaps {
 			lost := &shares[gap]
 			g, ok := rep.replace(lost)
 			if !ok && slices.Contains(request.Vacated, lost.Nodes[0]) {
@@ -67,14 +73,18 @@ func (e *extender) replaceNodes() {
 	}
 }
 
-// addSpares runs after the queue.
-func (e *extender) addSpares() {
+// addSpares serves either the refills, which come before the queue, or the other requests, which come after it.
+func (e *extender) addSpares(refills bool) {
 	for i := range e.requests {
 		request := &e.requests[i]
-		if request.Add == 0 || len(request.Leave) > 0 {
+		if request.Add == 0 || len(request.Leave) > 0 || request.Refills != refills {
 			continue
 		}
-		rep, shares := e.newReplacer(request, &query{place: endOfQueue})
+		q := &query{place: endOfQueue}
+		if refills {
+			q = &query{restarting: true}
+		}
+		rep, shares := e.newReplacer(request, q)
 		if rep == nil || rep.shape.part.closed {
 			continue
 		}

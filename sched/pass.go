@@ -73,12 +73,15 @@ func (p *pass) run() *Decisions {
 	p.restarter.secureQuotas()
 	p.restarter.restartPreemptors()
 	p.extender.replaceNodes()
+	if len(p.view.keeping) == 0 { // A job that waits to restart needs a free node more than another needs a spare.
+		p.extender.addSpares(true)
+	}
 	if !p.limits.OnlyKeepers {
 		p.decisions.Complete = p.walkQueue()
 	}
 	p.restarter.restartUpTo(endOfQueue)
 	if p.decisions.Complete {
-		p.extender.addSpares()
+		p.extender.addSpares(false)
 	}
 	p.boots.finish(p.order.stoppedAt())
 

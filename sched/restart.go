@@ -34,6 +34,8 @@ type Keep struct {
 	Elastic bool
 	// Shrinks is set if the job has given up nodes on purpose. It then takes no free node in their place.
 	Shrinks bool
+	// Undecided is set while the failure is being diagnosed. The job gets replacements, but is not placed.
+	Undecided bool
 }
 
 // released returns the nodes that the job has lost, and that have confirmed cleanup.
@@ -54,7 +56,7 @@ func sameKeep(a, b *Keep) bool {
 		return a == b
 	}
 	return a.Partition == b.Partition && a.Proven == b.Proven && a.Fault == b.Fault && a.Until == b.Until && a.Counted == b.Counted &&
-		a.Elastic == b.Elastic && a.Shrinks == b.Shrinks &&
+		a.Elastic == b.Elastic && a.Shrinks == b.Shrinks && a.Undecided == b.Undecided &&
 		slices.Equal(a.Kept, b.Kept) && slices.Equal(a.Ending, b.Ending) &&
 		slices.EqualFunc(a.Groups, b.Groups, sameGroup) && slices.EqualFunc(a.Spares, b.Spares, sameGroup)
 }
@@ -149,6 +151,9 @@ func (r *restarter) restart(q *query) Reason {
 		return r.quotas.await(q, short, kept)
 	}
 	shares, lost := fillGaps(rep, shares, gaps, keep)
+	if keep.Undecided {
+		return j.shownOr(Cleaning)
+	}
 	if slices.ContainsFunc(lost, func(g Group) bool { return kept == 0 || rep.isRequired(&g) }) {
 		return r.release(j) // Keeping nodes does not help: the job queues like others, ahead of them.
 	}

@@ -96,13 +96,15 @@ func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 	}
 	defer monitoring.Close()
 	var raftPeers raftPeerCheck
+	var c *controller // Nothing is proposed before it serves.
 	member, err := replica.Open(replica.Config{Dir: o.dir, Name: o.name, RaftListen: o.raft, RaftAdvertise: o.raftAdvertise,
-		TLS: identity.RaftTLS(), CheckPeer: raftPeers.check, Profile: o.timing, Observer: monitoring.observer, Log: log}, fsm.New())
+		TLS: identity.RaftTLS(), CheckPeer: raftPeers.check, Profile: o.timing, Observer: monitoring.observer, Log: log,
+		AwaitTime: func(ctx context.Context) { c.control.AwaitTime(ctx) }}, fsm.New())
 	if err != nil {
 		return err
 	}
 	log = jobtrace.WithTraceIDs(log, findTraceIn(member))
-	c := &controller{options: o, log: log, tracer: tracer, member: member, monitoring: monitoring}
+	c = &controller{options: o, log: log, tracer: tracer, member: member, monitoring: monitoring}
 	c.consolePort = consoleport.Open(o.console, o.listen, o.advertise, log)
 	c.history = archive.New(o.dir, member, log)
 	c.former, c.formerErr = readMarker(o.dir)

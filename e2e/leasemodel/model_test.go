@@ -20,7 +20,7 @@ const (
 const commandTimeout = 3 * time.Minute
 
 func TestProtocolIsSafe(t *testing.T) {
-	for _, scenario := range []string{"PARTITION", "LEADERS", "REBOOT", "REPLACE", "POOL", "UPGRADE", "OUTAGE"} {
+	for _, scenario := range []string{"PARTITION", "LEADERS", "REBOOT", "REPLACE", "POOL", "UPGRADE", "OUTAGE", "MASS_OUTAGE", "DRIFT"} {
 		t.Run(scenario, func(t *testing.T) {
 			found := search(t, "-O1", "SCENARIO_"+scenario)
 			if !found.isCompleteAndClean() {
@@ -39,6 +39,8 @@ func TestModelIsNotVacuous(t *testing.T) {
 		{"REPLACE", "FENCES"},
 		{"POOL", "FENCES"},
 		{"UPGRADE", "FENCES"},
+		{"MASS_OUTAGE", "FENCES"},
+		{"DRIFT", "FENCES"},
 		{"OUTAGE", "SURVIVES"},
 	} {
 		t.Run(c.scenario+"/"+c.goal, func(t *testing.T) {
@@ -76,6 +78,8 @@ func TestPlantedFlawsAreFound(t *testing.T) {
 		{"UPGRADE", "OLD_AGENT_ALWAYS_GETS_THRESHOLD", cleanupIsSafe},
 		{"UPGRADE", "DOWNGRADE_NOT_WAITED_OUT", cleanupIsSafe},
 		{"UPGRADE", "SAVED_LIST_OUTLIVES_DOWNGRADE", cleanupIsSafe},
+		{"DRIFT", "NO_DRIFT_MARGIN", cleanupIsSafe},
+		{"DRIFT", "EXTENSION_WITHOUT_MARGIN", cleanupIsSafe},
 		{"OUTAGE", "NO_HEAD_START", nodeSurvives},
 	} {
 		t.Run(c.flaw, func(t *testing.T) {

@@ -192,6 +192,12 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 		return nil, &RefusedError{Detail: &apiv1.ErrorDetail{Reason: "JOB_UNKNOWN", Subject: fmt.Sprintf("job %d", q.JobId),
 			Sentence: fmt.Sprintf("job %d does not exist", q.JobId)}}
 	}
+	if needed := job.Status.Intervention; needed != nil && needed.Kind != apiv1.Intervention_KIND_TOO_FEW_NODES && !mirror.IsSetAside(job) {
+		return &apiv1.ExplainJobResponse{Sentence: needed.Message, Reason: job.Status.Reason}, nil
+	}
+	if last := a.v.Attempt(job.Id, job.Status.Attempt); job.Status.Completing && len(last.GetUnaccounted()) > 0 {
+		return &apiv1.ExplainJobResponse{Sentence: describeCleanup(a.v, last), Reason: job.Status.Reason}, nil
+	}
 	if suspension.Holds(job.Status.Suspension) {
 		return &apiv1.ExplainJobResponse{Sentence: "it is " + job.Status.Sentence}, nil
 	}
@@ -228,6 +234,7 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 	if !helps[f.Reason.Code] && f.Reason.Code != sched.InReservation {
 		return answer, nil // It does not wait for nodes.
 	}
+	answer.Sentence = cmp.Or(job.Status.Intervention.GetMessage(), answer.Sentence)
 	for _, o := range view.Obstacles(a.now, id, d.ExpectedStarts()) {
 		answer.Groups = append(answer.Groups, a.group(&o))
 	}
@@ -238,6 +245,18 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 		answer.Remedies = append(answer.Remedies, &apiv1.Remedy{Sentence: r.Sentence, Options: r.Options, StartTime: moment(r.Start)})
 	}
 	return answer, nil
+}
+
+func describeCleanup(v *fsm.View, a *apiv1.Attempt) string {
+	nodes := make([]sched.NodeID, len(a.Unaccounted))
+	for i, number := range a.Unaccounted {
+		nodes[i] = sched.NodeID(number)
+	}
+	awaited := "confirm that its tasks have ended"
+	if a.Diagnosis.GetDeadline() != nil {
+		awaited += ", and to run their failure checks"
+	}
+	return fmt.Sprintf("attempt %d has ended, and waits for %s to %s", a.Number, foldNodes(v, nodes), awaited)
 }
 
 // overBudget says so, to follow on a sentence, if only its budget keeps others from making way for a job.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/muster-hpc/muster/fsm/replica"
@@ -21,13 +22,38 @@ func (c *Control) ConfirmTime(ctx context.Context) {
 	wake.Supervise(c.ReportPanics(ctx), "clock", func(ctx context.Context) {
 		for pause := time.Duration(0); wake.Sleep(ctx, pause); {
 			pause = confirmRetry
-			began := time.Now()
-			if confirmed, ok := c.findTime(ctx); ok {
-				clustertime.Observe(confirmed, time.Since(began), c.cfg.Replica.View().StateTime())
+			if c.confirmTimeOnce(ctx) {
 				pause = confirmEvery
 			}
 		}
 	})
+}
+
+// timeVotes is what this process knows of the votes on the time.
+type timeVotes struct {
+	// hasResult is set once a vote has given a time, and hadMajority once a majority has agreed on one.
+	hasResult, hadMajority atomic.Bool
+	beforeFirstProposal    sync.Once
+}
+
+// AwaitTime holds a vote on the time if this process has none behind it. It precedes the first proposal, because the state's time never
+// goes back: one command that is stamped hours ahead would stop it for hours.
+func (c *Control) AwaitTime(ctx context.Context) {
+	c.timeVotes.beforeFirstProposal.Do(func() {
+		if !c.timeVotes.hasResult.Load() {
+			c.confirmTimeOnce(context.WithoutCancel(ctx))
+		}
+	})
+}
+
+func (c *Control) confirmTimeOnce(ctx context.Context) bool {
+	began := time.Now()
+	confirmed, ok := c.findTime(ctx)
+	if ok {
+		clustertime.Observe(confirmed, time.Since(began), c.cfg.Replica.View().StateTime())
+		c.timeVotes.hasResult.Store(true)
+	}
+	return ok
 }
 
 func (c *Control) findTime(ctx context.Context) (time.Time, bool) {
@@ -51,15 +77,15 @@ func (c *Control) findTime(ctx context.Context) (time.Time, bool) {
 		})
 	}
 	group.Wait()
-	return voteOnTime(slices.DeleteFunc(clocks, time.Time.IsZero), len(voters), clustertime.Now())
+	return c.timeVotes.count(slices.DeleteFunc(clocks, time.Time.IsZero), len(voters), clustertime.Now(), c.cfg.Replica.View().StateTime())
 }
 
-// voteOnTime returns the time that the wall clocks of a majority of the voters show. Among clocks that disagree, the held time stands
-// if one of them shows it.
-func voteOnTime(clocks []time.Time, voters int, held time.Time) (time.Time, bool) {
-	countVotes := func(t time.Time) (votes int) {
+// count returns the time that the wall clocks of a majority of the voters show. Among clocks that disagree, the held time stands if a
+// majority once agreed and one clock still shows it. Otherwise the earliest wins that is not behind the state: time can be set forward.
+func (t *timeVotes) count(clocks []time.Time, voters int, held, stateTime time.Time) (time.Time, bool) {
+	countVotes := func(at time.Time) (votes int) {
 		for _, clock := range clocks {
-			if clock.Sub(t).Abs() <= clustertime.Tolerance {
+			if clock.Sub(at).Abs() <= clustertime.Tolerance {
 				votes++
 			}
 		}
@@ -67,8 +93,13 @@ func voteOnTime(clocks []time.Time, voters int, held time.Time) (time.Time, bool
 	}
 	for _, clock := range clocks {
 		if 2*countVotes(clock) > voters {
+			t.hadMajority.Store(true)
 			return clock, true
 		}
+	}
+	possible := slices.DeleteFunc(slices.Clone(clocks), func(clock time.Time) bool { return stateTime.Sub(clock) > clustertime.Tolerance })
+	if !t.hadMajority.Load() && len(clocks) > 1 && len(possible) > 0 {
+		return slices.MinFunc(possible, time.Time.Compare), true
 	}
 	return held, len(clocks) > 1 && countVotes(held) > 0
 }

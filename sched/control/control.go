@@ -117,6 +117,8 @@ type Control struct {
 	fit     fit.Checker
 	standby standby
 	panics  panics
+
+	timeVotes timeVotes
 }
 
 // New returns a Control that does not lead yet. It starts nothing.

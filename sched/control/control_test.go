@@ -350,7 +350,7 @@ func TestLostNodesCountWhileNobodyProvedThemDead(t *testing.T) {
 		}
 		r.must(&logv1.Command{Principal: root, Op: &logv1.Command_UpdateNodes{UpdateNodes: &logv1.UpdateNodes{Request: &apiv1.UpdateNodesRequest{
 			Names: []string{"n1"}, Change: &apiv1.UpdateNodesRequest_Down{Down: true}, Reason: "burnt"}}}})
-		r.eventually(16*time.Second, "n2 lost a lease and a window after n1 is asserted dead", r.down("n2"))
+		r.eventually(18*time.Second, "n2 lost a lease, a window and the margin after n1 is asserted dead", r.down("n2"))
 	})
 }
 

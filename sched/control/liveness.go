@@ -169,7 +169,8 @@ func describeMassOutage(v *fsm.View, survey liveness.Survey) string {
 		return ""
 	}
 	return fmt.Sprintf("%d of %d nodes are not responding or not confirming their leases, above the limit of %d: no node is declared lost until they "+
-		"return, or an operator powers them off and confirms it (muster nodes fenced NODES --reason …)", survey.Overdue, v.PoweredNodeCount(), survey.Limit)
+		"return, their witnesses confirm the deaths (after 2 minutes by default), or an operator powers them off and confirms it "+
+		"(muster nodes fenced NODES --reason …)", survey.Overdue, v.PoweredNodeCount(), survey.Limit)
 }
 
 func describeUnconfirmed(names []string) string {

@@ -46,16 +46,16 @@ func TestARestartWaitsForOneCallOfThePowerFence(t *testing.T) {
 	}{
 		{name: "fast fence", nodes: 2, fence: succeedsAfter(time.Second), isOff: true, within: 14 * time.Second},
 		{name: "slow fence", nodes: 2, fence: succeedsAfter(20 * time.Second), isOff: true, within: 33 * time.Second},
-		{name: "single node", nodes: 1, fence: succeedsAfter(time.Second), isOff: true, within: 18 * time.Second},
+		{name: "single node", nodes: 1, fence: succeedsAfter(time.Second), isOff: true, within: 20 * time.Second},
 		{name: "preparing neighbour", nodes: 2, neighbour: withoutRequeue, isPreparing: true, fence: succeedsAfter(time.Second), isOff: true, within: 14 * time.Second},
-		{name: "self-fencing neighbour", nodes: 2, neighbour: halfOf(1), fence: succeedsAfter(time.Second), isOff: true, within: 18 * time.Second},
-		{name: "neighbour without requeue", nodes: 2, neighbour: withoutRequeue, fence: succeedsAfter(0), within: 16 * time.Second},
-		{name: "failing fence", nodes: 2, fence: fails, within: 16 * time.Second},
+		{name: "self-fencing neighbour", nodes: 2, neighbour: halfOf(1), fence: succeedsAfter(time.Second), isOff: true, within: 20 * time.Second},
+		{name: "neighbour without requeue", nodes: 2, neighbour: withoutRequeue, fence: succeedsAfter(0), within: 18 * time.Second},
+		{name: "failing fence", nodes: 2, fence: fails, within: 18 * time.Second},
 		{name: "hanging fence", nodes: 2, fence: succeedsAfter(time.Hour), within: 13*time.Second + timeout},
 		{name: "fence that outlasts its timeout", nodes: 2, fence: func(context.Context) error {
 			time.Sleep(3 * timeout)
 			return errors.New("too late")
-		}, within: 16*time.Second + timeout},
+		}, within: 18*time.Second + timeout},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

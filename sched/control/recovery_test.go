@@ -119,7 +119,7 @@ func TestALeaderThatDiesAtAnyStepOfARecoveryLeavesExactlyOneNewAttempt(t *testin
 	points, took := lose(t, 0, Faults{})
 	t.Logf("%v after the last sign of life, by way of %v", took, points)
 	// Lease and window from the last grant, which may have been a third of a lease old.
-	if took > 17*time.Second {
+	if took > 19*time.Second {
 		t.Errorf("it took %v", took)
 	}
 	for _, want := range []string{"SuspectNode", "EndAttempt", "LoseNode", "FenceNode", "Place", "StartAttempt"} {
@@ -129,7 +129,7 @@ func TestALeaderThatDiesAtAnyStepOfARecoveryLeavesExactlyOneNewAttempt(t *testin
 	}
 	for at := range int32(len(points)) {
 		// The next leader gives every node a fresh lease, so it waits for one lease and one window at most.
-		if _, took := lose(t, at+1, Faults{}); took > 17*time.Second {
+		if _, took := lose(t, at+1, Faults{}); took > 19*time.Second {
 			t.Errorf("killed at %s: it took %v", points[at], took)
 		}
 	}
@@ -164,7 +164,7 @@ func TestANodeThatItsPeersReachEndsNothingEarly(t *testing.T) {
 				}
 				return
 			}
-			if took := r.eventually(17*time.Second, "it ends", ended); took < 12*time.Second { // The last grant is up to 3 s old.
+			if took := r.eventually(19*time.Second, "it ends", ended); took < 12*time.Second { // The last grant is up to 3 s old.
 				t.Errorf("ended after %v", took)
 			}
 			r.eventually(5*time.Second, "again", func() bool { return r.job(id).Status.Attempt == 2 && r.running(id)() })

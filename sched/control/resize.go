@@ -69,8 +69,9 @@ func (r *resizer) isDue(m *mirror.Mirror, at time.Time) bool {
 func (r *resizer) beginPass(v *fsm.View, m *mirror.Mirror, at time.Time) {
 	looks := !at.Before(r.nextLook)
 	if looks {
-		r.nextLook = at.Add(resizeEvery)
+		r.nextLook = at.Add(resizeEvery).Truncate(time.Millisecond) // as the planner's time, or the planner would spin until that has caught up
 	}
+	mayHaveFreedNodes := m.ResizeChanges() != r.changes
 	r.jobs, r.changes = nil, m.ResizeChanges()
 	var extensions []sched.Extension
 	for _, id := range m.Resizable() {
@@ -80,7 +81,7 @@ func (r *resizer) beginPass(v *fsm.View, m *mirror.Mirror, at time.Time) {
 		}
 		r.jobs = append(r.jobs, j)
 		missing := 0
-		if looks && !m.IsPartial() {
+		if (looks || mayHaveFreedNodes && j.refillsSpares()) && !m.IsPartial() {
 			missing = j.missingSpares()
 		}
 		if len(j.leaving) > 0 || missing > 0 {
@@ -194,14 +195,19 @@ func (j *runningJob) extraSpares(size int) int {
 }
 
 func (j *runningJob) missingSpares() int {
-	if growth := j.growth(); growth > 0 || j.replacesInPlace {
+	if growth := j.growth(); growth > 0 || j.replacesInPlace || j.refillsSpares() {
 		return max(0, growth-j.extraSpares(j.size()+growth))
 	}
 	return 0
 }
 
+// refillsSpares reports whether the job only wants lost spares back. One that is about to be stopped has no use for them.
+func (j *runningJob) refillsSpares() bool {
+	return j.view.Level() >= level.GroupRepairs && j.growth() == 0 && fsm.NoticeOf(j.attempt) == nil
+}
+
 func (j *runningJob) extension(m *mirror.Mirror, add int) sched.Extension {
-	e := sched.Extension{Replacement: *mirror.Replacement(j.view, j.job, j.attempt), Add: add}
+	e := sched.Extension{Replacement: *mirror.Replacement(j.view, j.job, j.attempt), Add: add, Refills: j.refillsSpares()}
 	e.Leave, e.Vacated = j.leaving, vacatedNodes(j.attempt)
 	if fsm.Waits(j.view, j.job.Id) {
 		m.SetRightToPreempt(j.job, &e.Job)

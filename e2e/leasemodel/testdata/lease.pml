@@ -15,6 +15,18 @@
 #define DEADLINE  2 /* a lease and a fence window */
 #define EXTENSION 3
 
+/* With DRIFT, the node's clock may lose one tick in any extension. The leader and the witnesses then wait a tick longer. */
+#ifdef FLAW_NO_DRIFT_MARGIN
+#define CONFIRM_AFTER DEADLINE
+#else
+#define CONFIRM_AFTER (DEADLINE + DRIFT)
+#endif
+#ifdef FLAW_EXTENSION_WITHOUT_MARGIN
+#define RECORDED EXTENSION
+#else
+#define RECORDED (EXTENSION + DRIFT)
+#endif
+
 #define MAX(a, b)        ((a) > (b) -> (a) : (b))
 #define COUNT_DOWN(left) left = ((left) > 0 -> (left) - 1 : 0)
 
@@ -47,6 +59,7 @@ bool isConfirmed;             /* Extender.confirmed */
 byte ownExtension;            /* the end of its own extensions in its register */
 bool isOldAgent = STARTS_OLD;
 bool hasJoined = true;
+byte steadyFor;               /* until its clock can lose another tick */
 
 /* Its request for an extension (witness.Round). */
 byte roundLeft;               /* the deadline that the round would give; 0 if there is no round */
@@ -74,7 +87,7 @@ byte unjoined;                /* the instance in the state is over */
 /* ---- A controller's memory of its term (liveness.Tracker) ---- */
 
 typedef Tracker {
-	byte granted = DEADLINE;  /* until the node is Expired */
+	byte granted = CONFIRM_AFTER;  /* until the node is Expired */
 	byte report;              /* of the newest Sync */
 	byte oldAgentWait;        /* until an extension from before the downgrade has ended */
 	byte outageHold;          /* lastOverLimit */
@@ -143,9 +156,9 @@ active [WITNESSES] proctype Witness() {
 	do
 	:: d_step { /* Register.Extend */
 		HAS(roundMembers, W) && !HAS(agreed, W) && MAY_AGREE ->
-		recorded[W] = EXTENSION;
+		recorded[W] = RECORDED;
 #ifndef FLAW_RESTART_FORGETS
-		onDisk[W] = EXTENSION;
+		onDisk[W] = RECORDED;
 #endif
 		ADD(agreed, W);
 		for (i : 0 .. CONTROLLERS - 1) { tracker[i].quiet = tracker[i].quiet & ~(tracker[i].asked & BIT(W)) }
@@ -221,7 +234,8 @@ active [WITNESSES] proctype Witness() {
 #ifdef FLAW_NO_OUTAGE_LIMIT
 #define MAY_SURVEY (T.granted <= WINDOW)
 #else
-#define MAY_SURVEY (T.granted <= WINDOW && T.outageHold == 0) /* from the time at which the node is Silent */
+/* From the time at which the node is Silent. Above the limit only a node that cannot be polling is examined, here without a pause. */
+#define MAY_SURVEY (T.granted <= WINDOW && (T.outageHold == 0 || !MAY_POLL))
 #endif
 
 #ifdef FLAW_REBOOTED_WITNESS_BELIEVED
@@ -294,7 +308,7 @@ active [CONTROLLERS] proctype Controller() {
 	:: d_step { /* Tracker.Hear */
 		sync == SENT ->
 		sync = (CONTROLLERS > 1 -> HEARD : COMMITTED); /* the commit can only fail if there is another leader */
-		heardBy = ME; heardLeft = DEADLINE;
+		heardBy = ME; heardLeft = CONFIRM_AFTER;
 		T.oldAgentWait = (!IS_OLD(syncReport) -> 0 : (IS_OLD(T.report) -> T.oldAgentWait : EXTENSION));
 		T.report = syncReport; syncReport = NO_REPORT;
 		printf("controller %d hears the Sync\n", ME)
@@ -334,7 +348,7 @@ active [CONTROLLERS] proctype Controller() {
 		leader != ME ->
 		leader = ME; discardInquiry(T);
 #ifndef FLAW_NEW_LEADER_DOES_NOT_WAIT
-		T.granted = DEADLINE;
+		T.granted = CONFIRM_AFTER;
 #endif
 		if
 		:: heardBy == ME && sync == HEARD -> endSync() /* the call fails with its term */
@@ -343,6 +357,9 @@ active [CONTROLLERS] proctype Controller() {
 		fi;
 		printf("controller %d begins a term\n", ME)
 	}
+#endif
+#ifdef SCENARIO_MASS_OUTAGE
+	:: d_step { T.outageHold == 0 -> T.outageHold = DEADLINE; printf("more nodes are overdue than the limit allows\n") }
 #endif
 #if SETS > 1 /* Tracker.PlanWitnesses, at any time and for any reason */
 	:: d_step { MAY_ADD && !IS_OLD(T.report) && members[newest] != SET_A && IS_UP(SET_A) -> addSet(SET_A) }
@@ -494,21 +511,29 @@ active proctype Node() {
 
 /* ---- Time ---- */
 
+inline tickOtherClocks() {
+	COUNT_DOWN(heardLeft);
+	for (i : 0 .. WITNESSES - 1) { COUNT_DOWN(recorded[i]); COUNT_DOWN(onDisk[i]) }
+	for (i : 0 .. CONTROLLERS - 1) {
+		COUNT_DOWN(tracker[i].granted); COUNT_DOWN(tracker[i].oldAgentWait);
+		COUNT_DOWN(tracker[i].outageHold); COUNT_DOWN(tracker[i].pollHold);
+		for (key : 0 .. WITNESSES - 1) { COUNT_DOWN(tracker[i].forgetfulWait[key]) }
+	}
+}
+
 active proctype Clock() {
 	do
+#if DRIFT
+	:: d_step { steadyFor == 0 -> steadyFor = EXTENSION; tickOtherClocks(); printf("-- tick, which the node's clock loses\n") }
+#endif
 	:: d_step {
 		MAY_TICK ->
-		COUNT_DOWN(deadline); COUNT_DOWN(ownExtension); COUNT_DOWN(sentLeft); COUNT_DOWN(heardLeft); COUNT_DOWN(roundLeft);
+		COUNT_DOWN(deadline); COUNT_DOWN(ownExtension); COUNT_DOWN(sentLeft); COUNT_DOWN(roundLeft); COUNT_DOWN(steadyFor);
 		if
 		:: roundLeft == 0 -> endRound()
 		:: else
 		fi;
-		for (i : 0 .. WITNESSES - 1) { COUNT_DOWN(recorded[i]); COUNT_DOWN(onDisk[i]) }
-		for (i : 0 .. CONTROLLERS - 1) {
-			COUNT_DOWN(tracker[i].granted); COUNT_DOWN(tracker[i].oldAgentWait);
-			COUNT_DOWN(tracker[i].outageHold); COUNT_DOWN(tracker[i].pollHold);
-			for (key : 0 .. WITNESSES - 1) { COUNT_DOWN(tracker[i].forgetfulWait[key]) }
-		}
+		tickOtherClocks();
 		printf("-- tick\n");
 #ifdef SCENARIO_OUTAGE
 		assert(deadline > 0); /* guarantee G3 */

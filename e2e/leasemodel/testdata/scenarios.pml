@@ -7,6 +7,7 @@
  *   SETS               versions of the node's witness set; FIRST_SET is the first, and the leader changes to SET_A or SET_B (bit masks)
  *   BOOTS              times that a witness of MAY_GO_OFF goes off
  *   CHANGES_OF_AGENT   upgrades and downgrades of the node's agent; STARTS_OLD says with which it begins
+ *   DRIFT              1 if the node's clock may run slow
  *   FENCED_DESPITE     the circumstances in which GOAL_FENCES wants to see cleanup confirmed
  */
 
@@ -15,6 +16,19 @@
 #define QUORUM         2
 #define FIRST_SET      7
 #define FENCED_DESPITE (SIZE(T.answered) < WITNESSES)
+
+#elif defined(SCENARIO_MASS_OUTAGE)
+#define WITNESSES      3
+#define QUORUM         2
+#define FIRST_SET      7
+#define FENCED_DESPITE (T.outageHold > 0)
+
+#elif defined(SCENARIO_DRIFT)
+#define WITNESSES      2
+#define QUORUM         1
+#define FIRST_SET      3
+#define DRIFT          1
+#define FENCED_DESPITE (steadyFor > 0)
 
 #elif defined(SCENARIO_LEADERS)
 #define WITNESSES      2
@@ -68,6 +82,9 @@
 
 #ifndef CONTROLLERS
 #define CONTROLLERS 1
+#endif
+#ifndef DRIFT
+#define DRIFT 0
 #endif
 #ifndef SETS
 #define SETS 1

@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -12,8 +13,9 @@ import (
 )
 
 const (
-	// witnessCount witnesses are spread evenly over the nodes in the order of their names, which usually follow the racks. With
-	// usualQuorum, a node survives an outage with four dead witnesses, and is fenced when a third of the names fail with it.
+	// witnessCount witnesses are spread evenly over the nodes in the order of their blocks and then their names, which usually
+	// follow the racks. With usualQuorum, a node survives an outage with four dead witnesses, and is fenced when a third of that order
+	// fails with it.
 	witnessCount, usualQuorum = 7, 3
 	// toleranceShare divides the number of nodes. A witness that is this close to its ideal place is kept.
 	toleranceShare = 32
@@ -23,44 +25,45 @@ const (
 	planPausePerNode = 500 * time.Microsecond
 )
 
-// ring has the nodes that can be witnesses, in the order of their names.
+// ring has the nodes that can be witnesses, in the order of their blocks and names.
 type ring struct {
 	// members is in ascending order of numbers, by which a change is noticed.
 	members []member
-	byName  []member
+	ordered []member
 	places  map[uint32]int
 	// isStable is set while the number of members changes by under 1 % between plans. Spreading is pointless before that.
 	isStable bool
 	nextPlan time.Time
 }
 
-type member struct{ number, epoch uint32 }
+type member struct {
+	number, epoch uint32
+	block, name   string
+}
 
-func (g *ring) update(v *fsm.View, members []member) {
+func (g *ring) update(members []member) {
 	change := len(members) - len(g.members)
 	g.isStable = max(change, -change)*100 <= len(members)
 	if slices.Equal(members, g.members) {
 		return
 	}
-	nodes := make([]*apiv1.Node, len(members))
-	for i, m := range members {
-		nodes[i] = v.Node(m.number)
-	}
-	slices.SortStableFunc(nodes, func(a, b *apiv1.Node) int { return notation.Compare(a.Spec.Name, b.Spec.Name) })
-	g.members, g.byName, g.places = members, make([]member, len(nodes)), make(map[uint32]int, len(nodes))
-	for place, n := range nodes {
-		g.byName[place], g.places[n.Number] = member{n.Number, n.Epoch}, place
+	g.members, g.ordered, g.places = members, slices.Clone(members), make(map[uint32]int, len(members))
+	slices.SortStableFunc(g.ordered, func(a, b member) int {
+		return cmp.Or(notation.Compare(a.block, b.block), notation.Compare(a.name, b.name))
+	})
+	for place, m := range g.ordered {
+		g.places[m.number] = place
 	}
 }
 
 // witnessesOf returns the witnesses for a member. It keeps those of a present set that are close to their ideal places.
 func (g *ring) witnessesOf(number uint32, present []uint32) []uint32 {
-	size := len(g.byName)
+	size := len(g.ordered)
 	count := min(witnessCount, size-1)
 	witnesses := make([]uint32, count)
 	for i := range witnesses {
 		ideal := (g.places[number] + (i+1)*size/(count+1)) % size
-		witnesses[i] = g.byName[ideal].number
+		witnesses[i] = g.ordered[ideal].number
 		if len(present) != count {
 			continue
 		}
@@ -90,12 +93,12 @@ type reporter struct {
 
 // PlanWitnesses returns the command that brings the witnesses of healthy nodes up to date, or nil.
 func (t *Tracker) PlanWitnesses(v *fsm.View, at time.Time) *logv1.Command {
-	if v.Level() < level.Witnesses || at.Before(t.ring.nextPlan) || t.IsMassOutage() {
+	if v.Level() < level.Witnesses || at.Before(t.ring.nextPlan) || t.IsMassOutage() && !t.hasOutlastedPause(TimingOf(v), at) {
 		return nil
 	}
 	t.ring.nextPlan = at.Add(time.Duration(v.NodeCount()) * planPausePerNode)
 	reporters, members := t.findReporters(v, at)
-	t.ring.update(v, members)
+	t.ring.update(members)
 	// Old agents are no witnesses. Among them, a few new ones are better off polling their peers, and so is the only node.
 	hasOlderAgents := slices.ContainsFunc(reporters, func(r reporter) bool { return r.isOlderAgent })
 	hasEnough := len(members) > witnessCount || len(members) > 1 && !hasOlderAgents
@@ -132,7 +135,7 @@ func (t *Tracker) findReporters(v *fsm.View, at time.Time) (reporters []reporter
 		r := t.recordOf(n)
 		hasSynced := r.sequence != 0 && r.epoch == n.Epoch
 		if hasSynced && r.witnesses != nil || !hasSynced && hasWitnesses(newestSet(n)) {
-			members = append(members, member{n.Number, n.Epoch})
+			members = append(members, member{n.Number, n.Epoch, v.Place(n.Spec).Block, n.Spec.Name})
 		}
 		if hasSynced && r.stateByTime(timing, at) == Healthy {
 			reporters = append(reporters, reporter{n, r.witnesses == nil, r.witnesses.GetConfirmed(), r.olderAgentSince})
@@ -172,7 +175,7 @@ func (t *Tracker) changeFor(v *fsm.View, r reporter, hasEnough bool) *logv1.Witn
 // isAsGoodAs reports whether a set has the wanted size and rules, and every witness is in the epoch of its assignment.
 func (g *ring) isAsGoodAs(set, wanted *apiv1.WitnessSet) bool {
 	for i, number := range set.Nodes {
-		if place, isMember := g.places[number]; !isMember || g.byName[place].epoch != set.Epochs[i] {
+		if place, isMember := g.places[number]; !isMember || g.ordered[place].epoch != set.Epochs[i] {
 			return false
 		}
 	}

@@ -63,7 +63,8 @@ func (p *pass) chooseCommands(n *absentNode) {
 	switch {
 	case !isUp(n.Node) || !isSilent || n.state == Extended:
 	case n.silence >= p.timing.LostAfter:
-		p.loseAfterLongSilence(n)
+		p.loseAfterLongSilence(n) // That ends its attempts, and the next survey goes on from there.
+		return
 	case p.view.Level() < level.Recovery:
 	case !n.Suspect:
 		p.decide(n.Node, "silent", suspectNodeCommand(n.Node, true)) // The other nodes of its jobs then probe it.
@@ -71,7 +72,6 @@ func (p *pass) chooseCommands(n *absentNode) {
 		p.endUnreachableAttempts(n)
 	}
 	if n.state == SelfFenced {
-		n.awaitsPowerFence = p.tracker.awaitsPowerFence(p.view, n.Node, p.at)
 		p.concludeSelfFencedWork(n)
 	}
 	if isSilent {
@@ -160,15 +160,16 @@ func (p *pass) probesOf(n *absentNode, a *apiv1.Attempt) probeResult {
 
 // concludeSelfFencedWork ends the self-fencing attempts of a node that has self-fenced, and confirms the cleanup of those that have ended.
 func (p *pass) concludeSelfFencedWork(n *absentNode) {
+	awaitsPowerFence := p.tracker.awaitsPowerFence(p.view, n.Node, p.at)
 	for a := range p.view.NodeAttempts(n.Number) {
 		isEnding := a.State == apiv1.AttemptState_ATTEMPT_STATE_ENDING || hasLeftRunningAttempt(a, n.Number)
 		switch {
 		case !selfFences(p.view, a):
 		case !isUp(n.Node):
-			if isEnding && !n.awaitsPowerFence {
+			if isEnding && !awaitsPowerFence {
 				p.decide(n.Node, "fenced", fenceLostNodeCommand(n.Node))
 			}
-		case isEnding && n.awaitsPowerFence && !fsm.NeverStartsOn(p.view, a, n.Number):
+		case isEnding && awaitsPowerFence && !fsm.NeverStartsOn(p.view, a, n.Number):
 		case !p.isLiveOn(a, n.Number):
 			p.confirmCleanup(n, a)
 		case p.silent[n.Number] && p.endsWithNode(a):

@@ -16,7 +16,7 @@
 // A node failure passes between this package and fsm in this order:
 //  1. Survey proposes that the node is suspect, and Apply stops placing work on it.
 //  2. Survey proposes that the node is lost, and Apply ends the attempts there that self-fence.
-//  3. The other nodes of those attempts confirm their cleanup, and the planner places the next attempts.
+//  3. The other nodes of those attempts confirm their cleanup, Apply makes the diagnosis, and the planner places the next attempts.
 //  4. Survey proposes FenceNode once the node is SelfFenced, and Apply confirms its cleanup.
 //  5. The launch barrier starts the next attempts.
 //
@@ -24,6 +24,6 @@
 //   - A new leader assumes that every lease was granted when its term began.
 //   - After a cold start nothing is placed on a node until it has reported, and no failure is charged to it.
 //   - Only in SelfFenced does the passing of time confirm the cleanup of tasks that have started.
-//   - While more nodes are overdue than Settings.lost_limit_percent allows, and for a lease and a fence window afterwards, no node is
-//     suspected, lost or fenced, and no witness is asked.
+//   - While more nodes are overdue than Settings.lost_limit_percent allows, and for a lease and a fence window afterwards, silence alone
+//     decides nothing. After a pause of one extension, the nodes whose witnesses confirm that they have self-fenced are handled.
 package liveness

@@ -171,12 +171,15 @@ func (p *pass) ask(n *absentNode, i *inquiry, isFinal bool) {
 			asked = append(asked, number)
 			p.Questions = append(p.Questions, Question{
 				Witness: witness, Addresses: outage.AgentAddresses(witness.Spec), Timeout: p.timing.FenceWindow,
-				Request: &nodev1.InspectRequest{Node: n.Spec.Name, Revoke: isFinal}, IsSilent: p.silent[number] || !isUp(witness), round: i.round,
+				Request:  &nodev1.InspectRequest{Node: n.Spec.Name, Revoke: isFinal && !n.keepsExtensions},
+				IsSilent: p.isAbsent(witness), round: i.round,
 			})
 		}
 	}
 	i.round.open = len(asked)
 }
+
+func (p *pass) isAbsent(n *apiv1.Node) bool { return p.silent[n.GetNumber()] || !isUp(n) }
 
 // weigh combines the answers for all sets that a node may be using.
 func (p *pass) weigh(n *apiv1.Node, i *inquiry) testimony {
@@ -243,7 +246,7 @@ func (p *pass) mayHoldLostExtension(n *apiv1.Node) bool {
 		return false
 	}
 	restored := later(clustertime.ToLocal(rollback.Time.AsTime()), p.tracker.lastRestoring)
-	return p.at.Sub(restored) < milliseconds(p.timing.extensionMS())
+	return p.at.Sub(restored) < p.timing.extension()
 }
 
 // hasStaleWitnesses reports whether a restore may have lost the set that a node uses. It gets a new one, which it must confirm.

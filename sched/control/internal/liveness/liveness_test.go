@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -31,15 +32,15 @@ func (r *rig) cutOff(nodes ...uint32) {
 	}
 }
 
-func TestADeadNodeIsFencedAtItsDeadline(t *testing.T) {
+func TestADeadNodeIsFencedAMarginAfterItsDeadline(t *testing.T) {
 	r, job := settledRig(t)
 	r.cutOff(1)
 	r.cutOff(r.witnessesOf(1)[:2]...)
-	r.expectCleanup(job, 15*time.Second)
+	r.expectCleanup(job, 17*time.Second)
 }
 
 func TestTheLeaderWaitsOutAnExtensionThatAQuorumHasAgreedTo(t *testing.T) {
-	for agreeing, want := range map[int]time.Duration{2: 15 * time.Second, 3: 2 * time.Minute} {
+	for agreeing, want := range map[int]time.Duration{2: 17 * time.Second, 3: 2 * time.Minute} {
 		r, job := settledRig(t)
 		r.extend(1, r.witnessesOf(1)[:agreeing])
 		r.changeLeader()
@@ -188,11 +189,55 @@ func TestAnOlderAgentPollsItsPeersAndIsNoWitness(t *testing.T) {
 	}
 }
 
-func TestAMassOutageIsRecordedAndNothingIsDecidedInIt(t *testing.T) {
+func (r *rig) cutOffFirst(count uint32) {
+	for number := range count {
+		r.cutOff(number + 1)
+	}
+}
+
+func TestAboveTheLimitWitnessesConfirmDeathsAfterAPause(t *testing.T) {
 	r, job := settledRig(t)
-	r.cutOff(1, 2, 3, 4, 5, 6, 7, 8, 9)
+	r.cutOffFirst(12)
+	r.expectCleanup(job, 2*time.Minute+8*time.Second) // Nodes are overdue after 7 s.
+}
+
+func TestAboveTheLimitANodeThatKeepsGettingExtensionsIsLeftAlone(t *testing.T) {
+	r, job := settledRig(t)
+	r.startJob(2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12)
+	r.cutOffFirst(12)
+	for range 20 {
+		for number := range uint32(12) {
+			r.extend(number+1, r.witnessesOf(number+1))
+		}
+		r.pass(30 * time.Second)
+	}
+	revoked := r.agents[r.witnessesOf(1)[4]].revoked
+	if n := r.view().Node(1); !isUp(n) || n.Suspect || !RunsOn(r.view().Attempt(job, 1), 1) || len(revoked) > 0 {
+		t.Errorf("the node is %v, and a witness has revoked %v", n, revoked)
+	}
+}
+
+func TestWitnessesAreInOtherBlocksWhateverTheNames(t *testing.T) {
+	r := newRig(t, 0)
+	for i := range 64 {
+		r.block = fmt.Sprint("rack", i%8)
+		r.join(fmt.Sprint("n", i+1), "boot")
+	}
+	r.pass(5 * time.Second)
+	for n := range r.view().Nodes() {
+		for _, witness := range r.witnessesOf(n.Number) {
+			if r.view().Node(witness).Spec.Block == n.Spec.Block {
+				t.Fatalf("node %d has the witness %d in its own block", n.Number, witness)
+			}
+		}
+	}
+}
+
+func TestAMassOutageIsRecordedAndNothingIsDecidedWithoutWitnesses(t *testing.T) {
+	r, job := settledRig(t)
+	r.cutOffFirst(30)
 	r.pass(5 * time.Minute)
-	if n := r.view().Node(1); !isUp(n) || n.Suspect || !RunsOn(r.view().Attempt(job, 1), 1) || r.last.Overdue != 9 {
+	if n := r.view().Node(1); !isUp(n) || n.Suspect || !RunsOn(r.view().Attempt(job, 1), 1) || r.last.Overdue != 30 {
 		t.Errorf("with %d nodes overdue the node is %v", r.last.Overdue, n)
 	}
 	if outage := r.view().Outage(); outage.GetEndTime().AsTime().Sub(outage.GetStartTime().AsTime()) < 4*time.Minute {

@@ -87,7 +87,7 @@ func (h *pollHistory) findUnfenceable(p *pass) map[uint32]bool {
 	if len(p.view.Configuration().GetNodePools()) > 0 {
 		h.judgeByOldBooks(p)
 	}
-	maps.DeleteFunc(h.keptRunningAt, func(_ uint32, last time.Time) bool { return p.at.Sub(last) >= p.timing.Deadline() })
+	maps.DeleteFunc(h.keptRunningAt, func(_ uint32, last time.Time) bool { return p.at.Sub(last) >= p.timing.confirmAfter() })
 	noneHasLease := p.Overdue >= p.view.PoweredNodeCount() // which is within the limit if there is one node
 	unfenceable := map[uint32]bool{}
 	for _, n := range p.absent {

@@ -16,12 +16,9 @@ func PowerFenceTimeout(v *fsm.View) time.Duration {
 }
 
 // DueForPowerFence returns, by number, the silent nodes that have yet to confirm the cleanup of ended work. A node on which other work
-// runs must be lost first. There are none in a mass outage, when it may be the controllers that are cut off.
+// runs must be lost first. In a mass outage it may be the controllers that are cut off, so a node must also have self-fenced.
 func (t *Tracker) DueForPowerFence(v *fsm.View, at time.Time) []*apiv1.Node {
-	if t.IsMassOutage() {
-		return nil
-	}
-	lease := TimingOf(v).Lease
+	lease, isMassOutage := TimingOf(v).Lease, t.IsMassOutage()
 	due := map[uint32]*apiv1.Node{}
 	for a := range v.LiveAttempts() {
 		if a.State != apiv1.AttemptState_ATTEMPT_STATE_ENDING && len(a.Leftovers) == 0 {
@@ -29,7 +26,7 @@ func (t *Tracker) DueForPowerFence(v *fsm.View, at time.Time) []*apiv1.Node {
 		}
 		for _, number := range a.Unaccounted {
 			n := v.Node(number)
-			if n == nil || t.SilenceOf(n, at) <= lease || IsLiveOn(a, number) {
+			if n == nil || t.SilenceOf(n, at) <= lease || IsLiveOn(a, number) || isMassOutage && !t.hasSelfFenced(n) {
 				continue
 			}
 			if !isUp(n) || !RunsWork(v, number) {
@@ -38,6 +35,13 @@ func (t *Tracker) DueForPowerFence(v *fsm.View, at time.Time) []*apiv1.Node {
 		}
 	}
 	return slices.SortedFunc(maps.Values(due), func(a, b *apiv1.Node) int { return cmp.Compare(a.Number, b.Number) })
+}
+
+func (t *Tracker) hasSelfFenced(n *apiv1.Node) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := t.recordOf(n)
+	return r.selfFencedAt.After(r.granted)
 }
 
 // PowerFenceReturned notes that a call of the power fence has returned, with or without success.

@@ -26,6 +26,8 @@ type rig struct {
 	tracker *Tracker
 	agents  map[uint32]*agent
 	last    Survey
+	// block is that of the nodes that join.
+	block string
 }
 
 type agent struct {
@@ -74,7 +76,7 @@ func (r *rig) apply(command *logv1.Command) *logv1.Result {
 
 func (r *rig) join(name, boot string) {
 	instance := &apiv1.Instance{BootId: boot, Nonce: name}
-	spec := &apiv1.NodeSpec{Name: name, AgentAddress: name + ":1", TaskAddress: name, Cpus: 1, MemoryMb: 100}
+	spec := &apiv1.NodeSpec{Name: name, AgentAddress: name + ":1", TaskAddress: name, Cpus: 1, MemoryMb: 100, Block: r.block}
 	result := r.apply(&logv1.Command{Op: &logv1.Command_JoinNode{JoinNode: &logv1.JoinNode{Spec: spec, Instance: instance, TakesOver: true}}})
 	r.tracker.Joined(result.NodeNumber, result.NodeEpoch, instance, r.now)
 	r.agents[result.NodeNumber] = &agent{extensions: map[string]time.Time{}}

@@ -20,7 +20,7 @@ const (
 	Silent
 	// Extended nodes have no lease, but their witnesses have extended their deadline, or have yet to say. Their jobs are left alone.
 	Extended
-	// Expired nodes were granted nothing for a lease and a fence window. It is not known yet that they have self-fenced.
+	// Expired nodes were granted nothing for a lease, a fence window and a margin. It is not known yet that they have self-fenced.
 	Expired
 	// SelfFenced nodes are past their deadline for certain: nothing of a self-fencing job runs there.
 	SelfFenced
@@ -73,7 +73,7 @@ type beatTime struct {
 // stateByTime returns the state that follows from the clock alone.
 func (r *record) stateByTime(timing Timing, at time.Time) State {
 	switch {
-	case at.Sub(r.granted) >= timing.Deadline():
+	case at.Sub(r.granted) >= timing.confirmAfter():
 		return Expired
 	case at.Sub(r.heard) > timing.Lease:
 		return Silent

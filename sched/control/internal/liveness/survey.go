@@ -38,9 +38,10 @@ type absentNode struct {
 	lastSign, echoed time.Time
 	// hasSelfFencingWork is set if the node has yet to confirm the cleanup of a self-fencing attempt.
 	hasSelfFencingWork bool
-	awaitsPowerFence   bool
 	// wasExtended is as in inquiry.
 	wasExtended bool
+	// keepsExtensions is set if asking its witnesses must not revoke them.
+	keepsExtensions bool
 }
 
 // pass is one survey in progress.
@@ -79,12 +80,17 @@ func (t *Tracker) Survey(v *fsm.View, at time.Time) Survey {
 	p.clearSuspects()
 	if isMassOutage {
 		p.recordOutage()
-		return p.Survey
 	}
 	for _, n := range p.absent {
-		p.consultWitnesses(n, mayStillPoll[n.Number])
-		p.chooseCommands(n)
+		switch {
+		case !isMassOutage:
+			p.consultWitnesses(n, mayStillPoll[n.Number])
+			p.chooseCommands(n)
+		case t.hasOutlastedPause(p.timing, at):
+			p.recoverInMassOutage(n)
+		}
 	}
+	p.reviewAttempts()
 	return p.Survey
 }
 
@@ -136,10 +142,14 @@ func (p *pass) applyOutageLimit() (isMassOutage bool) {
 	}
 	p.Overdue += p.tracker.polling.countListedDownNodes(p)
 	p.Limit = int(p.view.LostLimit())
+	isRecent := func() bool { return p.at.Sub(p.tracker.lastOverLimit) < p.timing.confirmAfter() }
+	if !isRecent() {
+		p.tracker.massOutageBegan = p.at
+	}
 	if p.Overdue > p.Limit {
 		p.tracker.lastOverLimit = p.at
 	}
-	return p.at.Sub(p.tracker.lastOverLimit) < p.timing.Deadline()
+	return isRecent()
 }
 
 // publish makes the silent nodes known to the planner and the launch barrier.

@@ -35,6 +35,12 @@ func (t Timing) Overdue() time.Duration { return t.Lease * overduePercent / 100 
 // Deadline is the time from a grant until the node self-fences, unless it obtains an extension.
 func (t Timing) Deadline() time.Duration { return t.Lease + t.FenceWindow }
 
+// confirmAfter is the time from a grant until the leader takes the deadline to have passed. The margin, 2 s by default, allows for a
+// node's clock that is 11 % slower than the leader's. chrony slews a clock by up to 8 %.
+func (t Timing) confirmAfter() time.Duration { return t.Deadline() + t.Deadline()*2/15 }
+
+func (t Timing) extension() time.Duration { return milliseconds(t.extensionMS()) }
+
 func (t Timing) extensionMS() uint32 {
 	return uint32(min(extensionFactor*t.Deadline().Milliseconds(), math.MaxUint32))
 }

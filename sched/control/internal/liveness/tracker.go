@@ -35,11 +35,12 @@ type Tracker struct {
 	leastLease *time.Duration
 
 	// These belong to the goroutine that surveys.
-	lastOverLimit time.Time
-	lastRestoring time.Time
-	postponed     map[decisionKey]time.Time
-	polling       pollHistory
-	ring          ring
+	lastOverLimit, massOutageBegan time.Time
+	nextReview                     time.Time
+	lastRestoring                  time.Time
+	postponed                      map[decisionKey]time.Time
+	polling                        pollHistory
+	ring                           ring
 }
 
 type join struct {
@@ -197,7 +198,7 @@ func (t *Tracker) UnavailableNodes() (nodes map[uint32]bool, version uint64) {
 	return t.unavailable, t.unavailableChanges
 }
 
-// IsMassOutage reports whether so many nodes are overdue, or just were, that nothing is decided about any.
+// IsMassOutage reports whether so many nodes are overdue, or just were, that silence alone decides nothing about any.
 func (t *Tracker) IsMassOutage() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

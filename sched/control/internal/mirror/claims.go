@@ -114,6 +114,7 @@ func keepOf(v *fsm.View, j *apiv1.Job) *sched.Keep {
 	}
 	k := &sched.Keep{Partition: j.Status.Partition, Until: Time(a.KeepUntil), Proven: !j.Spec.AutomaticRecovery}
 	k.Elastic, k.Shrinks = j.Spec.Recovery.GetElastic() != nil, len(fsm.NoticeOf(a).GetLeaving()) > 0
+	k.Undecided = a.Diagnosis.GetDeadline() != nil
 	if tally.Holds(j) {
 		k.Counted = useOf(tally.UseOf(a))
 	}
@@ -155,6 +156,7 @@ func keptGroups(a *apiv1.Attempt, besides map[uint32]bool) []sched.Group {
 func Replacement(v *fsm.View, j *apiv1.Job, a *apiv1.Attempt) *sched.Replacement {
 	r := &sched.Replacement{Job: Job(v, j), Partition: j.Status.Partition, Spares: keptGroups(a, nil), Avoid: map[sched.NodeID]bool{}}
 	r.Job.Attempt = a.Number
+	avoidSuspects(v, j, &r.Job, len(a.Placement.Epochs))
 	if a.Reservation != "" {
 		r.Job.Windows, r.Job.Windowed = []string{a.Reservation}, true
 	}

@@ -37,7 +37,9 @@ var reasonOf = map[sched.Code]apiv1.WaitReason{
 }
 
 var codeOf = func() map[apiv1.WaitReason]sched.Code {
-	m := map[apiv1.WaitReason]sched.Code{apiv1.WaitReason_WAIT_REASON_JOB_HELD_RESTORE: sched.HeldUser} // the planner leaves that reason alone
+	m := map[apiv1.WaitReason]sched.Code{ // The planner leaves these reasons alone.
+		apiv1.WaitReason_WAIT_REASON_JOB_HELD_RESTORE: sched.HeldUser, apiv1.WaitReason_WAIT_REASON_JOB_HELD_RECOVERY: sched.HeldUser,
+	}
 	for code, reason := range reasonOf {
 		m[reason] = code
 	}

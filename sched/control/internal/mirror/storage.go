@@ -87,6 +87,10 @@ func (o *outages) avoid(v *fsm.View, j *apiv1.Job, waiting *sched.Job) {
 	for _, n := range affected {
 		names = append(names, n.Spec.Name)
 	}
+	exclude(waiting, names)
+}
+
+func exclude(waiting *sched.Job, names []string) {
 	waiting.Request.Exclude = slices.Concat(waiting.Request.Exclude, names)
 	for i := range waiting.Request.Components {
 		component := &waiting.Request.Components[i]

@@ -1,0 +1,85 @@
+package liveness
+
+import (
+	"slices"
+	"time"
+
+	"github.com/muster-hpc/muster/ops/clustertime"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+
+	"github.com/muster-hpc/muster/fsm/level"
+)
+
+// stuckCleanupAfter is how long a node that answers may take to confirm its cleanup before a person is called. Its tasks may be
+// blocked in the kernel. It is twice the default time limit of an epilog.
+const stuckCleanupAfter = 10 * time.Minute
+
+// reviewAttempts looks, twice a lease, for attempts that have waited too long for their nodes: for evidence, or for proof of cleanup.
+func (p *pass) reviewAttempts() {
+	t := p.tracker
+	nodesHadTimeToReport := p.at.Sub(t.termBegan) >= p.timing.Deadline()
+	if p.view.Level() < level.Diagnoses || p.at.Before(t.nextReview) || !nodesHadTimeToReport {
+		return
+	}
+	t.nextReview = p.at.Add(p.timing.Lease / 2)
+	for a := range p.view.LiveAttempts() {
+		var unfenced []uint32
+		hasChanged := false
+		if a.State == apiv1.AttemptState_ATTEMPT_STATE_ENDING {
+			unfenced, hasChanged = p.findUnfencedNodes(a)
+		}
+		if hasChanged || p.hasOverdueDiagnosis(a) {
+			review := &logv1.ReviewAttempt{JobId: a.JobId, Attempt: a.Number, Unfenced: unfenced}
+			p.Decisions = append(p.Decisions, Decision{Command: &logv1.Command{Op: &logv1.Command_ReviewAttempt{ReviewAttempt: review}}})
+		}
+	}
+}
+
+func (p *pass) hasOverdueDiagnosis(a *apiv1.Attempt) bool {
+	isOverdue := func(d *apiv1.Diagnosis) bool {
+		return d.GetDeadline() != nil && p.at.After(clustertime.ToLocal(d.Deadline.AsTime()))
+	}
+	if p.tracker.IsMassOutage() && !p.tracker.hasOutlastedPause(p.timing, p.at) {
+		return false
+	}
+	return isOverdue(a.Diagnosis) ||
+		slices.ContainsFunc(a.UndiagnosedSteps, func(id uint32) bool { return isOverdue(p.view.Step(a.JobId, a.Number, id).GetDiagnosis()) })
+}
+
+// findUnfencedNodes returns the nodes whose cleanup of an ended attempt will not be confirmed without a person, and whether the job's
+// status says otherwise.
+func (p *pass) findUnfencedNodes(a *apiv1.Attempt) (unfenced []uint32, hasChanged bool) {
+	known := p.view.Job(a.JobId).Status.Intervention
+	if known != nil && (known.Kind != apiv1.Intervention_KIND_UNFENCED_NODES || known.Attempt != a.Number) {
+		return nil, false
+	}
+	if a.FinalState == apiv1.JobState_JOB_STATE_CANCELLED || a.FinalState == apiv1.JobState_JOB_STATE_COMPLETED {
+		return nil, known != nil
+	}
+	waited, patience := p.at.Sub(clustertime.ToLocal(a.EndTime.AsTime())), p.patienceWithSilence(a)
+	isStuck := waited >= stuckCleanupAfter+2*time.Duration(p.view.Settings().GetPrologTimeoutS())*time.Second
+	if waited < patience && !isStuck {
+		return nil, known != nil
+	}
+	for _, number := range a.Unaccounted {
+		wasUnfenced := slices.Contains(known.GetNodes(), number) // A new leader counts silence from the start of its term.
+		if wasUnfenced || isStuck || p.tracker.SilenceOf(p.view.Node(number), p.at) >= patience {
+			unfenced = append(unfenced, number)
+		}
+	}
+	slices.Sort(unfenced)
+	return unfenced, !slices.Equal(unfenced, known.GetNodes())
+}
+
+// patienceWithSilence is the time in which a silent node's cleanup is confirmed if anything can confirm it.
+func (p *pass) patienceWithSilence(a *apiv1.Attempt) time.Duration {
+	patience := p.timing.Deadline()
+	if selfFences(p.view, a) { // The pause of a mass outage, the node's last extension, and that of a witness that has rebooted.
+		patience += 3 * p.timing.extension()
+	}
+	if p.view.Settings().GetPowerFence() != "" {
+		patience += 2 * PowerFenceTimeout(p.view)
+	}
+	return patience
+}

@@ -1,0 +1,53 @@
+package mirror
+
+import (
+	"slices"
+
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/shape"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/sched"
+)
+
+// avoidSuspects excludes the nodes that a job has left because they kept failing first. Nothing has proven them bad, so the oldest
+// suspects stay usable if the job needs them to have enough nodes.
+func avoidSuspects(v *fsm.View, j *apiv1.Job, job *sched.Job, needed int) {
+	var names []string
+	for _, avoided := range j.Status.AvoidedNodes {
+		n := v.NodeByName(avoided.Node)
+		if isInService(n) && n.Resumes == avoided.Resumes && !isLastResort(j, job.Keep, n) {
+			names = append(names, avoided.Node)
+		}
+	}
+	if len(names) == 0 {
+		return
+	}
+	members, surplus := v.PartitionNodes(j.Status.Partition), -needed
+	for n := range v.Nodes() {
+		if members.Has(n.Number) && isInService(n) && !slices.Contains(job.Request.Exclude, n.Spec.Name) {
+			surplus++
+		}
+	}
+	exclude(job, names[len(names)-min(len(names), max(0, surplus)):])
+}
+
+func isInService(n *apiv1.Node) bool {
+	return n != nil && !n.Drain && (n.State == apiv1.NodeState_NODE_STATE_UP || n.Power != nil)
+}
+
+// isLastResort reports whether a restarting job may get a suspect back if no other node is free. It may while it makes progress there.
+func isLastResort(j *apiv1.Job, keep *sched.Keep, n *apiv1.Node) bool {
+	if keep == nil || j.Status.StalledRestarts > 0 {
+		return false
+	}
+	return slices.ContainsFunc(keep.Groups, func(g sched.Group) bool { return slices.Contains(g.Nodes, sched.NodeID(n.Number)) })
+}
+
+// nodesNeeded returns the fewest nodes on which a job restarts.
+func nodesNeeded(j *apiv1.Job, keep *sched.Keep) int {
+	nodes := int(shape.Of(j.Spec.Resources).NodesMin)
+	if keep != nil && !keep.Elastic {
+		return max(nodes, int(j.Status.NumNodes))
+	}
+	return nodes
+}
