@@ -75,12 +75,13 @@ func (h *nodeHealth) addTo(req *nodev1.SyncRequest) {
 
 // checkAfterFailure runs the site's checks and the agent's own. It returns false if ctx interrupted them.
 func (h *nodeHealth) checkAfterFailure(ctx context.Context) bool {
-	h.log.Info("a job failure was attributed to the node; running its checks before it gets new work")
+	h.log.Info("a job has failed on the node; running its checks before it gets new work")
 	if !h.site.AfterFailure(ctx) {
 		return false
 	}
 	h.selfCheck.Check()
-	return true
+	h.gpus.ReadNow(ctx)
+	return ctx.Err() == nil
 }
 
 // hasFailedGPU reports whether the driver may have lost a GPU, which shifts the numbers of the others.

@@ -45,12 +45,6 @@ func describesFabric(spec *apiv1.NodeSpec) bool {
 	return spec.GetNvlinkDomain() != "" || spec.ImexChannels != nil
 }
 
-// fabricWasDropped reports whether the node must join again because its fabric was dropped at the feature level of its last join, and
-// would be kept at the current one.
-func fabricWasDropped(spec *apiv1.NodeSpec, joinLevel, currentLevel uint32) bool {
-	return describesFabric(spec) && joinLevel < fabricLevel && currentLevel >= fabricLevel
-}
-
 func channelDevice(imex *nodev1.GpuImex, channel uint32) private.Device {
 	return private.Device{Path: filepath.Join(imex.GetDirectory(), fmt.Sprintf("channel%d", channel)), Major: imex.GetMajor(), Minor: channel}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/internal/contact"
 	"github.com/muster-hpc/muster/node/internal/membership"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // ErrNotAdmitted is wrapped by the error of Run when no controller will ever admit the agent as it is.
@@ -94,4 +95,15 @@ func (a *Agent) highestJob() uint32 {
 		a.highest = max(a.highest, key.job)
 	}
 	return a.highest
+}
+
+// networksLevel is the feature level from which controllers keep NodeSpec.other_addresses. The agent may not import package fsm.
+const networksLevel = 10
+
+// specWasCut reports whether the node must join again: the feature level of its last join dropped a part of its specification that the
+// current level keeps.
+func specWasCut(spec *apiv1.NodeSpec, joinLevel, currentLevel uint32) bool {
+	hasReached := func(level uint32) bool { return joinLevel < level && currentLevel >= level }
+	return describesFabric(spec) && hasReached(fabricLevel) || spec.CanReboot != nil && hasReached(rebootLevel) ||
+		len(spec.OtherAddresses) > 0 && hasReached(networksLevel)
 }

@@ -88,7 +88,7 @@ func (a *Agent) afterJob(ctx context.Context, at *attempt, order *nodev1.Desired
 		return o.GetJob().GetId() == at.record.GetJobId() && f.GetIncarnation() == fence.GetIncarnation() && f.GetAttempt() == fence.GetAttempt() &&
 			f.GetPlacement() > fence.GetPlacement() && o.GetWant() != nodev1.WorkState_WORK_STATE_ENDED
 	})
-	failed := false
+	failed := order.GetWantsEvidence()
 	for _, s := range at.steps {
 		if s.final == nil {
 			continue
@@ -102,6 +102,9 @@ func (a *Agent) afterJob(ctx context.Context, at *attempt, order *nodev1.Desired
 		return true
 	}
 	over := a.health.site.AfterJob(ctx, order, failed)
+	if order.GetWantsEvidence() {
+		a.health.gpus.ReadNow(ctx)
+	}
 	a.health.gpus.JobEnded()
-	return over
+	return over && ctx.Err() == nil
 }

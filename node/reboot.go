@@ -1,16 +1,7 @@
 package node
 
-import (
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-)
-
 // rebootLevel is the feature level from which controllers keep NodeSpec.can_reboot. The agent may not import package fsm.
 const rebootLevel = 8
-
-// rebootSupportWasDropped reports whether the node must join again to say whether it can reboot.
-func rebootSupportWasDropped(spec *apiv1.NodeSpec, joinLevel, currentLevel uint32) bool {
-	return spec.CanReboot != nil && joinLevel < rebootLevel && currentLevel >= rebootLevel
-}
 
 // followRebootOrder is contact.Applicant.Reboot. A lease keeper has no program, and leaves the reboot to the next agent.
 func (a *Agent) followRebootOrder(epoch uint32) (failure string) {

@@ -133,7 +133,7 @@ func (a *Agent) applySync(sent sentSync, res *nodev1.SyncResponse) (idle bool) {
 		return false
 	}
 	level := res.GetFeatureLevel()
-	if fabricWasDropped(a.cfg.Spec, c.joinLevel, level) || rebootSupportWasDropped(a.cfg.Spec, c.joinLevel, level) {
+	if specWasCut(a.cfg.Spec, c.joinLevel, level) {
 		c.rejoin = true
 	}
 	a.applyClusterState(sent.address, res)

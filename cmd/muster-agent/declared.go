@@ -14,9 +14,11 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/agentmetrics"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/hostaddress"
 	"github.com/muster-hpc/muster/node"
 	"github.com/muster-hpc/muster/ops/jobtrace"
 	"github.com/muster-hpc/muster/ops/version"
+	"github.com/muster-hpc/muster/proto/outage"
 )
 
 // declared is a node as flags or an entry of the --nodes file describe it.
@@ -165,7 +167,8 @@ func (d *declared) spec(bound string) (spec *apiv1.NodeSpec, bind bool, err erro
 	spec.Name, spec.AgentVersion, spec.Features = d.Name, version.Version, d.Features
 	spec.Block, spec.Switches, spec.Profile = d.Block, d.Switches, slices.Sorted(slices.Values(d.Profile))
 	spec.AgentAddress = cmp.Or(d.Advertise, bound)
-	spec.TaskAddress = d.TaskAddress
+	others := hostaddress.Others(d.Listen, spec.AgentAddress)
+	spec.TaskAddress, spec.OtherAddresses = d.TaskAddress, others[:min(len(others), outage.MaxOtherAddresses)]
 	if spec.TaskAddress == "" {
 		if spec.TaskAddress, _, err = net.SplitHostPort(spec.AgentAddress); err != nil {
 			return nil, false, fmt.Errorf("the address %q is not HOST:PORT: %w", spec.AgentAddress, err)

@@ -26,7 +26,7 @@ const (
 	// wayStagger is the pause before the next address is tried beside those that have not answered yet.
 	wayStagger = 100 * time.Millisecond
 	// mostWays bounds the addresses that are tried for one connection.
-	mostWays = 16
+	mostWays = 32
 	// directPatience is how long a controller has to accept a connection before a relay is tried, which would add load to a busy one.
 	directPatience = time.Second
 )
@@ -57,11 +57,7 @@ func (w *ways) dial(ctx context.Context, _, controller string) (net.Conn, error)
 		_ = conn.Close()
 		return nil, fmt.Errorf("not trying a relay to %s: %w", controller, errDirect)
 	}
-	var addresses []string
-	for _, p := range w.peers() {
-		addresses = append(addresses, p.GetAddresses()...)
-	}
-	addresses = addresses[:min(len(addresses), mostWays)]
+	addresses := orderRelays(w.peers())
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type result struct {
@@ -102,6 +98,18 @@ func (w *ways) dial(ctx context.Context, _, controller string) (net.Conn, error)
 			next.Reset(0)
 		}
 	}
+}
+
+// orderRelays returns the addresses to try. It advances through peers and their networks at once, because either may be what has failed.
+func orderRelays(peers []*nodev1.Peer) (addresses []string) {
+	for round := range mostWays {
+		for i, p := range peers[:min(round+1, len(peers))] {
+			if network := round - i; network < len(p.GetAddresses()) {
+				addresses = append(addresses, p.Addresses[network])
+			}
+		}
+	}
+	return addresses[:min(len(addresses), mostWays)]
 }
 
 // through makes a connection to a controller through the node at an address.

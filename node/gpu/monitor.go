@@ -392,13 +392,33 @@ func (e *UnreadError) Error() string {
 // Processes asks who uses the GPUs. Errors say why that is not known; they never mean that nobody does. With an
 // *UnreadError the list is that of the other GPUs.
 func (m *Monitor) Processes(ctx context.Context) ([]*nodev1.GpuProcess, error) {
-	p, err := m.children.start(append([]string{"processes", "--attached"}, m.cfg.Args...)...)
-	if err != nil {
+	answer := &nodev1.GpuProcesses{}
+	switch err := m.ask(ctx, "processes", answer); {
+	case err != nil:
 		return nil, fmt.Errorf("list GPU processes: %w", err)
+	case answer.Unknown != nil:
+		return nil, fmt.Errorf("list GPU processes: %s", answer.Unknown.Sentence)
+	case len(answer.Unread) > 0:
+		return answer.Processes, &UnreadError{GPUs: answer.Unread}
+	}
+	return answer.Processes, nil
+}
+
+// Refresh takes a reading now. If that fails, the last one stands.
+func (m *Monitor) Refresh(ctx context.Context) {
+	if health := new(nodev1.GpuHealth); m.ask(ctx, "health", health) == nil && health.Unknown == nil {
+		m.take(&nodev1.GpuEvent{What: &nodev1.GpuEvent_Health{Health: health}}, clustertime.Now())
+	}
+}
+
+// ask runs a probe for one answer.
+func (m *Monitor) ask(ctx context.Context, verb string, answer proto.Message) error {
+	p, err := m.children.start(append([]string{verb, "--attached"}, m.cfg.Args...)...)
+	if err != nil {
+		return err
 	}
 	stop := context.AfterFunc(ctx, p.interrupt)
 	line, err := p.next(time.Now().Add(m.cfg.Timeout))
-	answer := &nodev1.GpuProcesses{}
 	if err == nil {
 		err = (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(line, answer)
 	}
@@ -409,14 +429,10 @@ func (m *Monitor) Processes(ctx context.Context) ([]*nodev1.GpuProcess, error) {
 	}
 	how := p.end(patience)
 	switch {
-	case ctx.Err() != nil && err != nil:
-		return nil, fmt.Errorf("list GPU processes: %w", ctx.Err())
-	case err != nil:
-		return nil, fmt.Errorf("list GPU processes: the probe did not respond (%s): %w", how, err)
-	case answer.Unknown != nil:
-		return nil, fmt.Errorf("list GPU processes: %s", answer.Unknown.Sentence)
-	case len(answer.Unread) > 0:
-		return answer.Processes, &UnreadError{GPUs: answer.Unread}
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return ctx.Err()
 	}
-	return answer.Processes, nil
+	return fmt.Errorf("the probe did not respond (%s): %w", how, err)
 }

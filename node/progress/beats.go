@@ -133,7 +133,7 @@ func (b *beats) limit(r Rules) time.Duration {
 	case b.memory.Signs < 2:
 		return 0
 	default:
-		limit = max(leastPause, rhythmFactor*time.Duration(b.memory.LongestMs)*time.Millisecond)
+		limit = max(leastPause, time.Duration(r.Hang.GetLeastTimeoutS())*time.Second, rhythmFactor*time.Duration(b.memory.LongestMs)*time.Millisecond)
 	}
 	if r.Several {
 		limit = max(limit, leastOfSeveral)

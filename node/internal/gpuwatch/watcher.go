@@ -29,6 +29,8 @@ const (
 	refreshInterval = time.Minute
 	// unknownAfter is how long the probe may be silent before that is reported. It may be restarting, or the driver reloading.
 	unknownAfter = time.Minute
+	// readPatience keeps a hung driver from delaying a restart for longer.
+	readPatience = 10 * time.Second
 	// inventorySettle is how long the inventory must differ from the specification: a GPU that is being reset comes back sooner.
 	inventorySettle = 10 * time.Second
 	// The processes on GPUs are listed firstScanDelay after the start, scanAfterJob after a job has ended, and every scanInterval;
@@ -69,6 +71,8 @@ type Watcher struct {
 	cfg               Config
 	drain             *drainState
 	resumed, jobEnded wake.Signal
+	// readRequests has a channel for each ReadNow, which Run closes.
+	readRequests chan chan struct{}
 
 	// The fields below belong to Run.
 	started  time.Time
@@ -83,7 +87,10 @@ type Watcher struct {
 
 // New reads the drain state that an earlier agent left. It starts nothing.
 func New(cfg Config) *Watcher {
-	return &Watcher{cfg: cfg, drain: loadDrainState(cfg.Dir, cfg.Log), resumed: wake.NewSignal(), jobEnded: wake.NewSignal()}
+	return &Watcher{
+		cfg: cfg, drain: loadDrainState(cfg.Dir, cfg.Log), resumed: wake.NewSignal(), jobEnded: wake.NewSignal(),
+		readRequests: make(chan chan struct{}),
+	}
 }
 
 // ObserveDrain takes from a response whether an operator has the node drained, and how often it was resumed.
@@ -95,6 +102,27 @@ func (w *Watcher) ObserveDrain(drained bool, resumes uint32) {
 
 // JobEnded schedules a scan for processes that the job left on its GPUs.
 func (w *Watcher) JobEnded() { w.jobEnded.Notify() }
+
+// refresher is a Monitor that can take a reading out of turn.
+type refresher interface{ Refresh(context.Context) }
+
+// ReadNow returns when the conditions show a new reading, or after readPatience. A task often crashes before the next regular one.
+func (w *Watcher) ReadNow(ctx context.Context) {
+	if _, canRefresh := w.cfg.Monitor.(refresher); !canRefresh || len(w.cfg.Spec.GetGpus()) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, readPatience)
+	defer cancel()
+	done := make(chan struct{})
+	select {
+	case w.readRequests <- done:
+	case <-ctx.Done():
+	}
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
 
 // Run watches until ctx ends, or until the inventory has differed from the specification for inventorySettle.
 func (w *Watcher) Run(ctx context.Context) (inventoryChanged bool) {
@@ -116,6 +144,10 @@ func (w *Watcher) Run(ctx context.Context) (inventoryChanged bool) {
 			return false
 		case <-changed:
 		case <-w.resumed:
+		case done := <-w.readRequests:
+			w.cfg.Monitor.(refresher).Refresh(ctx)
+			w.publishConditions(time.Now())
+			close(done)
 		case <-w.jobEnded:
 			w.nextScan = time.Now().Add(scanAfterJob)
 		case <-time.After(w.nextDelay()):

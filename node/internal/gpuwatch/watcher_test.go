@@ -25,6 +25,8 @@ type fakeGPUs struct {
 	findings  []gpu.Finding
 	processes []*nodev1.GpuProcess
 	changed   chan struct{}
+	// unread are found by the next Refresh.
+	unread []gpu.Finding
 }
 
 func twoGPUs() *nodev1.GpuInventory {
@@ -217,6 +219,23 @@ func TestANodeWithoutGPUsWaitsForNoReading(t *testing.T) {
 		synctest.Wait()
 		if list, known := w.cfg.Conditions.List(Owner); !known || len(list) > 0 {
 			t.Errorf("the conditions are %v, known: %v; want none, known", list, known)
+		}
+	})
+}
+
+func (f *fakeGPUs) Refresh(context.Context) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.findings = append(f.findings, f.unread...)
+}
+
+func TestAFaultSinceTheLastReadingIsAConditionWhenReadNowReturns(t *testing.T) {
+	lost := gpu.Finding{Code: "GPU_LOST", UUID: "GPU-b", Devices: []uint32{1}, Severity: gpu.SeverityFailed}
+	f := &fakeGPUs{inventory: twoGPUs(), readings: &nodev1.GpuHealth{}, unread: []gpu.Finding{lost}}
+	withGPUs(t, f, SpecGPUs(twoGPUs(), 4), func(w *Watcher, _ <-chan bool) {
+		w.ReadNow(context.Background())
+		if list, _ := w.cfg.Conditions.List(Owner); len(list) != 1 || list[0].Code != lost.Code {
+			t.Errorf("the conditions are %v", list)
 		}
 	})
 }

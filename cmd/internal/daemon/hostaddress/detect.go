@@ -64,8 +64,8 @@ func Detect(ctx context.Context, peers []string) (netip.Addr, error) {
 			}
 		}
 	}
-	if address := findInterfaceAddress(); address.IsValid() {
-		return address, nil
+	if addresses := listInterfaceAddresses(); len(addresses) > 0 {
+		return addresses[0].address, nil
 	}
 	if len(remote) > 0 {
 		return netip.Addr{}, fmt.Errorf("this host has no network address to reach %s from: bring up the network, or set --advertise",
@@ -82,27 +82,4 @@ func findSource(ctx context.Context, destination string) netip.Addr {
 	}
 	defer conn.Close()
 	return conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
-}
-
-// findInterfaceAddress prefers IPv4. It returns the zero address if no interface has a usable one.
-func findInterfaceAddress() netip.Addr {
-	var firstIPv6 netip.Addr
-	interfaces, _ := net.Interfaces() // without the list there is no address to find
-	for _, candidate := range interfaces {
-		if candidate.Flags&net.FlagUp == 0 {
-			continue
-		}
-		prefixes, _ := candidate.Addrs()
-		for _, text := range prefixes {
-			prefix, err := netip.ParsePrefix(text.String())
-			switch address := prefix.Addr(); {
-			case err != nil || !address.IsGlobalUnicast():
-			case address.Is4():
-				return address
-			case !firstIPv6.IsValid():
-				firstIPv6 = address
-			}
-		}
-	}
-	return firstIPv6
 }

@@ -59,6 +59,9 @@ func fingerprintOfWitnesses(view *fsm.View, set *apiv1.WitnessSet) uint64 {
 		for _, address := range [...]string{spec.GetAgentAddress(), spec.GetKeeperAddress(), spec.GetTaskAddress()} {
 			_, _ = io.WriteString(hash, address) // never fails
 		}
+		for _, address := range spec.GetOtherAddresses() {
+			_, _ = io.WriteString(hash, address)
+		}
 	}
 	return max(hash.Sum64(), 1)
 }

@@ -122,6 +122,7 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 		NoRendezvousEnvironment: job.Spec.GetTaskOptions().GetNoRendezvousEnvironment() ||
 			view.Settings().GetNoRendezvousEnvironment(),
 	}
+	d.WantsEvidence = attempt.Diagnosis.GetDeadline() != nil && attempt.Failure != apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT
 	if attempt.Number > 1 {
 		if before := view.Attempt(job.Id, attempt.Number-1); before != nil {
 			d.RestartReason, d.RestartClass = before.EndSentence, before.Failure

@@ -89,11 +89,11 @@ func (s *Service) GetStep(ctx context.Context, request *apiv1.GetStepRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	if request.WaitEndMs > 0 && !fsm.StepEnded(step.State) {
+	if request.WaitEndMs > 0 && !isSettled(step) {
 		more := noticed(request.SeenNotice)
 		over := func(view *fsm.View) bool {
 			step := jobview.FindStep(view, request.JobId, request.Attempt, request.StepId)
-			return step == nil || fsm.StepEnded(step.State) || more(view, step)
+			return step == nil || isSettled(step) || more(view, step)
 		}
 		if view, err = s.waitStep(ctx, request.JobId, request.WaitEndMs, view, over); err != nil {
 			return nil, err
@@ -103,6 +103,11 @@ func (s *Service) GetStep(ctx context.Context, request *apiv1.GetStepRequest) (*
 		}
 	}
 	return &apiv1.GetStepResponse{Step: step, Shares: jobview.StepShares(view, step), Info: s.core.ReadInfo(view), Notice: notice(view, step)}, nil
+}
+
+// isSettled reports whether a step has ended, and is not still being diagnosed.
+func isSettled(step *apiv1.Step) bool {
+	return fsm.StepEnded(step.State) && step.Diagnosis.GetDeadline() == nil
 }
 
 // waitStep returns the newest view when it is as awaited or the time in milliseconds is over; an error when this controller

@@ -55,7 +55,10 @@ func subject(m *logv1.Mail) string {
 	case m.Type != apiv1.MailType_MAIL_TYPE_INVALID_DEPEND:
 		event += ", Run time " + formatSeconds(int64(m.RunTimeS))
 	}
-	if isFinal(m.Type) {
+	switch {
+	case m.Type == apiv1.MailType_MAIL_TYPE_FAIL && status.Intervention != nil:
+		event += ", " + withoutControls(status.Intervention.Message)
+	case isFinal(m.Type):
 		event += fmt.Sprintf(", %s, ExitCode %d", stateName(status.State), status.ExitCode)
 	}
 	if status.ArrayJobId != 0 {
@@ -113,6 +116,7 @@ func variables(m *logv1.Mail, cluster string) []string {
 	env.setNumber("SLURM_JOB_RESTART_COUNT", status.Restarts)
 	env.set("SLURM_JOB_STATE", stateName(status.State))
 	env.set("SLURM_JOB_MAIL_TYPE", eventName(m.Type))
+	env.set("MUSTER_INTERVENTION", status.Intervention.GetMessage())
 	env.set("SLURM_JOB_WORK_DIR", spec.WorkDir)
 	if spec.Kind == apiv1.JobKind_JOB_KIND_BATCH {
 		env.set("SLURM_JOB_STDIN", cmp.Or(spec.StdinPath, "/dev/null"))
