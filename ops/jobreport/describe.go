@@ -80,6 +80,8 @@ func Restarts(st *apiv1.JobStatus) string {
 func Recovery(sp *apiv1.JobSpec, formatTime func(uint32) string) string {
 	text := "never restarts"
 	switch {
+	case sp.Recovery.GetAutoResume():
+		text = "auto-resume: restarts after any failure, and is held only if that does not help"
 	case sp.AutomaticRecovery && sp.Requeue:
 		text = "automatic: self-fences on a node that loses contact, restarts elsewhere"
 	case sp.Requeue:

@@ -83,7 +83,7 @@ func Findings(node *apiv1.Node, attempt *apiv1.Attempt) []string {
 }
 
 var remedies = map[apiv1.FailureClass]string{
-	apiv1.FailureClass_FAILURE_CLASS_USER_CODE:     "see its last output, or use --on-failure=user-code:requeue:3 to restart it automatically",
+	apiv1.FailureClass_FAILURE_CLASS_USER_CODE:     "see its last output, or use --auto-resume or --on-failure=user-code:requeue:3 to restart it automatically",
 	apiv1.FailureClass_FAILURE_CLASS_OUT_OF_MEMORY: "request more memory, or reduce the memory use of each task",
 	apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT:    "request more time, or use --on-failure=time-limit:requeue to continue in a new attempt",
 	apiv1.FailureClass_FAILURE_CLASS_HARDWARE:      "submit it again; with --requeue, a batch job normally restarts on other nodes",

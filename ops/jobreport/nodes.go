@@ -51,6 +51,9 @@ func Warnings(attempt *apiv1.Attempt) (warnings []string) {
 	if vacant := len(attempt.Membership.GetVacant()); vacant > 0 && attempt.EndTime == nil {
 		warnings = append(warnings, fmt.Sprintf("replica groups are stopped until they have replacements; nodes missing: %d", vacant))
 	}
+	for _, group := range attempt.StoppedGroups {
+		warnings = append(warnings, fmt.Sprintf("replica group %d is down: %s", group.Index, group.Message))
+	}
 	for _, report := range attempt.Membership.GetReported() {
 		if attempt.EndTime == nil {
 			warnings = append(warnings, report.Message+"; the job has not left it yet")

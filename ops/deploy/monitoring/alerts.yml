@@ -167,6 +167,13 @@ groups:
         annotations:
           summary: 'Recoveries from hardware failures took {{ $value | humanizeDuration }} on average in the last hour.'
           runbook: *runbook
+      - alert: MusterJobNeedsIntervention
+        expr: max by (cluster, partition, reason) (muster_jobs_needing_intervention) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} jobs in partition {{ $labels.partition }} cannot go on until a person acts ({{ $labels.reason }}).'
+          runbook: *runbook
       - alert: MusterCheckpointStale
         expr: |
           max by (cluster, job_id) (

@@ -243,6 +243,15 @@ tests:
       - expr: count by (cluster) (ALERTS{alertname="MusterCheckpointStale", alertstate="firing"})
         eval_time: 30m
         exp_samples: [{labels: '{cluster="bad"}', value: 1}]
+  - name: MusterJobNeedsIntervention
+    interval: 1m
+    input_series:
+      - {series: 'muster_jobs_needing_intervention{cluster="bad",instance="c1",partition="main",reason="held"}', values: '0 1+0x5'}
+      - {series: 'muster_jobs_needing_intervention{cluster="good",instance="c1",partition="main",reason="held"}', values: '1 0+0x5'}
+    promql_expr_test:
+      - expr: count by (cluster) (ALERTS{alertname="MusterJobNeedsIntervention", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{cluster="bad"}', value: 1}]
   - name: MusterJobGPUsIdle
     interval: 1m
     input_series:

@@ -64,7 +64,8 @@ func Fill(spec *apiv1.JobSpec, mode Mode, given func(name string) []string) erro
 		spec.Checkpoint = r.checkpoint
 	}
 	spec.Requeue = spec.GetRequeue() || mode == OnRequest && r.restarts()
-	spec.AutomaticRecovery = spec.GetAutomaticRecovery() || r.policy.Spares+r.policy.SparePercent+r.policy.GroupSize > 0 || r.policy.Elastic != nil ||
+	spec.AutomaticRecovery = spec.GetAutomaticRecovery() || r.policy.GetAutoResume() ||
+		r.policy.Spares+r.policy.SparePercent+r.policy.GroupSize > 0 || r.policy.Elastic != nil ||
 		slices.ContainsFunc(r.policy.Rules, func(rule *apiv1.RecoveryRule) bool {
 			return rule.Failure == apiv1.FailureClass_FAILURE_CLASS_HARDWARE && rule.Action != apiv1.RecoveryAction_RECOVERY_ACTION_FAIL
 		})
@@ -75,11 +76,15 @@ func Fill(spec *apiv1.JobSpec, mode Mode, given func(name string) []string) erro
 func (r *reader) check(mode Mode, given func(name string) []string) error {
 	restarts := r.restarts()
 	switch {
+	case r.policy.GetAutoResume() && mode == Never:
+		return errors.New("--auto-resume restarts the job, but --no-requeue forbids it: omit one of them")
+	case r.policy.GetAutoResume() && r.spec.GetNoKill():
+		return errors.New("--no-kill goes on without a failed node, but --auto-resume restarts after one: omit one of them")
 	case mode == Never && restarts:
 		return errors.New("--on-failure restarts the job, but --no-requeue forbids it: omit one of them")
 	case mode != Usual && !restarts:
 		for _, o := range Options {
-			if !o.Restarts || o.Name == "on-failure" || len(given(o.Name)) == 0 {
+			if !o.Restarts || o.Name == "on-failure" || o.Name == "auto-resume" || len(given(o.Name)) == 0 {
 				continue
 			}
 			if mode == Never {
@@ -113,13 +118,15 @@ func (r *reader) check(mode Mode, given func(name string) []string) error {
 
 // restarts tells whether a rule lets the job begin again.
 func (r *reader) restarts() bool {
-	return slices.ContainsFunc(r.policy.Rules, func(rule *apiv1.RecoveryRule) bool { return rule.Action != apiv1.RecoveryAction_RECOVERY_ACTION_FAIL })
+	return r.policy.GetAutoResume() ||
+		slices.ContainsFunc(r.policy.Rules, func(rule *apiv1.RecoveryRule) bool { return rule.Action != apiv1.RecoveryAction_RECOVERY_ACTION_FAIL })
 }
 
 // keepsNodes tells whether some failure leaves the job its nodes: hardware and hangs do unless a rule says otherwise.
 func (r *reader) keepsNodes() bool {
 	kept := map[apiv1.FailureClass]bool{
 		apiv1.FailureClass_FAILURE_CLASS_HARDWARE: true, apiv1.FailureClass_FAILURE_CLASS_HANG: r.policy.Hang != nil,
+		apiv1.FailureClass_FAILURE_CLASS_USER_CODE: r.policy.GetAutoResume(),
 	}
 	for _, rule := range r.policy.Rules {
 		kept[rule.Failure] = rule.Action == apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE
@@ -195,6 +202,23 @@ func (r *reader) growInterval(text string) (err error) {
 	}
 	r.policy.Elastic.GrowIntervalS, err = Seconds(text)
 	return err
+}
+
+func (r *reader) autoResume(text string) error {
+	on, err := ParseAutoResume(text)
+	r.policy.AutoResume = &on
+	return err
+}
+
+// ParseAutoResume reads the value of --auto-resume.
+func ParseAutoResume(text string) (bool, error) {
+	switch strings.ToLower(text) {
+	case "", "1", "yes", "true":
+		return true, nil
+	case "0", "no", "false":
+		return false, nil
+	}
+	return false, errors.New("use 1 or 0")
 }
 
 func (r *reader) groupSize(text string) (err error) {

@@ -15,12 +15,16 @@ type Option struct {
 
 	// IsFlag marks an option without a value.
 	IsFlag bool
+	// Implied is the value of an option that may be given without one.
+	Implied string
 
 	read func(r *reader, text string) error
 }
 
 // Options are all of them, in the order of help texts.
 var Options = []Option{
+	{Name: "auto-resume", Meta: "0|1", Implied: "1", Restarts: true, read: (*reader).autoResume,
+		Help: "restart after any failure: retry, replace a suspect node, go back one checkpoint, and only then hold; implies --requeue and hang detection"},
 	{Name: "on-failure", Meta: "CLASS:ACTION[:TRIES],...", Repeats: true, Restarts: true, read: (*reader).onFailure,
 		Help: "failure policy; classes: hardware, hang, preemption, user-code, out-of-memory, time-limit; actions: in-place, requeue, requeue-front, hold, fail; with --group-size also hardware:replace"},
 	{Name: "spares", Meta: "N|P%", Restarts: true, read: (*reader).spares,

@@ -13,7 +13,7 @@ import (
 var Keys = []string{
 	"Nodes", "Default", "State", "MaxTime", "DefaultTime", "MinNodes", "MaxNodes", "Shared", "OverSubscribe", "DefMemPerCPU",
 	"Priority", "PriorityTier", "PriorityJobFactor", "PreemptMode", "GraceTime", "QOS", "AllowAccounts", "DenyAccounts", "AllowQos",
-	"AllowGroups", "DenyQos", "Hidden", "MaxCPUsPerNode", "MaxCPUsPerSocket", "ContainerImage", "ContainerMounts",
+	"AllowGroups", "DenyQos", "Hidden", "MaxCPUsPerNode", "MaxCPUsPerSocket", "ContainerImage", "ContainerMounts", "AutoResume",
 }
 
 // ErrUnknownKey is returned for a key that is not among Keys.
@@ -78,6 +78,8 @@ func Set(p *apiv1.Partition, key, text string) error {
 		return assign(&p.MaxCpusPerNode, text, parseMaximum)
 	case "maxcpuspersocket":
 		return assign(&p.MaxCpusPerSocket, text, parseMaximum)
+	case "autoresume":
+		return assign(&p.AutoResume, text, ParseBool)
 	case "containerimage":
 		p.ContainerImage = text
 		if text == "" {

@@ -326,8 +326,12 @@ func (r *Row) Reason() string {
 	return cmp.Or(limitReason(r.Job.GetStatus()), value.Reason(r.Job.GetStatus()))
 }
 
-// Where is the node list of a job that has one and the reason in brackets otherwise; a failed job shows its reason.
+// Where is the node list of a job that has one and the reason in brackets otherwise; a failed job shows its reason. One that needs a
+// person shows the remedy too.
 func (r *Row) Where() string {
+	if needed := r.Job.GetStatus().GetIntervention(); needed != nil {
+		return "(" + strings.TrimPrefix(r.DetailedReason()+", ", "None, ") + value.Safe(needed.Message) + ")"
+	}
 	switch r.Job.GetStatus().GetState() {
 	case apiv1.JobState_JOB_STATE_PENDING, apiv1.JobState_JOB_STATE_FAILED, apiv1.JobState_JOB_STATE_TIMEOUT,
 		apiv1.JobState_JOB_STATE_NODE_FAIL, apiv1.JobState_JOB_STATE_OUT_OF_MEMORY, apiv1.JobState_JOB_STATE_BOOT_FAIL,

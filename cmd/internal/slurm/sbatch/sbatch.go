@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/directive"
@@ -103,6 +104,11 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 		return nil, err
 	}
 	stray, o = append(stray, others...), submit.Sbatch.GatherJobOptions(o, components)
+	if !o.Has("auto-resume") && o.Text("requeue") != "no" && !o.Has("no-kill") && autoResumedStep.Match(source.text) {
+		if err := o.Add(table, "auto-resume", "1"); err != nil {
+			return nil, err
+		}
+	}
 	caller := submit.Sbatch.CalledIn(s)
 	if caller.Umask, err = jobUmask(s); err != nil {
 		return nil, err
@@ -218,3 +224,6 @@ func find(s *session.Session, name string) (string, error) {
 func readAll(from io.Reader) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(from, directive.MaxBytes+1))
 }
+
+// autoResumedStep matches a script's "srun … --auto-resume=1", as SageMaker HyperPod has it. The job needs the option before it starts.
+var autoResumedStep = regexp.MustCompile(`(?m)^[^#\n]*\bsrun(\\\r?\n|[^#\n])*\s--auto-resume=1\b`)

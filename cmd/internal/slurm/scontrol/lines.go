@@ -409,6 +409,9 @@ func partitionLines(p *apiv1.Partition, members []*apiv1.Node, settings *apiv1.S
 		"   " + memoryDefault + " MaxMemPerNode=UNLIMITED",
 		fmt.Sprintf("   TRES=cpu=%d,mem=%s,node=%d,billing=%d%s", cpus, value.Size(memory), len(members), cpus, record.GPUTres(uint32(gpus))),
 	}
+	if p.GetAutoResume() {
+		lines = append(lines, "   AutoResume=YES")
+	}
 	return append(lines, partitionContainerLines(p)...)
 }
 

@@ -1,6 +1,7 @@
 package srun
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -24,6 +25,8 @@ const (
 	endPoll = 20 * time.Second
 	// signalBacklog bounds the signals that a group has not handled yet. Further ones are dropped, as the kernel does.
 	signalBacklog = 8
+	// lastGroupsPatience is enough for a group to restart if it has nodes.
+	lastGroupsPatience = time.Minute
 )
 
 // groupSet runs a program on the replica groups of a job. Each group has a step of its own, and gets a new one when a node of it fails.
@@ -33,11 +36,10 @@ type groupSet struct {
 	// spec is the step of one group.
 	spec  *apiv1.StepSpec
 	count uint32
-	// restartsOnError is the job's rule for user-code, if that restarts; else nil.
-	restartsOnError *apiv1.RecoveryRule
-	// A group gives up after stalledTries restarts in a row of which none ran for progressAfter.
-	stalledTries  uint32
-	progressAfter time.Duration
+	// resumesAlone is set under --auto-resume: a group that cannot run leaves the others running.
+	resumesAlone bool
+	// rules decide below feature level 10, where a failed step has no diagnosis.
+	rules *level9Rules
 
 	// stopped is closed when no group is to run any more.
 	stopped chan struct{}
@@ -46,9 +48,11 @@ type groupSet struct {
 	signalled chan struct{}
 
 	mu sync.Mutex
-	// errorRestarts counts the restarts under restartsOnError. causeCode is the exit code of the group that has stopped the others.
-	errorRestarts uint32
-	causeCode     int
+	// causeCode is the exit code of the group that has stopped the others.
+	causeCode int
+	// withStep counts the groups that have a step, and completed those whose program has succeeded.
+	withStep, completed int
+	giveUp              *time.Timer
 }
 
 // spansGroups reports whether srun is to start replica groups: it is called by the script of a job that has them, for all of its nodes.
@@ -80,6 +84,9 @@ func (r *run) runGroups(ctx context.Context, cluster session.Cluster, spec *apiv
 	close(done)
 	forwarder.Wait()
 	r.runProgram(ctx, "epilog", r.epilog, &apiv1.Step{JobId: r.job})
+	if set.resumesAlone && set.completed > 0 { // The replicas that are left have finished the training.
+		return set.causeCode
+	}
 	return cmp.Or(set.causeCode, slices.Max(codes))
 }
 
@@ -96,15 +103,10 @@ func (r *run) newGroupSet(ctx context.Context, cluster session.Cluster, whole *a
 	size := max(1, policy.GetGroupSize())
 	set := &groupSet{
 		run: r, cluster: cluster, spec: proto.CloneOf(whole), count: max(1, answer.GetJob().GetStatus().GetNumNodes()/size),
-		stalledTries: cmp.Or(policy.GetStalledTries(), settings.GetStalledTries()), progressAfter: time.Duration(settings.GetProgressAfterS()) * time.Second,
+		resumesAlone: policy.GetAutoResume(), rules: newLevel9Rules(policy, settings),
 		stopped: make(chan struct{}), signalled: make(chan struct{}),
 	}
 	set.stop = sync.OnceFunc(func() { close(set.stopped) })
-	for _, rule := range policy.GetRules() {
-		if rule.Failure == apiv1.FailureClass_FAILURE_CLASS_USER_CODE && rule.Action >= apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE {
-			set.restartsOnError = rule
-		}
-	}
 	ask := set.spec.Resources
 	asked := max(1, ask.NodesMin/size) // The job may have shrunk since.
 	if ask.Ntasks%asked != 0 || ask.GpusTotal%asked != 0 || r.multiProg != "" {
@@ -113,7 +115,25 @@ func (r *run) newGroupSet(ctx context.Context, cluster session.Cluster, whole *a
 	ask.NodesMin, ask.NodesMax, ask.Ntasks, ask.GpusTotal = size, size, ask.Ntasks/asked, ask.GpusTotal/asked
 	set.spec.OpenAppend, set.spec.OpenTruncate, set.spec.NoKill = true, false, false // No group may truncate the output of another.
 	r.spec.OpenAppend = true
+	if set.resumesAlone && !r.options.Has("kill-on-bad-exit") { // The rest of a crashed group would wait for its collective's timeout.
+		set.spec.TaskOptions = cmp.Or(set.spec.TaskOptions, &apiv1.TaskOptions{})
+		set.spec.TaskOptions.KillOnBadExit = true
+	}
+	if set.count > 1 && !whole.GetTaskOptions().GetNoRendezvousEnvironment() && !settings.GetNoRendezvousEnvironment() &&
+		!answer.GetJob().GetSpec().GetTaskOptions().GetNoRendezvousEnvironment() {
+		r.dropMasterAddress()
+	}
 	return set, nil
+}
+
+// dropMasterAddress keeps all groups from meeting at the one address that the script has set.
+func (r *run) dropMasterAddress() {
+	variables := bytes.SplitAfter(r.env, []byte{0})
+	kept := slices.DeleteFunc(slices.Clone(variables), func(v []byte) bool { return bytes.HasPrefix(v, []byte("MASTER_ADDR=")) })
+	if len(kept) < len(variables) {
+		r.s.Line("warning: MASTER_ADDR is ignored, because each replica group gets the address of its own first node; do not set it in the script")
+		r.env = bytes.Join(kept, nil)
+	}
 }
 
 func (g *groupSet) forwardSignals(to []chan os.Signal, done <-chan struct{}) {
@@ -140,32 +160,60 @@ func (g *groupSet) forwardSignals(to []chan os.Signal, done <-chan struct{}) {
 func (g *groupSet) keepRunning(ctx context.Context, index uint32, signals <-chan os.Signal) int {
 	for restarts, stalled := uint32(0), uint32(0); ; restarts++ {
 		step, code := g.runOnce(ctx, &apiv1.StepGroup{Index: index, Restarts: restarts}, signals)
-		if stalled++; time.Duration(step.GetElapsedMs())*time.Millisecond >= g.progressAfter {
-			stalled = 0
-		}
+		hasCompleted := step.GetState() == apiv1.StepState_STEP_STATE_COMPLETED
 		isLost := step.GetState() == apiv1.StepState_STEP_STATE_NODE_FAIL
 		hasFailed := step.GetState() == apiv1.StepState_STEP_STATE_FAILED || step.GetState() == apiv1.StepState_STEP_STATE_OUT_OF_MEMORY
 		switch {
-		case isClosed(g.stopped) || isClosed(g.signalled) || step.GetState() == apiv1.StepState_STEP_STATE_COMPLETED:
+		case isClosed(g.stopped) || isClosed(g.signalled) || hasCompleted:
 			return code
 		case !isLost && !hasFailed && g.wasReleased(ctx, index):
 			return 0
-		case (isLost || hasFailed && g.restartsOnError != nil) && stalled > g.stalledTries:
-			g.run.s.Line("error: group %d has restarted %d times in a row without running for %v; ending all groups", index, g.stalledTries, g.progressAfter)
-		case isLost || hasFailed && g.takeErrorRestart():
-			g.run.s.Line("group %d restarts: %s", index, cmp.Or(step.GetEndSentence(), fmt.Sprintf("its tasks have failed with exit code %d", code)))
+		case !isLost && !hasFailed:
+			return g.stopAll(max(1, code))
+		}
+		verdict := step.Diagnosis
+		if verdict.GetAction() == apiv1.RecoveryAction_RECOVERY_ACTION_UNSPECIFIED {
+			verdict, stalled = g.rules.decide(step, code, stalled)
+		}
+		switch {
+		case verdict.Action == apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE:
+			g.run.s.Line("group %d restarts: %s", index, verdict.CauseMessage)
 			continue
-		case hasFailed && !g.spec.GetTaskOptions().GetKillOnBadExit():
+		case verdict.Action == apiv1.RecoveryAction_RECOVERY_ACTION_HOLD && g.resumesAlone:
+			g.run.s.Line("warning: group %d stays down while the others run: %s; the last failure: %s", index, verdict.ActionMessage, verdict.CauseMessage)
+			return max(1, code)
+		case verdict.Remedy == apiv1.Diagnosis_REMEDY_END_ALL_GROUPS || isLost:
+			g.run.s.Line("error: group %d has failed: %s; ending all groups", index, verdict.ActionMessage)
+		case !g.spec.GetTaskOptions().GetKillOnBadExit():
 			return code
-		case hasFailed:
+		default:
 			g.run.s.Line("error: group %d has failed; ending all groups (--kill-on-bad-exit)", index)
 		}
 		return g.stopAll(max(1, code))
 	}
 }
 
+// countSteps notes that a group has got its step (1) or lost it (-1). Under --auto-resume, groups that still wait for nodes are given
+// up soon after the last of the others has completed.
+func (g *groupSet) countSteps(change int, hasCompleted bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.withStep += change; hasCompleted {
+		g.completed++
+	}
+	if g.giveUp != nil {
+		g.giveUp.Stop()
+	}
+	if g.resumesAlone && g.withStep == 0 && g.completed > 0 && g.completed < int(g.count) {
+		g.giveUp = time.AfterFunc(lastGroupsPatience, func() {
+			g.run.s.Line("warning: the other groups have completed; not waiting for nodes for the rest")
+			g.stop()
+		})
+	}
+}
+
 // runOnce creates a group's step and follows it to its end. The step is nil if there was none, or if its end is unknown.
-func (g *groupSet) runOnce(ctx context.Context, group *apiv1.StepGroup, signals <-chan os.Signal) (*apiv1.Step, int) {
+func (g *groupSet) runOnce(ctx context.Context, group *apiv1.StepGroup, signals <-chan os.Signal) (step *apiv1.Step, code int) {
 	parent, spec := g.run, proto.CloneOf(g.spec)
 	spec.Group = group
 	tasks := spec.Resources.Ntasks
@@ -181,6 +229,8 @@ func (g *groupSet) runOnce(ctx context.Context, group *apiv1.StepGroup, signals 
 	if answer == nil {
 		return nil, code
 	}
+	g.countSteps(1, false)
+	defer func() { g.countSteps(-1, step.GetState() == apiv1.StepState_STEP_STATE_COMPLETED) }()
 	outcome, err := r.follow(ctx, g.cluster, answer.GetStep(), answer.GetShares(), false)
 	if err != nil {
 		return nil, r.lost(err)
@@ -191,13 +241,13 @@ func (g *groupSet) runOnce(ctx context.Context, group *apiv1.StepGroup, signals 
 	return g.awaitEnd(ctx, answer.GetStep()), outcome.ExitCode
 }
 
-// awaitEnd returns a step's final record. Only the controllers know whether its tasks have failed because of a node.
+// awaitEnd returns a step's final record. Only the controllers know why its tasks have failed, and what follows.
 func (g *groupSet) awaitEnd(ctx context.Context, step *apiv1.Step) *apiv1.Step {
 	question := &apiv1.GetStepRequest{JobId: step.JobId, Attempt: step.Attempt, StepId: step.Id, WaitEndMs: uint32(endPoll.Milliseconds())}
 	for !isClosed(g.signalled) && !isClosed(g.stopped) {
 		answer, err := g.cluster.Jobs().GetStep(ctx, question)
 		switch {
-		case answer.GetStep().GetState() > apiv1.StepState_STEP_STATE_RUNNING:
+		case answer.GetStep().GetState() > apiv1.StepState_STEP_STATE_RUNNING && answer.Step.Diagnosis.GetDeadline() == nil:
 			return answer.GetStep()
 		case over[rpc.Reason(err)] || ctx.Err() != nil:
 			return nil
@@ -212,14 +262,6 @@ func (g *groupSet) awaitEnd(ctx context.Context, step *apiv1.Step) *apiv1.Step {
 func (g *groupSet) wasReleased(ctx context.Context, index uint32) bool {
 	answer, err := g.cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: g.run.job})
 	return err == nil && answer.GetJob().GetStatus().GetNumNodes() <= index*g.spec.Resources.NodesMin
-}
-
-// takeErrorRestart reports whether a group may restart after an error of its program, and counts that.
-func (g *groupSet) takeErrorRestart() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.errorRestarts++
-	return g.restartsOnError != nil && (g.restartsOnError.Tries == 0 || g.errorRestarts <= g.restartsOnError.Tries)
 }
 
 func (g *groupSet) stopAll(code int) int {

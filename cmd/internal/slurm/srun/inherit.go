@@ -23,6 +23,13 @@ var (
 // within adjusts options to a step of the enclosing job, and what the job's variables say of its shape to what the command line says of
 // the step's: a step that names its nodes or tasks does not get the job's other numbers on top.
 func (r *run) within(line, env *option.Set) error {
+	if line.Has("auto-resume") {
+		var err error
+		if r.expectsAutoResume, err = recovery.ParseAutoResume(line.Text("auto-resume")); err != nil {
+			return refused("--auto-resume=%s: %v", line.Text("auto-resume"), err)
+		}
+		line.Drop("auto-resume")
+	}
 	for _, o := range recovery.Options {
 		if line.Has(o.Name) {
 			return refused("--%s is about a job, not about a step of it: give it to sbatch", o.Name)
@@ -232,4 +239,12 @@ func (r *run) fillFromJob(ctx context.Context, cluster session.Cluster) error {
 		}
 	}
 	return nil
+}
+
+// warnWithoutAutoResume tells the caller of "srun --auto-resume" if the job lacks that option. A running job cannot take it on.
+func (r *run) warnWithoutAutoResume(ctx context.Context, cluster session.Cluster) {
+	answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: r.job})
+	if err == nil && !answer.GetJob().GetSpec().GetRecovery().GetAutoResume() {
+		r.s.Line("warning: job %d does not resume by itself: give --auto-resume to sbatch", r.job)
+	}
 }

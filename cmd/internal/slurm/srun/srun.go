@@ -47,6 +47,8 @@ type run struct {
 	attempt  uint32 // the attempt in which srun runs; 0 if it does not run in that job
 	trace    *launch.Trace
 	progress launch.Progress
+	// expectsAutoResume is set by --auto-resume for a step of an existing job.
+	expectsAutoResume bool
 }
 
 // Run is the command. It returns the exit code of the tasks, 255 for words that cannot be parsed, and 1 for refusals.

@@ -29,6 +29,9 @@ func (r *run) step(ctx context.Context, cluster session.Cluster, whole bool) int
 		}
 		return request.ErrorCode(r.s)
 	}
+	if r.expectsAutoResume {
+		r.warnWithoutAutoResume(ctx, cluster)
+	}
 	if r.options.Has("bcast") {
 		if code := r.broadcast(ctx); code != 0 {
 			return code

@@ -400,9 +400,12 @@ func recoveryRows() []row {
 	for _, o := range recovery.Options {
 		r := row{name: o.Name, meta: o.Meta, repeats: o.Repeats, commands: allCommands, help: o.Help, extension: true}
 		r.muster.boolean = o.IsFlag
+		if o.Implied != "" {
+			r.optional, r.implied, r.muster = true, o.Implied, variant{boolean: true, off: "0"}
+		}
 		if o.Restarts {
 			r.commands &^= Salloc
-			rows = append(rows, row{name: o.Name, meta: o.Meta, commands: Salloc,
+			rows = append(rows, row{name: o.Name, meta: o.Meta, optional: r.optional, commands: Salloc,
 				unsupported: "an allocation is never restarted, because its command depends on its nodes; submit a script with sbatch"})
 		}
 		rows = append(rows, r)

@@ -179,6 +179,7 @@ var reasons = map[apiv1.WaitReason]string{
 	apiv1.WaitReason_WAIT_REASON_DEADLINE:                   "DeadLine",
 	apiv1.WaitReason_WAIT_REASON_RESTORE:                    "Restore",
 	apiv1.WaitReason_WAIT_REASON_JOB_HELD_RESTORE:           "JobHeldRestore",
+	apiv1.WaitReason_WAIT_REASON_JOB_HELD_RECOVERY:          "JobHeldRecovery",
 	apiv1.WaitReason_WAIT_REASON_NODES_STARTING:             "NodesStarting",
 	apiv1.WaitReason_WAIT_REASON_POOL_UNAVAILABLE:           "PoolUnavailable",
 }

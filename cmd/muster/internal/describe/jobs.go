@@ -1,6 +1,7 @@
 package describe
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -45,7 +46,7 @@ func waitReason(r apiv1.WaitReason) string {
 
 // JobReason is the reason and sentence of a job in one cell.
 func JobReason(j *apiv1.Job) string {
-	reason, sentence := waitReason(j.Status.GetReason()), value.Safe(j.Status.GetSentence())
+	reason, sentence := waitReason(j.Status.GetReason()), value.Safe(cmp.Or(j.Status.GetIntervention().GetMessage(), j.Status.GetSentence()))
 	if value.WaitsForStorage(j.Status) {
 		reason = value.StorageReason
 		if sentence == "" || j.Status.GetReason() == apiv1.WaitReason_WAIT_REASON_BAD_CONSTRAINTS {

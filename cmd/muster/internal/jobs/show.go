@@ -70,7 +70,7 @@ func printJob(ctx context.Context, a *cli.App, c *client.Client, text string, id
 	now := time.Now()
 	f := jobFields(answer.Job, now)
 	if n := len(answer.Attempts); n > 0 {
-		if err := attemptFields(ctx, c, f, answer.Attempts[n-1], now); err != nil {
+		if err := attemptFields(ctx, c, f, answer.Job.Spec, answer.Attempts[n-1], now); err != nil {
 			return err
 		}
 	}
@@ -126,7 +126,7 @@ func writeNodeChanges(a *cli.App, attempts []*apiv1.Attempt) {
 }
 
 // attemptFields adds what is to be known of the last attempt: its notice, and nodes that are kept for the job.
-func attemptFields(ctx context.Context, c *client.Client, f *cli.Fields, at *apiv1.Attempt, now time.Time) error {
+func attemptFields(ctx context.Context, c *client.Client, f *cli.Fields, spec *apiv1.JobSpec, at *apiv1.Attempt, now time.Time) error {
 	if at.Notice != nil && at.Notice.WithdrawTime == nil && at.EndTime == nil {
 		f.Add("Notice", "%s", describe.Notice(at.JobId, at.Notice, now))
 	}
@@ -136,6 +136,7 @@ func attemptFields(ctx context.Context, c *client.Client, f *cli.Fields, at *api
 	if at.ImexChannel != 0 {
 		f.Add("IMEX channel", "%d", at.ImexChannel)
 	}
+	f.Add("Spares", "%s", jobreport.Spares(spec, at))
 	if len(at.Kept) == 0 {
 		return nil
 	}
@@ -230,6 +231,12 @@ func jobFields(j *apiv1.Job, now time.Time) *cli.Fields {
 	if st.Attempt > 0 {
 		f.Add("Attempt", "%d (%s)", st.Attempt, jobreport.Restarts(st))
 	}
+	var avoided []string
+	for _, n := range st.AvoidedNodes {
+		avoided = append(avoided, n.Node)
+	}
+	notation.Sort(avoided)
+	f.Add("Avoided nodes", "%s", notation.Fold(avoided))
 	if st.RestoreWarningMessage != "" {
 		f.Add("After a restore", "%s", st.RestoreWarningMessage)
 	}

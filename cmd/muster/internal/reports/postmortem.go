@@ -31,8 +31,8 @@ func PostmortemCommand(a *cli.App) *cobra.Command {
 	var attempt uint32
 	c := &cobra.Command{
 		Use: "postmortem [JOB]", Short: "Explain why a job's attempts failed, what was lost and what happens next",
-		Long: `For each failed attempt of a job, show what failed first, its last lines of output, the work lost and what happens next.
-It also lists the nodes that attempts outlived. Attempts that a user cancelled or requeued are shown only with --attempt.
+		Long: `For each failed attempt of a job, show the evidence, what failed first, its last lines of output, the work lost, and what
+happens next and why. It also lists the nodes and replica groups that attempts outlived. Attempts that a user cancelled or requeued are shown only with --attempt.
 Inside a job, JOB defaults to the current job.`,
 		RunE: jobselect.OnJob(a, func(ctx context.Context, api *client.Client, job uint32) error {
 			return printPostmortem(ctx, a, api, job, attempt)
@@ -144,6 +144,12 @@ type failure struct {
 	// NodeChanges are the nodes that left while it ran. Warnings are its stragglers and idle GPUs.
 	NodeChanges []string `json:"nodeChanges,omitempty"`
 	Warnings    []string `json:"warnings,omitempty"`
+	// Evidence is what the nodes showed, BlamedNodes are those that the restart does without, and ActionReason says why Action followed.
+	Evidence     []string `json:"evidence,omitempty"`
+	BlamedNodes  []string `json:"blamedNodes,omitempty"`
+	ActionReason string   `json:"actionReason,omitempty"`
+	// GroupFailures are the diagnoses of its replica groups.
+	GroupFailures []string `json:"groupFailures,omitempty"`
 	// Hidden names the members that the caller may not see, which are empty or 0.
 	Hidden []string `json:"hidden,omitempty"`
 
@@ -164,7 +170,8 @@ type deadTask struct {
 func (q *inquest) attempts(only uint32) ([]*failure, error) {
 	found := []*failure{}
 	for i, at := range q.detail.Attempts {
-		isEventful := jobreport.Failed(at) || len(at.Membership.GetChanges()) > 0 || at.Observations.GetGpusIdleSince() != nil
+		isEventful := jobreport.Failed(at) || len(at.Membership.GetChanges()) > 0 || at.Observations.GetGpusIdleSince() != nil ||
+			len(q.groupFailures(at)) > 0
 		if at.Number == only || (only == 0 && isEventful) {
 			found = append(found, q.examine(i))
 		}
@@ -179,8 +186,9 @@ func (q *inquest) examine(i int) *failure {
 	at := q.detail.Attempts[i]
 	f := &failure{
 		Attempt: at.Number, Class: recovery.Class(at.Failure), Sentence: at.EndSentence, Failed: instant(at.FaultTime), Ended: instant(at.EndTime),
-		Node: at.FaultNode, Task: q.firstTask(at), Action: recovery.Action(at.Action), actionTaken: jobreport.ActionTaken(at.Action),
-		Warnings: jobreport.Warnings(at), outcome: jobreport.Outcome(at),
+		Node: at.FaultNode, Task: q.firstTask(at), Action: recovery.Action(at.Action), actionTaken: jobreport.Decision(at),
+		Warnings: jobreport.Warnings(at), outcome: jobreport.Outcome(at), GroupFailures: q.groupFailures(at),
+		Evidence: jobreport.Evidence(at.Diagnosis), BlamedNodes: at.Diagnosis.GetBlamedNodes(), ActionReason: at.Diagnosis.GetActionMessage(),
 	}
 	for _, change := range at.Membership.GetChanges() {
 		f.NodeChanges = append(f.NodeChanges, describe.Timestamp(change.Time)+": "+jobreport.NodeChange(change))
@@ -214,6 +222,15 @@ func (q *inquest) examine(i int) *failure {
 	}
 	f.Next = q.next(at, next, from)
 	return f
+}
+
+func (q *inquest) groupFailures(at *apiv1.Attempt) (lines []string) {
+	for _, step := range q.detail.Steps {
+		if text := jobreport.GroupFailure(step); step.Attempt == at.Number && text != "" {
+			lines = append(lines, describe.Timestamp(step.EndTime)+": "+text)
+		}
+	}
+	return lines
 }
 
 const notShown = "shown only to the job's owner and operators"
@@ -252,6 +269,12 @@ func (q *inquest) next(at, next *apiv1.Attempt, from string) string {
 		return fmt.Sprintf("attempt %d ended before it started", next.Number)
 	case describe.HasEnded(job):
 		return strings.TrimSuffix("no restart: the job ended as "+describe.JobState(job)+"; "+jobreport.Remedy(at.Failure), "; ")
+	case job.Status.Intervention != nil && job.Status.Held == 0:
+		return "the job needs a person: " + value.Safe(job.Status.Intervention.Message)
+	case job.Status.Completing && at.FinalState != apiv1.JobState_JOB_STATE_PENDING:
+		return "no restart: the job ends when its nodes have confirmed cleanup"
+	case job.Status.Intervention != nil:
+		return fmt.Sprintf("the job is %s; it then restarts %s", value.Safe(job.Status.Intervention.Message), from)
 	case job.Status.Held != 0:
 		return fmt.Sprintf("the job is held (%s); after `muster release %d` it restarts %s", describe.JobReason(job), job.Id, from)
 	case at.EndTime == nil:
@@ -266,7 +289,16 @@ func (f *failure) print(a *cli.App, q *inquest) {
 	fmt.Fprintf(a.Out, "Job %d %s, attempt %d of %d: %s\n", q.job.Id, value.Safe(q.job.Spec.GetName()), f.Attempt, q.job.Status.Attempt, what)
 	p := &cli.Fields{}
 	p.Add("  Cause", "%s", f.Sentence)
+	for _, evidence := range f.Evidence {
+		p.Add("  Evidence", "%s", value.Safe(evidence))
+	}
 	p.Add("  Faulty node", "%s", f.Node)
+	if !slices.Equal(f.BlamedNodes, []string{f.Node}) {
+		p.Add("  Blamed nodes", "%s", notation.Fold(f.BlamedNodes))
+	}
+	for _, group := range f.GroupFailures {
+		p.Add("  Group failure", "%s", value.Safe(group))
+	}
 	for _, finding := range f.Findings {
 		p.Add("  Node condition", "%s", finding)
 	}

@@ -143,6 +143,11 @@ func (v *view) cause(attempt *apiv1.Attempt, faultyNode *apiv1.Node) g.Node {
 			lines = append(lines, h.Div(g.Text(finding)))
 		}
 	}
+	for _, evidence := range jobreport.Evidence(attempt.Diagnosis) {
+		if evidence != attempt.EndSentence {
+			lines = append(lines, h.Div(g.Text(sentence(evidence))))
+		}
+	}
 	var facts g.Group
 	if attempt.FaultNode != "" {
 		facts = append(facts, g.Text("Faulty node "), ui.NodeLink(attempt.FaultNode), g.Text(". "))
@@ -150,7 +155,7 @@ func (v *view) cause(attempt *apiv1.Attempt, faultyNode *apiv1.Node) g.Node {
 	if attempt.FaultTime != nil && attempt.EndTime != nil {
 		facts = append(facts, g.Textf("Detected after %s. ", ui.Duration(attempt.EndTime.AsTime().Sub(attempt.FaultTime.AsTime()))))
 	}
-	if action := jobreport.ActionTaken(attempt.Action); action != "" {
+	if action := jobreport.Decision(attempt); action != "" {
 		facts = append(facts, g.Text(sentence(action)))
 	}
 	return append(lines, h.Div(h.Class("muted"), facts), v.firstFailedTask(attempt))

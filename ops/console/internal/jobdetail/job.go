@@ -81,6 +81,9 @@ func (v *view) notices() g.Node {
 		}
 		return ui.Notice(ui.JobTone(status.State), g.Text(sentence(cause)))
 	}
+	if needed := status.Intervention; needed != nil {
+		return ui.Notice(ui.Bad, g.Text("This job needs a person. "+sentence(needed.Message)))
+	}
 	notice := last.GetNotice()
 	if notice == nil || notice.WithdrawTime != nil || last.EndTime != nil {
 		return nil
@@ -112,6 +115,9 @@ func (v *view) tiles() g.Node {
 	allocation := ui.Tile{Label: "Allocation", Value: ui.Count(status.NumCpus, "CPU"), Note: "on " + ui.Count(status.NumNodes, "node")}
 	if status.NumGpus > 0 {
 		allocation.Value = ui.Count(status.NumGpus, "GPU")
+	}
+	if spares := jobreport.Spares(v.Job.Spec, last); spares != "" {
+		allocation.Note += "; spares: " + spares
 	}
 	tiles = append(tiles, allocation)
 	if v.goodput != nil {

@@ -12,6 +12,7 @@ var reasonNames = map[apiv1.WaitReason]string{
 	apiv1.WaitReason_WAIT_REASON_JOB_HELD_USER:        "Held by user",
 	apiv1.WaitReason_WAIT_REASON_JOB_HELD_ADMIN:       "Held by operator",
 	apiv1.WaitReason_WAIT_REASON_JOB_HELD_RESTORE:     "Held after restore",
+	apiv1.WaitReason_WAIT_REASON_JOB_HELD_RECOVERY:    "Held after failures",
 	apiv1.WaitReason_WAIT_REASON_REQ_NODE_NOT_AVAIL:   "Nodes unavailable",
 	apiv1.WaitReason_WAIT_REASON_JOB_ARRAY_TASK_LIMIT: "Array throttle",
 	apiv1.WaitReason_WAIT_REASON_QOS_LIMIT:            "QOS limit",
@@ -25,7 +26,8 @@ func ReasonName(reason apiv1.WaitReason) string {
 // IsHold reports whether a pending job with this reason waits to be released.
 func IsHold(reason apiv1.WaitReason) bool {
 	switch reason {
-	case apiv1.WaitReason_WAIT_REASON_JOB_HELD_USER, apiv1.WaitReason_WAIT_REASON_JOB_HELD_ADMIN, apiv1.WaitReason_WAIT_REASON_JOB_HELD_RESTORE:
+	case apiv1.WaitReason_WAIT_REASON_JOB_HELD_USER, apiv1.WaitReason_WAIT_REASON_JOB_HELD_ADMIN, apiv1.WaitReason_WAIT_REASON_JOB_HELD_RESTORE,
+		apiv1.WaitReason_WAIT_REASON_JOB_HELD_RECOVERY:
 		return true
 	}
 	return false

@@ -1,0 +1,60 @@
+package jobreport
+
+import (
+	"fmt"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// maxEvidenceShown keeps the loss of a rack to a screen.
+const maxEvidenceShown = 10
+
+// Evidence returns what was found about a failure. d may be nil.
+func Evidence(d *apiv1.Diagnosis) (lines []string) {
+	for i, e := range d.GetEvidence() {
+		if i == maxEvidenceShown {
+			return append(lines, fmt.Sprintf("and %d more findings", len(d.Evidence)-i))
+		}
+		lines = append(lines, e.Message)
+	}
+	return lines
+}
+
+// Decision says what followed on an attempt, and why; empty if nothing did.
+func Decision(attempt *apiv1.Attempt) string {
+	d := attempt.Diagnosis
+	switch {
+	case d == nil:
+		return ActionTaken(attempt.Action)
+	case d.Deadline != nil:
+		return "not decided yet: the nodes are running their failure checks"
+	case d.Action == apiv1.RecoveryAction_RECOVERY_ACTION_HOLD:
+		return "requeued and " + d.ActionMessage
+	case d.Action == apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE && d.Remedy != apiv1.Diagnosis_REMEDY_REPLACE_FAILED && attempt.FaultNode == "":
+		return "restarted in place: " + d.ActionMessage
+	}
+	return ActionTaken(attempt.Action) + ": " + d.ActionMessage
+}
+
+// GroupFailure says why the step of a replica group failed, and what followed; empty if it has no diagnosis.
+func GroupFailure(step *apiv1.Step) string {
+	d := step.Diagnosis
+	if d.GetAction() == apiv1.RecoveryAction_RECOVERY_ACTION_UNSPECIFIED || d.Failure == apiv1.FailureClass_FAILURE_CLASS_PREEMPTION {
+		return ""
+	}
+	outcome := "it does not restart"
+	if d.Action == apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE {
+		outcome = "it restarts"
+	}
+	return fmt.Sprintf("group %d, %s: %s; %s: %s", step.Spec.GetGroup().GetIndex(), className(d.Failure), d.CauseMessage, outcome, d.ActionMessage)
+}
+
+// Spares says how many of its spare nodes a running attempt has; empty if the job asks for none.
+func Spares(spec *apiv1.JobSpec, attempt *apiv1.Attempt) string {
+	nodes := len(attempt.GetPlacement().GetEpochs())
+	wanted := int(spec.Recovery.GetSpares()) + (nodes*int(spec.Recovery.GetSparePercent())+99)/100
+	if wanted == 0 || attempt.GetEndTime() != nil {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d", len(attempt.Kept), wanted)
+}
