@@ -98,7 +98,8 @@ func UpInNetworks(t testing.TB, nodes int, flags ...string) (*Cluster, *Networks
 	return Up(t, append([]string{"--bin", inNetworks(t), "--nodes", fmt.Sprint(nodes)}, flags...)...), &Networks{t}
 }
 
-// inNetworks returns a folder of programs in which agents begin in the networks of their nodes.
+// inNetworks returns a folder of programs in which agents begin in the networks of their nodes. $MUSTER_TEST_AGENT_OPTION takes the place of
+// their --task-address.
 func inNetworks(t testing.TB) string {
 	t.Helper()
 	real, dir := Bin(t), t.TempDir()
@@ -116,7 +117,7 @@ for word; do
 done
 number=${name#n}
 exec nsenter --net=/run/netns/muster-%d-$name %s/muster-agent "$@" \
-	--listen 0.0.0.0:$port --advertise %s$number:$port --task-address %s$number
+	--listen 0.0.0.0:$port --advertise %s$number:$port ${MUSTER_TEST_AGENT_OPTION:---task-address=%s$number}
 `, os.Getpid(), real, managementNet, trainingNet)
 	fatal.On(t, os.WriteFile(filepath.Join(dir, "muster-agent"), []byte(script), 0o755))
 	return dir

@@ -3,6 +3,7 @@ package cluster
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -40,4 +41,23 @@ func (c *Cluster) Silence(node string) {
 	fatal.On(c.t, syscall.Kill(watchdog, syscall.SIGSTOP)) // a running agent would replace a dead one
 	c.Dev("pause", node)
 	fatal.On(c.t, syscall.Kill(watchdog, syscall.SIGKILL))
+}
+
+// KillTogether kills nodes so that they fall silent at the same moment. `muster dev kill` takes one after the other.
+func (c *Cluster) KillTogether(nodes ...string) {
+	c.t.Helper()
+	var pids []int
+	for _, p := range c.Status().Processes {
+		if slices.Contains(nodes, p.Name) {
+			pids = append(pids, c.Watchdog(p.Name), p.Pid)
+		}
+	}
+	for _, pid := range pids {
+		if pid != 0 {
+			fatal.On(c.t, syscall.Kill(pid, syscall.SIGSTOP))
+		}
+	}
+	for _, node := range nodes {
+		c.Dev("kill", node)
+	}
 }

@@ -1,0 +1,60 @@
+package autoresume
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestACrashedGroupRestartsAloneAndAHopelessOneStaysDown(t *testing.T) {
+	s := startSite(t, 8)
+	id := s.submit("srun "+s.rank, "-N6", "--group-size=2", "--auto-resume")
+	s.awaitStarts(id, "n2", "n3", "n4", "n5", "n6", "n7")
+
+	t.Log("a group crashes once")
+	s.touch("once.n5")
+	s.awaitStarts(id, "n2", "n3", "n4 n4", "n5 n5", "n6", "n7")
+
+	t.Log("a group crashes, and the check finds the link of its other node down")
+	s.touch("link-down.n6", "once.n7")
+	s.awaitStarts(id, "n2", "n3", "n4 n4", "n5 n5", "n6 n8", "n7 n7")
+	s.await(id, s.output("muster", "postmortem", id), "group 1, user-code", "group 2, hardware: node n6: fabric: port 1 is down")
+
+	t.Log("a group keeps crashing, on whichever nodes")
+	s.Must(s.Dir, "muster", "nodes", "resume", "n6")
+	s.touch("bad.n4", "bad.n5", "bad.n6")
+	s.remove("link-down.n6")
+	s.await(id, s.file("out."+id), "warning: group 1 stays down while the others run")
+	s.await(id, s.output("muster", "show", "job", id), "replica group 1 is down")
+	s.awaitStarts(id, "n2", "n3")
+	s.finish(id)
+}
+
+func TestAGroupThatCannotBeCompletedGivesUpItsNodes(t *testing.T) {
+	s := startSite(t, 17)
+	id := s.submit("srun "+s.rank, "-N15", "--group-size=5", "--spares=1")
+	s.awaitStart(id, 14, 1)
+	s.AwaitWitnesses()
+	s.KillTogether("n7", "n8")
+	s.await(id, s.output("muster", "show", "job", id), "replaced by n17", "no replacement yet")
+	s.AwaitWitnesses()
+	s.Dev("kill", "n12")
+	runningSteps := func() string {
+		return fmt.Sprint(len(strings.Fields(s.Must(s.Dir, "squeue", "-hs", "-o", "%i")))-1, " groups")
+	}
+	s.await(id, s.output("muster", "show", "job", id), "left the stopped group")
+	s.await(id, runningSteps, "2 groups")
+	s.awaitStarts(id, "n2", "n3", "n4", "n5", "n6")
+
+	t.Log("the third group runs again when it gets nodes")
+	s.Dev("start", "n7")
+	s.Dev("start", "n8")
+	s.await(id, runningSteps, "3 groups")
+	s.finish(id)
+}
+
+func TestAGroupDoesNotInheritTheScriptsMasterAddress(t *testing.T) {
+	s := startSite(t, 3)
+	id := s.submit(`export MASTER_ADDR=first; srun sh -c 'echo "group $MUSTER_GROUP meets at $MASTER_ADDR"'`, "-N2", "--group-size=1")
+	s.await(id, s.file("out."+id), "MASTER_ADDR is ignored", "group 0 meets at 127.", "group 1 meets at 127.")
+}

@@ -1,0 +1,161 @@
+package autoresume
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+func TestACrashThatACheckExplainsIsHardware(t *testing.T) {
+	s := startSite(t, 5)
+	id := s.submit("srun -K "+s.rank, "-N3", "--requeue")
+	s.awaitStarts(id, "n2", "n3", "n4")
+
+	t.Log("the link of n4 dies, and its peer on n3 crashes first")
+	s.touch("link-down.n4", "once.n3")
+	s.awaitStarts(id, "n2 n2", "n3 n3", "n4 n5")
+	s.await(id, s.output("muster", "postmortem", id), "attempt 1 of 2: hardware", "node n4: fabric: port 1 is down", "task 1 on node n3 exited",
+		"has not blamed before")
+	s.checkDrained("n4")
+
+	t.Log("a crash that nothing explains fails the job, as in Slurm")
+	s.touch("once.n3")
+	s.await(id, s.output("sacct", "-XnP", "-oState", "-j", id), "FAILED")
+	s.checkDrained("n4")
+}
+
+func TestANodeThatKeepsFailingFirstIsReplaced(t *testing.T) {
+	s := startSite(t, 4)
+	for _, option := range []string{"--auto-resume", "--on-failure=user-code:in-place"} {
+		id := s.submit("srun -K "+s.rank, "-N2", option)
+		s.awaitStarts(id, "n2", "n3")
+		s.touch("bad.n3")
+		s.await(id, s.output("squeue", "-h", "-j", id, "-o", "%T %N"), "RUNNING n[2,4]")
+		s.await(id, s.output("muster", "postmortem", id), "restart 1 of 3 without progress", "node n3 has failed first twice")
+		s.await(id, s.output("muster", "show", "job", id), "Avoided nodes")
+		s.finish(id)
+		s.remove("bad.n3")
+	}
+	s.checkDrained("")
+}
+
+func TestTheDeathsOfDifferentNodesUseNoRestartBudget(t *testing.T) {
+	s := startSite(t, 11)
+	id := s.submit("srun "+s.rank, "-N2", "--requeue")
+	for start := 1; start <= 4; start++ {
+		victim := s.awaitStart(id, 1, start)
+		s.AwaitWitnesses()
+		s.Dev("kill", victim)
+	}
+	s.awaitStart(id, 1, 5)
+	s.finish(id)
+}
+
+// loader saves two checkpoints, and then cannot load those that have a file "poison".
+const loader = `#!/bin/sh
+echo "from ${MUSTER_CHECKPOINT_STEP:-0}"
+if [ $MUSTER_ATTEMPT = 1 ]; then
+	for step in 100 200; do
+		mkdir -p ck$SLURM_JOB_ID/$step && echo w > ck$SLURM_JOB_ID/$step/weights
+		case " $* " in *" $step "*) touch ck$SLURM_JOB_ID/$step/poison; esac
+		muster checkpoint commit ck$SLURM_JOB_ID/$step --step $step
+	done
+	exit 1
+fi
+[ ! -e $MUSTER_CHECKPOINT_PATH/poison ] || [ -e fixed ]
+`
+
+func TestAJobGoesBackOneCheckpointIfTheNewestCrashesItsLoader(t *testing.T) {
+	s := startSite(t, 4)
+	script := s.Script("loader", loader)
+	id := s.submit("srun "+script+" 200", "--auto-resume")
+	s.await(id, s.output("sacct", "-XnP", "-oState", "-j", id), "COMPLETED")
+	if output := s.read("out." + id); !strings.HasSuffix(output, "from 100\n") {
+		t.Errorf("the job wrote:\n%s", output)
+	}
+	s.await(id, s.output("muster", "postmortem", id), "so it goes back to step 100")
+	s.await(id, s.output("muster", "checkpoint", "list", id), "skipped")
+	if _, err := os.Stat(filepath.Join(s.Dir, "ck"+id, "200", "weights")); err != nil {
+		t.Errorf("the skipped checkpoint is gone: %v", err)
+	}
+
+	t.Log("a bug that fails on every node and checkpoint is held, says so everywhere, and drains no node")
+	id = s.submit("srun "+script+" 100 200", "--auto-resume", "--mail-type=FAIL")
+	reason := []string{"without progress, also on other nodes, also from an older checkpoint", "muster release " + id}
+	s.await(id, s.output("squeue", "-h", "-j", id), append(reason, "JobHeldRecovery")...)
+	s.await(id, s.output("muster", "why", id), reason...)
+	s.await(id, s.output("muster", "postmortem", id), reason...)
+	s.await(id, s.file("mail"), append(reason, "held after")...)
+	if restarts := strings.Count(s.read("out."+id), "\nfrom ") - 1; restarts > 6 {
+		t.Errorf("it was held only after %d restarts", restarts)
+	}
+	s.checkDrained("")
+
+	t.Log("after its release it resumes from the newest checkpoint")
+	s.touch("fixed")
+	s.Must(s.Dir, "muster", "release", id)
+	s.await(id, s.output("sacct", "-XnP", "-oState", "-j", id), "COMPLETED")
+	if output := s.read("out." + id); !strings.HasSuffix(output, "from 200\n") {
+		t.Errorf("the job wrote:\n%s", output)
+	}
+}
+
+func TestAJobRestartsAfterFiveOfSixteenNodesDieTogether(t *testing.T) {
+	s := startSite(t, 16)
+	id := s.submit("srun "+s.rank, "-N8", "--requeue")
+	s.awaitStarts(id, "n2", "n3", "n4", "n5", "n6", "n7", "n8", "n9")
+	s.AwaitWitnesses()
+	s.KillTogether("n4", "n5", "n6", "n7", "n8")
+	s.await(id, s.output("muster", "status"), "above the limit of 4")
+	s.Eventually(2*patience, "the job has restarted", func() bool { return len(s.startsOf(id, 6)) == 2 })
+	s.await(id, s.output("muster", "postmortem", id), "attempt 1 of 2: hardware", "n[4-8]")
+	s.finish(id)
+}
+
+func TestAutoResumeComesFromThePartitionOrFromSrun(t *testing.T) {
+	s := startSite(t, 2)
+	const failsOnce = `sh -c '[ $MUSTER_ATTEMPT = 2 ]'`
+	awaitState := func(id, state string) { s.await(id, s.output("sacct", "-XnP", "-oState", "-j", id), state) }
+	awaitState(s.submit("srun --auto-resume=1 "+failsOnce), "COMPLETED")
+
+	id := s.submit("option=--auto-resume; srun $option " + failsOnce)
+	awaitState(id, "FAILED")
+	s.await(id, s.file("out."+id), "give --auto-resume to sbatch")
+
+	s.configure(func(c *apiv1.Configuration) { c.Partitions[0].AutoResume = true })
+	awaitState(s.submit(failsOnce), "COMPLETED")
+	awaitState(s.submit(failsOnce, "--auto-resume=0"), "FAILED")
+	awaitState(s.submit(failsOnce, "--no-requeue"), "FAILED")
+}
+
+func TestAJobThatWaitsForProofOfADeathSaysSo(t *testing.T) {
+	s := startSite(t, 4)
+	id := s.submit("srun "+s.rank, "-N2", "--mail-type=FAIL")
+	s.awaitStarts(id, "n2", "n3")
+	s.Dev("kill", "n3")
+	for _, text := range []func() string{
+		s.file("mail"), s.output("squeue", "-h", "-j", id), s.output("muster", "why", id), s.output("muster", "postmortem", id),
+	} {
+		s.await(id, text, "waits for proof that its tasks on n3 have ended", "muster nodes fenced n3")
+	}
+	s.Must(s.Dir, "muster", "nodes", "fenced", "n3", "--reason", "powered off")
+	s.awaitStarts(id, "n2 n2", "n3 n4")
+	s.await(id, s.output("squeue", "-h", "-j", id, "-o", "%R"), "n[2,4]")
+}
+
+func TestARunningJobGetsItsSpareBackAheadOfTheQueue(t *testing.T) {
+	s := startSite(t, 4)
+	id := s.submit("srun "+s.rank, "--requeue", "--spares=1")
+	s.awaitStarts(id, "n2")
+	blocker := s.submit("srun " + s.rank)
+	s.awaitStarts(blocker, "n4")
+	queued := s.submit("sleep 600")
+	s.Must(s.Dir, "muster", "nodes", "drain", "n3", "--reason", "fans")
+	s.await(id, s.output("muster", "show", "job", id), "0 of 1")
+	s.finish(blocker)
+	s.await(id, s.output("muster", "show", "job", id), "1 of 1")
+	s.await(id, s.output("squeue", "-h", "-j", queued, "-o", "%T"), "PENDING")
+}

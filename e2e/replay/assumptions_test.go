@@ -1,0 +1,113 @@
+package replay
+
+import (
+	"flag"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// The size of the test.
+var (
+	seeds    = flag.Int("seeds", 1, "runs at each feature level")
+	levels   = flag.String("levels", "10", "feature levels to compare, such as 9,10")
+	jobNodes = flag.Int("nodes", 256, "nodes of the job")
+)
+
+// The cluster and the training.
+var (
+	spares    = flag.Int("spares", 8, "spare nodes of the job")
+	freeNodes = flag.Int("free", 32, "further nodes of the cluster")
+	rackSize  = flag.Int("rack", 16, "nodes in a rack")
+	startUp   = flag.Duration("start-up", 5*time.Minute, "from the launch to the first training step, with loading the checkpoint")
+	saveEvery = flag.Duration("save-every", 10*time.Minute, "training between two checkpoints")
+	saveStall = flag.Duration("save", 5*time.Second, "for which a save stalls the training")
+	checkTime = flag.Duration("check", 30*time.Second, "that the site's failure check takes")
+	// A repair is routine, and no run waits for it. A response is to a run that has stopped.
+	repairTime   = flag.Duration("repair", 24*time.Hour, "until the staff have repaired a node that is down, drained or avoided")
+	responseTime = flag.Duration("response", time.Hour, "until a person has found and fixed the cause of a stop")
+)
+
+// How hardware faults first show, in percent. The rest show only as a node that keeps failing.
+var (
+	livePercent  = flag.Int("live", 40, "percent of hardware faults that show as a silent node or in a live check, half each")
+	crashPercent = flag.Int("crash", 35, "percent that show as a crash which the failure check explains")
+	hangPercent  = flag.Int("hang", 15, "percent that show as a hang")
+	// hangFoundPercent and lemonLife have no published source.
+	hangFoundPercent = flag.Int("hang-found", 50, "percent of those hangs whose culprit the failure check finds")
+	lemonLife        = flag.Duration("lemon", 10*time.Minute, "mean training time until a node that keeps failing crashes its rank again")
+	lastingBugs      = flag.Int("bugs", 3, "software bugs that persist until a person acts")
+)
+
+// The counts are from "The Llama 3 Herd of Models", arXiv 2407.21783, table 5.
+const (
+	runLength = 54 * 24 * time.Hour
+	// GPUs, HBM3, switches and cables, host maintenance, SRAM, GSP, NICs, thermal, SSDs, power supplies, chassis, IO boards, CPUs, memory
+	hardwareFaults = 148 + 72 + 35 + 32 + 19 + 17 + 7 + 6 + 3 + 3 + 2 + 2 + 2 + 2
+	// bugs and dependencies
+	softwareFaults    = 54 + 2
+	watchdogTimeouts  = 7
+	silentCorruptions = 6
+	plannedStops      = 47
+
+	unexpectedInterruptions = hardwareFaults + softwareFaults + watchdogTimeouts + silentCorruptions
+)
+
+const (
+	hangTimeout      = 10 * time.Minute
+	managementOutage = 5 * time.Minute
+)
+
+// fault is a kind of interruption.
+type fault string
+
+const (
+	noFault fault = ""
+
+	// These are of a node, and last until it is repaired.
+	deadNode    fault = "a silent node"
+	liveCheck   fault = "a failed live check"
+	foundCrash  fault = "a crash that a check explains"
+	foundHang   fault = "a hang that a check explains"
+	unfoundHang fault = "a hang without a known culprit"
+	lemon       fault = "a node that keeps failing"
+	corruption  fault = "silent corruption"
+
+	passingCrash fault = "a crash that passes on a retry"
+	passingHang  fault = "a hang that passes on a retry"
+	lastingBug   fault = "a lasting bug"
+	planned      fault = "a planned interruption"
+	rackLoss     fault = "the loss of a rack"
+	networkDown  fault = "an outage of the management network"
+)
+
+// isFoundByCheck reports whether the failure check of a node with the fault fails.
+func (f fault) isFoundByCheck() bool { return f == liveCheck || f == foundCrash || f == foundHang }
+
+type interruption struct {
+	at    time.Duration
+	fault fault
+}
+
+// drawInterruptions spreads them over the run at random. The two levels get the same ones for a seed.
+func drawInterruptions(rng *rand.Rand) (all []interruption) {
+	add := func(f fault, count int) int {
+		for range count {
+			all = append(all, interruption{time.Duration(rng.Int64N(int64(runLength - 24*time.Hour))), f})
+		}
+		return count
+	}
+	share := func(percent int) int { return hardwareFaults * percent / 100 }
+	found := share(*hangPercent) * *hangFoundPercent / 100
+	shown := add(deadNode, share(*livePercent)/2) + add(liveCheck, share(*livePercent)-share(*livePercent)/2) +
+		add(foundCrash, share(*crashPercent)) + add(foundHang, found) + add(unfoundHang, share(*hangPercent)-found)
+	add(lemon, hardwareFaults-shown)
+	add(passingCrash, softwareFaults-add(lastingBug, *lastingBugs))
+	add(passingHang, watchdogTimeouts)
+	add(corruption, silentCorruptions)
+	add(planned, plannedStops)
+	add(rackLoss, 1)
+	add(networkDown, 1)
+	slices.SortStableFunc(all, func(a, b interruption) int { return int(a.at - b.at) })
+	return all
+}

@@ -1,0 +1,295 @@
+package replay
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/shape"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+)
+
+// training is the model of the job: a script that runs one step with a task on each node. A training step takes a second.
+type training struct {
+	job uint32
+	// run is nil from the end of the tasks until the next ones have started. lastEnd is when that began.
+	run     *run
+	lastEnd time.Duration
+	// seen is how far the nodes have followed the job.
+	seen stage
+	// reached is the training step that the last run got to, or began at.
+	reached uint64
+	// bugAt is the step at which a lasting bug crashes the program; 0 if there is none.
+	bugAt uint64
+	// isStopped is set while the job waits for a person.
+	isStopped bool
+	// crashed is the node whose task has ended by itself in the last run; it runs its failure checks at every level.
+	crashed *node
+}
+
+type stage struct {
+	attempt, placement uint32
+	attemptState       apiv1.AttemptState
+	stepState          apiv1.StepState
+}
+
+// run is one life of the tasks.
+type run struct {
+	attempt *apiv1.Attempt
+	nodes   []*node
+	// While isTraining, the step at a later time follows from step and since.
+	isTraining bool
+	step       uint64
+	since      time.Duration
+}
+
+// submit gives the job the best options of the feature level.
+func (w *world) submit() {
+	script := []byte("#!/bin/sh\nsrun -K train\n")
+	blob := &logv1.BlobContent{Sha256: fmt.Sprintf("%x", sha256.Sum256(script)), Data: script}
+	policy := &apiv1.RecoveryPolicy{Spares: uint32(*spares), AutoResume: new(true)}
+	if w.level < level.AutoResume {
+		policy.AutoResume, policy.Hang = nil, &apiv1.HangDetection{TimeoutS: uint32(hangTimeout / time.Second)}
+		policy.Rules = []*apiv1.RecoveryRule{{Failure: apiv1.FailureClass_FAILURE_CLASS_USER_CODE, Action: apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE}}
+	}
+	spec := &apiv1.JobSpec{
+		Name: "train", Kind: apiv1.JobKind_JOB_KIND_BATCH, WorkDir: "/", ScriptBlob: blob.Sha256, Requeue: true, AutomaticRecovery: true,
+		Recovery: policy, Resources: &apiv1.ResourceRequest{NodesMin: uint32(*jobNodes), NodesMax: uint32(*jobNodes), Exclusive: true},
+	}
+	submit := &logv1.SubmitJobs{Specs: []*apiv1.JobSpec{spec}, Blobs: []*logv1.BlobContent{blob}}
+	w.propose(owner, &logv1.Command{Op: &logv1.Command_SubmitJobs{SubmitJobs: submit}}, func(result *logv1.Result) {
+		if len(result.Submitted) != 1 || result.Submitted[0].JobId == 0 {
+			w.t.Fatalf("the job was refused: %v", result)
+		}
+		w.training.job, w.training.lastEnd = result.Submitted[0].JobId, w.elapsed
+	})
+}
+
+// attempt returns the job's latest; nil before the first.
+func (w *world) attempt() *apiv1.Attempt {
+	return w.view.Attempt(w.training.job, w.view.Job(w.training.job).GetStatus().GetAttempt())
+}
+
+func (w *world) nodesOf(a *apiv1.Attempt) (nodes []*node) {
+	for _, number := range shape.Nodes(a.Placement) {
+		nodes = append(nodes, w.fleet.nodes[number])
+	}
+	return nodes
+}
+
+// followJob lets the nodes and the script do what the state asks of them.
+func (w *world) followJob() {
+	a := w.attempt()
+	if a == nil {
+		return
+	}
+	now := stage{a.Number, a.Fence.Placement, a.State, w.view.Step(a.JobId, a.Number, 0).GetState()}
+	before := w.training.seen
+	if w.training.seen = now; now == before {
+		return
+	}
+	isNewState := now.attempt != before.attempt || now.attemptState != before.attemptState
+	switch {
+	case a.State == apiv1.AttemptState_ATTEMPT_STATE_PREPARING:
+		w.prepare(a, fsm.BatchStep)
+	case a.State == apiv1.AttemptState_ATTEMPT_STATE_ENDING && isNewState:
+		w.cleanUp(a)
+	case a.State != apiv1.AttemptState_ATTEMPT_STATE_RUNNING:
+	case now.stepState == apiv1.StepState_STEP_STATE_UNSPECIFIED:
+		w.createStep(a)
+	case now.stepState == apiv1.StepState_STEP_STATE_PREPARING:
+		w.prepare(a, 0)
+	case now.stepState == apiv1.StepState_STEP_STATE_RUNNING:
+		w.startTasks(a)
+	default: // srun has returned.
+		w.reportStepEnd(w.nodesOf(a)[0], a, &logv1.StepEnded{StepId: fsm.BatchStep, Exits: []*apiv1.TaskExit{{Count: 1, Code: 1}}})
+	}
+}
+
+func (w *world) prepare(a *apiv1.Attempt, step uint32) {
+	const prepared = nodev1.WorkState_WORK_STATE_PREPARED
+	best := checkpoint.Candidates(w.view.Ledger(a.JobId), nil)
+	for i, n := range w.nodesOf(a) {
+		actual := &nodev1.ActualAttempt{JobId: a.JobId, Fence: a.Fence, State: prepared, Address: n.spec.Name}
+		if i == 0 || step != fsm.BatchStep {
+			actual.Steps = []*nodev1.ActualStep{{StepId: step, State: prepared}}
+		}
+		if i == 0 && step == fsm.BatchStep && len(best) > 0 {
+			actual.Resume = &logv1.ResumeCheck{Path: best[0].Path, ManifestHash: best[0].ManifestHash}
+		}
+		n.actual = []*nodev1.ActualAttempt{actual}
+	}
+	w.after(busyTick, func() {}) // The next Sync reports it.
+}
+
+func (w *world) createStep(a *apiv1.Attempt) {
+	size := uint32(*jobNodes)
+	spec := &apiv1.StepSpec{
+		Name: "train", Args: []string{"train"}, WorkDir: "/", Resources: &apiv1.ResourceRequest{NodesMin: size, NodesMax: size, Ntasks: size},
+		TaskOptions: &apiv1.TaskOptions{KillOnBadExit: true},
+	}
+	w.propose(owner, &logv1.Command{Op: &logv1.Command_CreateStep{CreateStep: &logv1.CreateStep{JobId: a.JobId, Attempt: a.Number, Spec: spec}}}, nil)
+}
+
+// during runs do later, unless the tasks have ended by then.
+func (w *world) during(r *run, d time.Duration, do func()) {
+	w.after(d, func() {
+		if w.training.run == r {
+			do()
+		}
+	})
+}
+
+func (w *world) startTasks(a *apiv1.Attempt) {
+	r := &run{attempt: a, nodes: w.nodesOf(a), step: a.Resume.GetStep()}
+	w.training.run, w.training.reached, w.training.crashed = r, r.step, nil
+	w.during(r, *startUp, func() {
+		r.isTraining, r.since = true, w.elapsed
+		w.reportProgress(r, r.step+1)
+		for _, n := range r.nodes {
+			w.sufferFrom(r, n)
+		}
+		if at := w.training.bugAt; at != 0 {
+			w.during(r, time.Duration(max(at, r.step+1)-r.step)*time.Second, func() { w.crash(r, w.anyOf(r)) })
+		}
+	})
+}
+
+func (w *world) anyOf(r *run) *node { return r.nodes[w.rng.IntN(len(r.nodes))] }
+
+// sufferFrom lets a node's fault, if it has one, stop the training.
+func (w *world) sufferFrom(r *run, n *node) {
+	const soon = 10 * time.Second
+	switch n.fault {
+	case foundCrash, liveCheck:
+		w.during(r, soon, func() { w.crash(r, n) })
+	case foundHang, unfoundHang:
+		w.during(r, soon, func() { w.hang(r) })
+	case lemon:
+		w.during(r, time.Duration(w.rng.ExpFloat64()*float64(*lemonLife)), func() { w.crash(r, n) })
+	case corruption: // Collectives spread the NaN, so any rank may notice it first.
+		w.during(r, soon, func() { w.crash(r, w.anyOf(r)) })
+	case deadNode:
+		w.stall(r)
+	}
+}
+
+// stall ends the training, and leaves the tasks waiting in a collective.
+func (w *world) stall(r *run) {
+	if !r.isTraining {
+		return
+	}
+	trained, period := w.elapsed-r.since, *saveEvery+*saveStall
+	for left := trained / period; left > 0; left-- {
+		if r.step += uint64(*saveEvery / time.Second); left <= 2 { // The older checkpoints of a quiet time make no difference.
+			w.save(r)
+		}
+	}
+	r.step += uint64(min(trained%period, *saveEvery) / time.Second)
+	r.isTraining, w.training.reached = false, r.step
+}
+
+func (w *world) reportProgress(r *run, step uint64) {
+	w.reportTask(r.nodes[0], r.attempt, &logv1.TaskReport{Event: &logv1.TaskReport_Progressed{Progressed: &logv1.Progressed{Step: step}}})
+}
+
+func (w *world) save(r *run) {
+	saved := &apiv1.Checkpoint{
+		JobId: r.attempt.JobId, Fence: r.attempt.Fence, Step: r.step, Path: fmt.Sprint("/ckpt/", r.step), ManifestHash: fmt.Sprintf("%064x", w.index),
+		SaveMs: uint64(saveStall.Milliseconds()), ModifyTime: timestamppb.New(w.now()),
+	}
+	w.propose(owner, &logv1.Command{Op: &logv1.Command_CommitCheckpoint{CommitCheckpoint: &logv1.CommitCheckpoint{Checkpoint: saved}}}, nil)
+}
+
+func (w *world) endTasks(r *run) {
+	w.stall(r)
+	w.training.run, w.training.lastEnd = nil, w.elapsed
+}
+
+// crash lets the task of one node fail. The supervisors end the others.
+func (w *world) crash(r *run, first *node) {
+	if !r.isTraining {
+		return
+	}
+	w.endTasks(r)
+	w.training.crashed = first
+	for rank, n := range r.nodes {
+		if n == first {
+			w.reportStepEnd(n, r.attempt, &logv1.StepEnded{
+				Exits:        []*apiv1.TaskExit{{FirstRank: uint32(rank), Count: 1, Code: 1}},
+				FirstFailure: &apiv1.FailedTask{Rank: uint32(rank), Code: 1, Time: timestamppb.New(w.now())},
+			})
+		}
+	}
+	for rank, n := range r.nodes {
+		if n != first {
+			w.reportStepEnd(n, r.attempt, &logv1.StepEnded{Exits: killed(rank)})
+		}
+	}
+}
+
+func killed(rank int) []*apiv1.TaskExit {
+	return []*apiv1.TaskExit{{FirstRank: uint32(rank), Count: 1, Signal: 9, EndedBySupervisor: true}}
+}
+
+func (w *world) reportStepEnd(n *node, a *apiv1.Attempt, ended *logv1.StepEnded) {
+	ended.ExecTime, ended.ElapsedMs = a.StartTime, uint64(w.now().Sub(a.StartTime.AsTime()).Milliseconds())
+	w.reportTask(n, a, &logv1.TaskReport{Event: &logv1.TaskReport_StepEnded{StepEnded: ended}})
+}
+
+func (w *world) hang(r *run) {
+	w.stall(r)
+	w.during(r, hangTimeout, func() {
+		w.reportTask(r.nodes[0], r.attempt, &logv1.TaskReport{Event: &logv1.TaskReport_Hung{Hung: &logv1.Hung{SilentS: uint32(hangTimeout / time.Second)}}})
+	})
+}
+
+func (w *world) selfFence(r *run) {
+	if w.training.run != r {
+		return
+	}
+	w.endTasks(r)
+	for rank, n := range r.nodes {
+		w.reportStepEnd(n, r.attempt, &logv1.StepEnded{Exits: killed(rank), Deadline: true})
+	}
+}
+
+// cleanUp has the nodes confirm their cleanup, after their failure checks where the agent would run them.
+func (w *world) cleanUp(a *apiv1.Attempt) {
+	var grace time.Duration
+	if r := w.training.run; r != nil {
+		w.endTasks(r)
+		grace = killGrace
+	}
+	var checking, others []*node
+	for _, n := range w.nodesOf(a) {
+		if n.actual = nil; a.Diagnosis.GetDeadline() != nil || n == w.training.crashed {
+			checking = append(checking, n)
+		} else {
+			others = append(others, n)
+		}
+	}
+	confirm := func(n *node) {
+		w.reportTask(n, a, &logv1.TaskReport{Event: &logv1.TaskReport_AttemptReaped{AttemptReaped: &logv1.AttemptReaped{}}})
+	}
+	w.after(grace, func() {
+		for _, n := range others {
+			confirm(n)
+		}
+	})
+	w.after(grace+*checkTime, func() {
+		for _, n := range checking {
+			if n.fault.isFoundByCheck() {
+				w.reportHealth(n, false)
+			}
+			confirm(n)
+		}
+	})
+}
