@@ -140,7 +140,7 @@ func (m *Machine) cancelJob(job *apiv1.Job) {
 		return
 	}
 	// It would have been queued again: now it will not.
-	next := state.CopyAttempt(m.stopKeeping(m.abandonDiagnosis(attempt)))
+	next := state.CopyAttempt(m.stopKeeping(m.abandonDiagnosis(attempt, "cancelled")))
 	next.FinalState, next.Revision = jobCancelled, m.rev
 	m.s.PutAttempt(next)
 	m.changeJob(m.s.Job(job.Id), func(s *apiv1.JobStatus) {

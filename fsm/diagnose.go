@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"google.golang.org/protobuf/types/known/timestamppb"
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
@@ -162,20 +163,22 @@ func (m *Machine) concludeDiagnosis(a *apiv1.Attempt) {
 		ledger.SkipTo(m.tx(), job, c.Older)
 	case d.Action == actionHold:
 		ledger.Unskip(m.tx(), job, d.Streak.SkippedStep)
+		m.clearSuspects(m.s.Job(job.Id), d.Streak.ReplacedSuspects)
 	}
 	if d.Failure == classHardware {
 		m.chargeBlamedNodes(a, d)
 	}
 }
 
-// abandonDiagnosis closes an open diagnosis for a command that cancels or requeues the job, and returns the attempt.
-func (m *Machine) abandonDiagnosis(a *apiv1.Attempt) *apiv1.Attempt {
+// abandonDiagnosis closes an open diagnosis for a command that cancels or requeues the job, as verb says, and returns the attempt.
+func (m *Machine) abandonDiagnosis(a *apiv1.Attempt, verb string) *apiv1.Attempt {
 	if !diagnosis.IsOpen(a.GetDiagnosis()) {
 		return a
 	}
 	m.closeDiagnosis(a, &apiv1.Diagnosis{
 		Symptom: a.Diagnosis.Symptom, Evidence: a.Diagnosis.Evidence, Failure: a.Failure, CauseMessage: a.EndSentence, Action: actionInPlace,
-		ActionMessage: "a command came before the evidence was complete", Streak: diagnosis.OfAttempt(&m.s.View, a, a.Diagnosis).Streak,
+		ActionMessage: fmt.Sprintf("%s %s the job before the evidence was complete", m.cmd.Principal.Name, verb), Abandoned: true,
+		Streak: diagnosis.OfAttempt(&m.s.View, a, a.Diagnosis).Streak,
 	})
 	return m.s.Attempt(a.JobId, a.Number)
 }
@@ -192,6 +195,10 @@ func (m *Machine) closeDiagnosis(a *apiv1.Attempt, d *apiv1.Diagnosis) {
 		next.FaultNode = d.BlamedNodes[0]
 	}
 	e := ending{class: d.Failure, sentence: next.EndSentence, at: a.EndTime, exit: exit{job.Status.ExitCode, job.Status.ExitSignal}}
+	if d.DelayS > 0 {
+		e.notBefore = &timestamppb.Timestamp{Seconds: m.now().Seconds + int64(d.DelayS), Nanos: m.now().Nanos}
+		e.sentence = d.CauseMessage + "; " + d.ActionMessage
+	}
 	reason := m.recordOutcome(job, a, next, e, f)
 	m.s.PutAttempt(next)
 	totals.CountFailure(m.tx(), d.Failure)
@@ -228,6 +235,20 @@ func (m *Machine) avoidSuspect(job *apiv1.Job, d *apiv1.Diagnosis) {
 		avoided = append(avoided, &apiv1.AvoidedNode{Node: n.Spec.Name, Resumes: n.Resumes})
 		s.AvoidedNodes = avoided[max(0, len(avoided)-maxAvoidedNodes):]
 	})
+}
+
+// clearSuspects takes back the blame of a job's last suspects, because the job has failed without them too.
+func (m *Machine) clearSuspects(job *apiv1.Job, count uint32) {
+	avoided := job.Status.AvoidedNodes
+	kept := avoided[:max(0, len(avoided)-int(count))]
+	for _, suspect := range avoided[len(kept):] {
+		if n := m.s.NodeByName(suspect.Node); n != nil {
+			m.changeNode(n, func(n *apiv1.Node) {
+				n.Faults = slices.DeleteFunc(slices.Clone(n.Faults), func(f *apiv1.NodeFault) bool { return f.Reported && f.JobId == job.Id })
+			})
+		}
+	}
+	m.changeJob(job, func(s *apiv1.JobStatus) { s.AvoidedNodes = kept })
 }
 
 // resumesFromProgress reports whether a starting attempt shows progress of the one before, which that one's diagnosis may not have known:

@@ -125,7 +125,7 @@ func (m *Machine) concludeGroupDiagnosis(step *apiv1.Step) {
 		}
 	})
 	if d.Action != actionInPlace {
-		m.announceStoppedGroup(m.s.Attempt(a.JobId, a.Number))
+		m.announceStoppedGroup(m.s.Attempt(a.JobId, a.Number), d.Action == actionHold)
 	}
 	for _, name := range d.BlamedNodes {
 		m.removeBlamedNode(m.s.Attempt(a.JobId, a.Number), m.s.NodeByName(name).GetNumber(), d)

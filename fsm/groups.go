@@ -256,6 +256,9 @@ func (m *Machine) noteGroupStart(a *apiv1.Attempt, step *apiv1.Step) {
 	job := m.s.Job(a.JobId)
 	if others := withoutStoppedGroup(a.StoppedGroups, step.Spec.Group.Index); len(others) < len(a.StoppedGroups) { // by a later srun
 		a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.StoppedGroups = others })
+		if len(others) == 0 && job.Status.Intervention.GetKind() == interventionStoppedGroups {
+			job = m.changeJob(job, func(s *apiv1.JobStatus) { s.Intervention = nil })
+		}
 	}
 	step.Resume = a.Resume
 	if best := checkpoint.Candidates(m.s.Ledger(job.Id), job.Spec.Checkpoint); len(best) > 0 {

@@ -12,16 +12,16 @@ import (
 // JobStatus.intervention is the one place that says why a job waits for a person. Mail, events, metrics and commands all read it.
 
 const (
-	interventionHeld        = apiv1.Intervention_KIND_HELD
-	interventionUnfenced    = apiv1.Intervention_KIND_UNFENCED_NODES
-	interventionTooFewNodes = apiv1.Intervention_KIND_TOO_FEW_NODES
+	interventionHeld          = apiv1.Intervention_KIND_HELD
+	interventionUnfenced      = apiv1.Intervention_KIND_UNFENCED_NODES
+	interventionTooFewNodes   = apiv1.Intervention_KIND_TOO_FEW_NODES
+	interventionStoppedGroups = apiv1.Intervention_KIND_STOPPED_GROUPS
 )
 
 // noteHeldByMuster is for a status that has just been held, with the reason and the remedy in its sentence.
 func (m *Machine) noteHeldByMuster(s *apiv1.JobStatus) {
 	if m.s.Level() >= level.Interventions {
 		s.Intervention = &apiv1.Intervention{Kind: interventionHeld, Message: s.Sentence, Time: m.now()}
-		s.AvoidedNodes = nil // Other nodes have not helped.
 	}
 }
 
@@ -32,7 +32,8 @@ func (m *Machine) followIntervention(s *apiv1.JobStatus) {
 	}
 	lacksNodes := s.State == jobPending && s.Restarts > 0 && s.Reason == apiv1.WaitReason_WAIT_REASON_REQ_NODE_NOT_AVAIL
 	switch kind := s.Intervention.GetKind(); {
-	case kind == interventionHeld && s.Held == 0, kind == interventionTooFewNodes && !lacksNodes:
+	case kind == interventionHeld && s.Held == 0, kind == interventionTooFewNodes && !lacksNodes,
+		kind == interventionStoppedGroups && (s.State != jobRunning || s.Completing):
 		s.Intervention = nil
 	case kind == interventionHeld:
 		s.Sentence = s.Intervention.Message
@@ -67,7 +68,20 @@ func (m *Machine) recordUnfencedNodes(a *apiv1.Attempt, nodes []uint32) {
 	})
 }
 
-// announceStoppedGroup tells of the group that an attempt has stopped last.
-func (m *Machine) announceStoppedGroup(a *apiv1.Attempt) {
-	notify.GroupStopped(m.tx(), m.s.Job(a.JobId), a.StoppedGroups[len(a.StoppedGroups)-1])
+// announceStoppedGroup tells of the group that an attempt has stopped last. srun restarts a held one when the job is released.
+func (m *Machine) announceStoppedGroup(a *apiv1.Attempt, isHeld bool) {
+	job, group := m.s.Job(a.JobId), a.StoppedGroups[len(a.StoppedGroups)-1]
+	notify.GroupStopped(m.tx(), job, group)
+	if isHeld && job.Spec.Recovery.GetAutoResume() {
+		message := fmt.Sprintf("runs without replica group %d: %s; fix the cause, then run: muster release %d", group.Index, group.Message, job.Id)
+		m.changeJob(job, func(s *apiv1.JobStatus) {
+			s.Intervention = &apiv1.Intervention{Kind: interventionStoppedGroups, Message: message, Time: m.now()}
+		})
+	}
+}
+
+// releaseGroups lets the stopped groups of a running attempt get nodes and start again.
+func (m *Machine) releaseGroups(a *apiv1.Attempt) {
+	m.changeAttempt(a, func(a *apiv1.Attempt) { a.StoppedGroups = nil })
+	m.changeJob(m.s.Job(a.JobId), func(s *apiv1.JobStatus) { s.Intervention = nil })
 }

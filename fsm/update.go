@@ -144,6 +144,10 @@ func (m *Machine) hold(job *apiv1.Job) *apiv1.ErrorDetail {
 }
 
 func (m *Machine) release(job *apiv1.Job) *apiv1.ErrorDetail {
+	if job.Status.Intervention.GetKind() == interventionStoppedGroups {
+		m.releaseGroups(m.s.Attempt(job.Id, job.Status.Attempt))
+		return nil
+	}
 	isHeldInCleanup := job.Status.Completing && job.Status.Held != 0 && willRunAgain(&m.s.View, job) && m.s.Level() >= level.ReleaseInCleanup
 	if job.Status.State != jobPending && !isHeldInCleanup {
 		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d does not wait; there is nothing to release", job.Id)
@@ -215,7 +219,7 @@ func (m *Machine) requeue(job *apiv1.Job, r *apiv1.UpdateJobRequest) *apiv1.Erro
 	if m.s.Level() >= level.Recovery && attempt.FinalState == jobCancelled {
 		return txn.Refuse("JOB_ENDED", txn.JobSubject(job.Id), "job %d has been cancelled; it can be queued again once its processes have ended", job.Id)
 	}
-	attempt = m.abandonDiagnosis(attempt)
+	attempt = m.abandonDiagnosis(attempt, "requeued")
 	job = m.s.Job(job.Id)
 	if attempt.FinalState == jobPending && !hold {
 		return nil

@@ -8,7 +8,7 @@ import (
 
 func TestACrashedGroupRestartsAloneAndAHopelessOneStaysDown(t *testing.T) {
 	s := startSite(t, 8)
-	id := s.submit("srun "+s.rank, "-N6", "--group-size=2", "--auto-resume")
+	id := s.submit("srun "+s.rank, "-N6", "--group-size=2", "--auto-resume", "--mail-type=FAIL")
 	s.awaitStarts(id, "n2", "n3", "n4", "n5", "n6", "n7")
 
 	t.Log("a group crashes once")
@@ -26,6 +26,13 @@ func TestACrashedGroupRestartsAloneAndAHopelessOneStaysDown(t *testing.T) {
 	s.remove("link-down.n6")
 	s.await(id, s.file("out."+id), "warning: group 1 stays down while the others run")
 	s.await(id, s.output("muster", "show", "job", id), "replica group 1 is down")
+	s.await(id, s.file("mail"), "runs without replica group 1", "muster release "+id)
+
+	t.Log("a release starts it again, and the job completes without it when it fails again")
+	starts := len(s.startsOf(id, 2))
+	s.Must(s.Dir, "muster", "release", id)
+	s.awaitStart(id, 2, starts+1)
+	s.await(id, s.output("muster", "why", id), "runs without replica group 1")
 	s.awaitStarts(id, "n2", "n3")
 	s.finish(id)
 }

@@ -18,7 +18,7 @@ func TestACrashThatACheckExplainsIsHardware(t *testing.T) {
 	s.touch("link-down.n4", "once.n3")
 	s.awaitStarts(id, "n2 n2", "n3 n3", "n4 n5")
 	s.await(id, s.output("muster", "postmortem", id), "attempt 1 of 2: hardware", "node n4: fabric: port 1 is down", "task 1 on node n3 exited",
-		"has not blamed before")
+		"has not blamed the node before")
 	s.checkDrained("n4")
 
 	t.Log("a crash that nothing explains fails the job, as in Slurm")
@@ -93,6 +93,9 @@ func TestAJobGoesBackOneCheckpointIfTheNewestCrashesItsLoader(t *testing.T) {
 		t.Errorf("it was held only after %d restarts", restarts)
 	}
 	s.checkDrained("")
+	if shown := s.Must(s.Dir, "muster", "nodes", "show", "n2"); strings.Count(shown, "failed first") > 1 {
+		t.Errorf("the held job still blames a node:\n%s", shown)
+	}
 
 	t.Log("after its release it resumes from the newest checkpoint")
 	s.touch("fixed")
@@ -158,4 +161,24 @@ func TestARunningJobGetsItsSpareBackAheadOfTheQueue(t *testing.T) {
 	s.finish(blocker)
 	s.await(id, s.output("muster", "show", "job", id), "1 of 1")
 	s.await(id, s.output("squeue", "-h", "-j", queued, "-o", "%T"), "PENDING")
+}
+
+func TestAShortOutageOfTheDataNeedsNoPerson(t *testing.T) {
+	s := startSite(t, 2)
+	id := s.submit(`[ -e began ] || date +%s > began; [ $(($(date +%s) - $(cat began))) -ge 5 ]`, "--auto-resume")
+	s.await(id, s.output("sacct", "-XnP", "-oState", "-j", id), "COMPLETED")
+}
+
+func TestAJobWhoseOnlyNodeIsLostSaysThatItNeedsAPerson(t *testing.T) {
+	s := startSite(t, 3)
+	s.configure(func(c *apiv1.Configuration) { c.Settings.LostAfterMs = 6000 })
+	id := s.submit("srun "+s.rank, "--mail-type=FAIL")
+	s.awaitStarts(id, "n2")
+	s.Dev("kill", "n2")
+	for _, text := range []func() string{s.file("mail"), s.output("squeue", "-h", "-j", id), s.output("muster", "postmortem", id)} {
+		s.await(id, text, "muster nodes fenced n2")
+	}
+	s.Dev("start", "n2")
+	s.awaitStart(id, 0, 2)
+	s.finish(id)
 }

@@ -45,7 +45,7 @@ func startSite(t *testing.T, nodes int) *site {
 	check := c.Script("check", fmt.Sprintf("#!/bin/sh\n[ ! -e %s/link-down.$SLURMD_NODENAME ] || { echo port 1 is down; exit 1; }\n", c.Dir))
 	mail := c.Script("sendmail", fmt.Sprintf("#!/bin/sh\necho \"$2\" >> %s/mail\n", c.Dir))
 	s.configure(func(c *apiv1.Configuration) {
-		c.Settings.MailProgram = mail
+		c.Settings.MailProgram, c.Settings.ProgressAfterS = mail, 60 // Repeated restarts are then 1 s and 6 s apart.
 		c.Settings.HealthChecks = []*apiv1.HealthCheck{
 			{Name: "fabric", Command: []string{check}, Times: []apiv1.CheckTime{apiv1.CheckTime_CHECK_TIME_ON_FAILURE}},
 		}

@@ -62,7 +62,6 @@ func (c clockCluster) runStepsDuring(faults func()) {
 }
 
 func TestOnlyAMajorityOfControllersStepsTheClustersTime(t *testing.T) {
-	t.Parallel()
 	c := upWithClocks(t, "--nodes", "3", "--controllers", "3")
 	c.Must(c.Dir, "muster", "certs", "import-key", "ca/ca-key.pem")
 	c.runStepsDuring(func() {
@@ -87,7 +86,6 @@ func TestOnlyAMajorityOfControllersStepsTheClustersTime(t *testing.T) {
 }
 
 func TestTheOnlyControllerFollowsAStepThatTheNodesConfirm(t *testing.T) {
-	t.Parallel()
 	c := upWithClocks(t, "--nodes", "3", "--controllers", "1")
 	c.runStepsDuring(func() {
 		c.shift(time.Hour, "n1") // as if on the controller's host
@@ -118,7 +116,6 @@ func TestTheOnlyControllerFollowsAStepThatTheNodesConfirm(t *testing.T) {
 }
 
 func TestCommandsWorkOnALoginHostWithAWrongClock(t *testing.T) {
-	t.Parallel()
 	c := upWithClocks(t, "--nodes", "0", "--pool", "1", "--controllers", "1")
 	c.await("the agent has published the time", func() bool {
 		_, err := os.Stat(filepath.Join(filepath.Dir(c.Process("login").Sockets[0]), "clock"))

@@ -24,6 +24,7 @@ exec "$@"
 `
 
 const fabricCheck = `settings:
+  progress_after_s: 60
   health_checks:
     - {name: fabric, command: [/bin/sh, -c, "! test -e %s/link-down.$SLURMD_NODENAME"], times: [CHECK_TIME_ON_FAILURE]}
 `

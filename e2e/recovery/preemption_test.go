@@ -215,7 +215,6 @@ func savesAndIsRequeued(script string, options ...string) func(*victim) {
 }
 
 func TestAPreemptedJobSavesAndIsRequeued(t *testing.T) {
-	t.Parallel()
 	c := preemptingCluster(t)
 	t.Run("a rank fails while one on another node saves", func(t *testing.T) {
 		script := `srun -K -N2 -n2 sh -c 'touch rank.$SLURM_PROCID; [ $SLURM_PROCID = 0 ] && exec sleep 600
@@ -343,7 +342,6 @@ func interactiveJobIsPreempted(command string, args ...string) func(*victim) {
 }
 
 func TestOutputUntilKillReachesTheLog(t *testing.T) {
-	t.Parallel()
 	c := preemptingCluster(t)
 	api := c.Client()
 	cancel := func(v *victim) { v.Must(v.dir, "scancel", v.id) }

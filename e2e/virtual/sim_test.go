@@ -1,6 +1,7 @@
 package virtual
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -43,6 +44,9 @@ type bugs struct {
 
 // sim is one virtual day.
 type sim struct {
+	// prepareTimeoutMs is 5 minutes if it is 0.
+	prepareTimeoutMs uint32
+
 	clock
 	facts
 	seed        uint64
@@ -176,8 +180,9 @@ func (s *sim) bootstrap(c *controller) {
 		Incarnation: 1, ClusterId: "virtual", Configuration: &apiv1.Configuration{ClusterName: "virtual",
 			Partitions: []*apiv1.Partition{{Name: "main", Nodes: "ALL", IsDefault: true, PreemptMode: apiv1.PreemptMode_PREEMPT_MODE_SUSPEND},
 				{Name: "urgent", Nodes: urgentNodes, PriorityTier: 9}},
-			Settings: &apiv1.Settings{LeaseMs: leaseMs, FenceWindowMs: windowMs, LostAfterMs: lostMs, PrepareTimeoutMs: 300_000, FinishedJobRetentionS: 3600,
-				Licenses: []*apiv1.License{{Name: "x", Count: licences}}},
+			Settings: &apiv1.Settings{LeaseMs: leaseMs, FenceWindowMs: windowMs, LostAfterMs: lostMs, PrepareTimeoutMs: cmp.Or(s.prepareTimeoutMs, 300_000),
+				FinishedJobRetentionS: 3600,
+				Licenses:              []*apiv1.License{{Name: "x", Count: licences}}},
 		}}}}, func(r *logv1.Result, err error) {
 		if err != nil {
 			next := s.controllers[(slices.Index(s.controllers, c)+1)%len(s.controllers)]

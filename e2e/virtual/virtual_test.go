@@ -95,6 +95,7 @@ func TestNothingIsLostWhenTwoNodesInFiveVanishAndReturn(t *testing.T) {
 	for seed := uint64(1); seed <= 3; seed++ {
 		s := newSim(seed, bugs{})
 		s.faulty, s.dusk = false, 12*time.Hour
+		s.prepareTimeoutMs = 2 * leaseMs // As by default, the leader notices the silence before a step times out.
 		for i, u := range s.users {
 			s.after(2*time.Hour, func() {
 				u.send(&logv1.SubmitJobs{Specs: []*apiv1.JobSpec{{

@@ -196,7 +196,11 @@ func (s *sim) flapControllers(until time.Duration) {
 	down := s.between(s.lease(), 6*s.lease())
 	for _, c := range s.controllers {
 		c.crash()
-		s.after(down, c.boot)
+		s.after(down, func() {
+			if !c.up { // The end of the day may have started it already.
+				c.boot()
+			}
+		})
 	}
 	if s.now+down < until {
 		s.after(down+s.between(0, s.lease()/4), func() { s.flapControllers(until) })

@@ -28,6 +28,17 @@ func Decision(attempt *apiv1.Attempt) string {
 		return ActionTaken(attempt.Action)
 	case d.Deadline != nil:
 		return "not decided yet: the nodes are running their failure checks"
+	case d.Abandoned:
+		return d.ActionMessage
+	case attempt.FinalState == apiv1.JobState_JOB_STATE_PENDING && len(attempt.Unaccounted) > 0:
+		return "to be " + describeAction(attempt) + " (its cleanup is not confirmed yet)"
+	}
+	return describeAction(attempt)
+}
+
+func describeAction(attempt *apiv1.Attempt) string {
+	d := attempt.Diagnosis
+	switch {
 	case d.Action == apiv1.RecoveryAction_RECOVERY_ACTION_HOLD:
 		return "requeued and " + d.ActionMessage
 	case d.Action == apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE && d.Remedy != apiv1.Diagnosis_REMEDY_REPLACE_FAILED && attempt.FaultNode == "":

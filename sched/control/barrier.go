@@ -189,7 +189,7 @@ func (g *launchBarrier) nextCommand(v *fsm.View, key workKey, w *waiting, at tim
 		return g.replaceFailedNodes(v, key, w, nodes, at, timeout)
 	}
 	missing := g.countUnprepared(key, w, nodes)
-	if missing > 0 && key.isStep && w.waitsForAgent(g.agentsAway, at) {
+	if missing > 0 && key.isStep && g.waitsForAgent(w, at) {
 		return nil, barrierIdle // The agent's return is a change, and wakes the barrier.
 	}
 	if missing > 0 {

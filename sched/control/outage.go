@@ -19,9 +19,14 @@ func (g *launchBarrier) followAgent(v *fsm.View, number uint32) {
 }
 
 // waitsForAgent reports whether a step must wait because a lease keeper, which prepares nothing, stands in for the agent of one of its
-// nodes. Timing the step out would fail the job's script. The time for preparing starts again when the last agent is back.
-func (w *waiting) waitsForAgent(agentsAway map[uint32]bool, at time.Time) bool {
-	away := len(agentsAway) > 0 && slices.ContainsFunc(w.nodes, func(n uint32) bool { return agentsAway[n] })
+// nodes, or because a mass outage has cut one off. Timing the step out would fail the job's script. The time for preparing starts again
+// when the last agent is back.
+func (g *launchBarrier) waitsForAgent(w *waiting, at time.Time) bool {
+	var cutOff map[uint32]bool
+	if g.r.nodes.IsMassOutage() {
+		cutOff = g.r.nodes.SilentNodes()
+	}
+	away := len(g.agentsAway)+len(cutOff) > 0 && slices.ContainsFunc(w.nodes, func(n uint32) bool { return g.agentsAway[n] || cutOff[n] })
 	if away || w.agentWasAway {
 		w.since = at
 	}

@@ -25,6 +25,7 @@ func OfAttempt(v *state.View, a *apiv1.Attempt, found *apiv1.Diagnosis) Case {
 		Nodes: len(a.Placement.Epochs), HasStarted: a.StartTime != nil, Progress: progressOfAttempt(v, job, a),
 		History: historyOf(diagnosesOfAttempts(v, a)),
 	}
+	c.RanS = a.EndTime.GetSeconds() - a.StartTime.GetSeconds()
 	c.UsedTries = func(class apiv1.FailureClass) uint32 { return UsedTries(job.Status, class) }
 	c.Streak = cmp.Or(proto.CloneOf(job.Status.Streak), &apiv1.FailureStreak{})
 	c.Streak.Stalled = job.Status.StalledRestarts
@@ -95,6 +96,7 @@ func OfGroup(v *state.View, step *apiv1.Step, found *apiv1.Diagnosis) Case {
 	c := Case{
 		Spec: job.Spec, Settings: v.Settings(), Symptom: found.Symptom, Message: step.EndSentence, Evidence: found.Evidence,
 		Nodes: len(step.Placement.Epochs), HasStarted: true, Progress: progressOfGroup(v, step, found.Symptom), IsGroup: true,
+		RanS: step.EndTime.GetSeconds() - step.StartTime.GetSeconds(),
 	}
 	var own []*apiv1.Diagnosis
 	restarts, isUp := map[apiv1.FailureClass]uint32{}, map[uint32]bool{}
@@ -119,7 +121,7 @@ func OfGroup(v *state.View, step *apiv1.Step, found *apiv1.Diagnosis) Case {
 	}
 	c.History = historyOf(own)
 	c.UsedTries = func(class apiv1.FailureClass) uint32 { return restarts[class] }
-	if group.Restarts > 0 && len(own) > 0 {
+	if group.Restarts > 0 && len(own) > 0 && own[len(own)-1].Action == inPlace { // A release ends the streak.
 		c.Streak = own[len(own)-1].Streak
 	}
 	return c

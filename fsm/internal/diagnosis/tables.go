@@ -47,7 +47,9 @@ type Case struct {
 	// Nodes is the number of nodes of the attempt or group.
 	Nodes      int
 	HasStarted bool
-	Progress   Progress
+	// RanS is for how many seconds it ran.
+	RanS     int64
+	Progress Progress
 	// SavedStep is the step of the checkpoint that a restart would load; 0 if it has none.
 	SavedStep uint64
 	// FailedToResume is set if the run began from that checkpoint and reported no later step.
@@ -120,6 +122,7 @@ func Diagnose(c Case) *apiv1.Diagnosis {
 	q.Action = q.rule.Action
 	q.countFailure()
 	q.applyFirstMatch(actions)
+	q.delayRepeatedRestart()
 	q.streak().Stalled = min(q.streak().Stalled, q.stalledTries())
 	return q.Diagnosis
 }
@@ -256,7 +259,7 @@ func (q *inquiry) blamesNewNode() bool {
 }
 
 func (q *inquiry) restartExcused() {
-	q.restart("a node that the job has not blamed before does not count towards --stalled-tries")
+	q.restart("this does not count towards --stalled-tries, because the job has not blamed the node before")
 }
 
 func (q *inquiry) isAutoResumed() bool { return q.Spec.GetRecovery().GetAutoResume() }
@@ -331,7 +334,22 @@ func (q *inquiry) stopStalled() {
 	if s.SkippedStep > 0 {
 		tried += ", also from an older checkpoint"
 	}
-	q.giveUp(fmt.Sprintf("%d or more restarts in a row without progress%s", q.stalledTries(), tried))
+	q.giveUp(fmt.Sprintf("at least %d restarts in a row without progress%s", q.stalledTries(), tried))
+}
+
+// delayRepeatedRestart keeps a program that fails at once from using up its restarts during a short outage of its data or a service. By
+// default the second restart comes 15 s after the last start at the earliest, and each further one a minute.
+func (q *inquiry) delayRepeatedRestart() {
+	if !q.isAutoResumed() || !q.isUnexplained() || q.hasRuleToStop() || q.streak().Stalled < 2 {
+		return
+	}
+	spacingS := int64(q.Settings.GetProgressAfterS()) / 10
+	if q.streak().Stalled == 2 {
+		spacingS /= 4
+	}
+	if q.DelayS = uint32(max(0, min(spacingS, int64(q.Settings.GetKeepNodesS())/2)-q.RanS)); q.DelayS > 0 {
+		q.ActionMessage += fmt.Sprintf(", after %d s", q.DelayS)
+	}
 }
 
 func (q *inquiry) restart(reason string) {

@@ -106,6 +106,16 @@ func TestRestartsEscalateAndEndInAHold(t *testing.T) {
 	}
 }
 
+func TestRestartsOfAProgramThatFailsAtOnceAreSpreadOut(t *testing.T) {
+	for stalled, want := range []uint32{0, 13, 58, 0} {
+		c := crashOf(autoResumed(), nil)
+		c.Settings.ProgressAfterS, c.Settings.KeepNodesS, c.RanS, c.Streak = 600, 300, 2, &apiv1.FailureStreak{Stalled: uint32(stalled)}
+		if d := Diagnose(c); d.DelayS != want {
+			t.Errorf("after %d restarts: %v", stalled, d)
+		}
+	}
+}
+
 func TestAGroupStaysDownOnlyWhileAnotherRuns(t *testing.T) {
 	c := crashOf(autoResumed(), on(failedFirst, "a"))
 	c.IsGroup, c.OthersRun, c.Streak = true, true, &apiv1.FailureStreak{Stalled: 3}

@@ -330,7 +330,11 @@ func (r *Row) Reason() string {
 // person shows the remedy too.
 func (r *Row) Where() string {
 	if needed := r.Job.GetStatus().GetIntervention(); needed != nil {
-		return "(" + strings.TrimPrefix(r.DetailedReason()+", ", "None, ") + value.Safe(needed.Message) + ")"
+		why := "(" + strings.TrimPrefix(r.DetailedReason()+", ", "None, ") + value.Safe(needed.Message) + ")"
+		if status := r.Job.Status; status.State == apiv1.JobState_JOB_STATE_RUNNING && !status.Completing {
+			return r.NodeList() + " " + why
+		}
+		return why
 	}
 	switch r.Job.GetStatus().GetState() {
 	case apiv1.JobState_JOB_STATE_PENDING, apiv1.JobState_JOB_STATE_FAILED, apiv1.JobState_JOB_STATE_TIMEOUT,

@@ -105,6 +105,7 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	}
 	stray, o = append(stray, others...), submit.Sbatch.GatherJobOptions(o, components)
 	if !o.Has("auto-resume") && o.Text("requeue") != "no" && !o.Has("no-kill") && autoResumedStep.Match(source.text) {
+		s.Line("the job gets --auto-resume, because an srun of its script asks for that")
 		if err := o.Add(table, "auto-resume", "1"); err != nil {
 			return nil, err
 		}
@@ -225,5 +226,5 @@ func readAll(from io.Reader) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(from, directive.MaxBytes+1))
 }
 
-// autoResumedStep matches a script's "srun … --auto-resume=1", as SageMaker HyperPod has it. The job needs the option before it starts.
-var autoResumedStep = regexp.MustCompile(`(?m)^[^#\n]*\bsrun(\\\r?\n|[^#\n])*\s--auto-resume=1\b`)
+// autoResumedStep matches --auto-resume=1 among the options of a script's srun, as SageMaker HyperPod has it. The job needs the option before it starts.
+var autoResumedStep = regexp.MustCompile(`(?m)^[^#\n]*\bsrun(([ \t]|\\\r?\n)+(-\w[ \t]+[^-\s]\S*|["$-]\S*))*([ \t]|\\\r?\n)+--auto-resume=1\b`)

@@ -25,6 +25,8 @@ const (
 	endPoll = 20 * time.Second
 	// signalBacklog bounds the signals that a group has not handled yet. Further ones are dropped, as the kernel does.
 	signalBacklog = 8
+	// releasePoll is the longest pause between two questions whether a held group may start again.
+	releasePoll = 10 * time.Second
 	// lastGroupsPatience is enough for a group to restart if it has nodes.
 	lastGroupsPatience = time.Minute
 )
@@ -50,9 +52,9 @@ type groupSet struct {
 	mu sync.Mutex
 	// causeCode is the exit code of the group that has stopped the others.
 	causeCode int
-	// withStep counts the groups that have a step, and completed those whose program has succeeded.
-	withStep, completed int
-	giveUp              *time.Timer
+	// withStep counts the groups that have a step, held those that wait for a release, and completed those whose program has succeeded.
+	withStep, held, completed int
+	giveUp                    *time.Timer
 }
 
 // spansGroups reports whether srun is to start replica groups: it is called by the script of a job that has them, for all of its nodes.
@@ -159,6 +161,9 @@ func (g *groupSet) forwardSignals(to []chan os.Signal, done <-chan struct{}) {
 // keepRunning runs one group until its program has ended for good, and returns the exit code.
 func (g *groupSet) keepRunning(ctx context.Context, index uint32, signals <-chan os.Signal) int {
 	for restarts, stalled := uint32(0), uint32(0); ; restarts++ {
+		if restarts > 0 && !g.pause(0) {
+			return 1
+		}
 		step, code := g.runOnce(ctx, &apiv1.StepGroup{Index: index, Restarts: restarts}, signals)
 		hasCompleted := step.GetState() == apiv1.StepState_STEP_STATE_COMPLETED
 		isLost := step.GetState() == apiv1.StepState_STEP_STATE_NODE_FAIL
@@ -178,9 +183,13 @@ func (g *groupSet) keepRunning(ctx context.Context, index uint32, signals <-chan
 		switch {
 		case verdict.Action == apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE:
 			g.run.s.Line("group %d restarts: %s", index, verdict.CauseMessage)
+			g.pause(time.Duration(verdict.DelayS) * time.Second)
 			continue
 		case verdict.Action == apiv1.RecoveryAction_RECOVERY_ACTION_HOLD && g.resumesAlone:
 			g.run.s.Line("warning: group %d stays down while the others run: %s; the last failure: %s", index, verdict.ActionMessage, verdict.CauseMessage)
+			if g.awaitRelease(ctx, index) {
+				continue
+			}
 			return max(1, code)
 		case verdict.Remedy == apiv1.Diagnosis_REMEDY_END_ALL_GROUPS || isLost:
 			g.run.s.Line("error: group %d has failed: %s; ending all groups", index, verdict.ActionMessage)
@@ -190,6 +199,38 @@ func (g *groupSet) keepRunning(ctx context.Context, index uint32, signals <-chan
 			g.run.s.Line("error: group %d has failed; ending all groups (--kill-on-bad-exit)", index)
 		}
 		return g.stopAll(max(1, code))
+	}
+}
+
+// pause returns false if the groups have been told to end, before or during it.
+func (g *groupSet) pause(d time.Duration) bool {
+	select {
+	case <-g.stopped:
+	case <-g.signalled:
+	case <-time.After(d):
+	}
+	return !isClosed(g.stopped) && !isClosed(g.signalled)
+}
+
+// awaitRelease waits until the job has been released. It returns false if every group is held or has completed before that.
+func (g *groupSet) awaitRelease(ctx context.Context, index uint32) bool {
+	g.countHeld(1)
+	defer g.countHeld(-1)
+	isThisGroup := func(s *apiv1.StoppedGroup) bool { return s.Index == index }
+	for wait := time.Second; g.pause(wait); wait = min(2*wait, releasePoll) {
+		answer, _ := g.cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: g.run.job}) // After an error it asks again.
+		if attempts := answer.GetAttempts(); len(attempts) > 0 && !slices.ContainsFunc(attempts[len(attempts)-1].StoppedGroups, isThisGroup) {
+			return true
+		}
+	}
+	return false
+}
+
+func (g *groupSet) countHeld(change int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.held += change; g.held+g.completed == int(g.count) {
+		g.stop()
 	}
 }
 
@@ -204,7 +245,9 @@ func (g *groupSet) countSteps(change int, hasCompleted bool) {
 	if g.giveUp != nil {
 		g.giveUp.Stop()
 	}
-	if g.resumesAlone && g.withStep == 0 && g.completed > 0 && g.completed < int(g.count) {
+	if g.held+g.completed == int(g.count) {
+		g.stop()
+	} else if g.resumesAlone && g.withStep == 0 && g.completed > 0 {
 		g.giveUp = time.AfterFunc(lastGroupsPatience, func() {
 			g.run.s.Line("warning: the other groups have completed; not waiting for nodes for the rest")
 			g.stop()

@@ -110,6 +110,9 @@ func PrintPartition(ctx context.Context, a *cli.App, c *client.Client, name stri
 		if p.MaxNodes > 0 {
 			f.Add("Max nodes", "%d", p.MaxNodes)
 		}
+		if p.AutoResume {
+			f.Add("Auto-resume", "the default of its batch jobs")
+		}
 		f.Add("Tier", "%d", p.PriorityTier)
 		if p.Exclusive {
 			f.Add("Exclusive", "always")

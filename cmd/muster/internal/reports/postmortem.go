@@ -171,7 +171,7 @@ func (q *inquest) attempts(only uint32) ([]*failure, error) {
 	found := []*failure{}
 	for i, at := range q.detail.Attempts {
 		isEventful := jobreport.Failed(at) || len(at.Membership.GetChanges()) > 0 || at.Observations.GetGpusIdleSince() != nil ||
-			len(q.groupFailures(at)) > 0
+			len(q.groupFailures(at)) > 0 || q.job.Status.Intervention.GetAttempt() == at.Number
 		if at.Number == only || (only == 0 && isEventful) {
 			found = append(found, q.examine(i))
 		}
@@ -267,6 +267,10 @@ func (q *inquest) next(at, next *apiv1.Attempt, from string) string {
 		return fmt.Sprintf("attempt %d is preparing its nodes", next.Number)
 	case next != nil:
 		return fmt.Sprintf("attempt %d ended before it started", next.Number)
+	case at.Diagnosis.GetDeadline() != nil:
+		return "that depends on what the checks find"
+	case job.Status.State == apiv1.JobState_JOB_STATE_CANCELLED:
+		return "no restart: the job was cancelled"
 	case describe.HasEnded(job):
 		return strings.TrimSuffix("no restart: the job ended as "+describe.JobState(job)+"; "+jobreport.Remedy(at.Failure), "; ")
 	case job.Status.Intervention != nil && job.Status.Held == 0:

@@ -1542,6 +1542,8 @@ const (
 	Intervention_KIND_UNFENCED_NODES Intervention_Kind = 2
 	// Too many nodes are down or drained for the job to restart.
 	Intervention_KIND_TOO_FEW_NODES Intervention_Kind = 3
+	// Replica groups stay down until the job is released; the others run.
+	Intervention_KIND_STOPPED_GROUPS Intervention_Kind = 4
 )
 
 // Enum value maps for Intervention_Kind.
@@ -1551,12 +1553,14 @@ var (
 		1: "KIND_HELD",
 		2: "KIND_UNFENCED_NODES",
 		3: "KIND_TOO_FEW_NODES",
+		4: "KIND_STOPPED_GROUPS",
 	}
 	Intervention_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":    0,
 		"KIND_HELD":           1,
 		"KIND_UNFENCED_NODES": 2,
 		"KIND_TOO_FEW_NODES":  3,
+		"KIND_STOPPED_GROUPS": 4,
 	}
 )
 
@@ -10273,7 +10277,11 @@ type Diagnosis struct {
 	// Why that follows.
 	ActionMessage string `protobuf:"bytes,9,opt,name=action_message,json=actionMessage,proto3" json:"action_message,omitempty"`
 	// The failures without progress, including this one.
-	Streak        *FailureStreak `protobuf:"bytes,10,opt,name=streak,proto3" json:"streak,omitempty"`
+	Streak *FailureStreak `protobuf:"bytes,10,opt,name=streak,proto3" json:"streak,omitempty"`
+	// Seconds for which the restart waits, in case the cause passes by itself.
+	DelayS uint32 `protobuf:"varint,11,opt,name=delay_s,json=delayS,proto3" json:"delay_s,omitempty"`
+	// A command ended or requeued the job before the evidence was complete. action_message says which; action is not valid.
+	Abandoned     bool `protobuf:"varint,12,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10377,6 +10385,20 @@ func (x *Diagnosis) GetStreak() *FailureStreak {
 		return x.Streak
 	}
 	return nil
+}
+
+func (x *Diagnosis) GetDelayS() uint32 {
+	if x != nil {
+		return x.DelayS
+	}
+	return 0
+}
+
+func (x *Diagnosis) GetAbandoned() bool {
+	if x != nil {
+		return x.Abandoned
+	}
+	return false
 }
 
 // Evidence is one finding about a failure.
@@ -11610,7 +11632,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0fPreemptionTimes\x12?\n" +
 	"\religible_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\feligibleTime\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12@\n" +
-	"\x0egrace_end_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\fgraceEndTime\"\x8c\x05\n" +
+	"\x0egrace_end_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\fgraceEndTime\"\xc3\x05\n" +
 	"\tDiagnosis\x125\n" +
 	"\asymptom\x18\x01 \x01(\x0e2\x1b.muster.api.v1.FailureClassR\asymptom\x123\n" +
 	"\bevidence\x18\x02 \x03(\v2\x17.muster.api.v1.EvidenceR\bevidence\x126\n" +
@@ -11622,7 +11644,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x06remedy\x18\b \x01(\x0e2\x1f.muster.api.v1.Diagnosis.RemedyR\x06remedy\x12%\n" +
 	"\x0eaction_message\x18\t \x01(\tR\ractionMessage\x124\n" +
 	"\x06streak\x18\n" +
-	" \x01(\v2\x1c.muster.api.v1.FailureStreakR\x06streak\"\x8e\x01\n" +
+	" \x01(\v2\x1c.muster.api.v1.FailureStreakR\x06streak\x12\x17\n" +
+	"\adelay_s\x18\v \x01(\rR\x06delayS\x12\x1c\n" +
+	"\tabandoned\x18\f \x01(\bR\tabandoned\"\x8e\x01\n" +
 	"\x06Remedy\x12\x16\n" +
 	"\x12REMEDY_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15REMEDY_REPLACE_FAILED\x10\x01\x12\x1a\n" +
@@ -11653,18 +11677,19 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\aresumes\x18\x02 \x01(\rR\aresumes\">\n" +
 	"\fStoppedGroup\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"\x9c\x02\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xb5\x02\n" +
 	"\fIntervention\x124\n" +
 	"\x04kind\x18\x01 \x01(\x0e2 .muster.api.v1.Intervention.KindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12.\n" +
 	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x18\n" +
 	"\aattempt\x18\x04 \x01(\rR\aattempt\x12\x14\n" +
-	"\x05nodes\x18\x05 \x03(\rR\x05nodes\"\\\n" +
+	"\x05nodes\x18\x05 \x03(\rR\x05nodes\"u\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_HELD\x10\x01\x12\x17\n" +
 	"\x13KIND_UNFENCED_NODES\x10\x02\x12\x16\n" +
-	"\x12KIND_TOO_FEW_NODES\x10\x03*b\n" +
+	"\x12KIND_TOO_FEW_NODES\x10\x03\x12\x17\n" +
+	"\x13KIND_STOPPED_GROUPS\x10\x04*b\n" +
 	"\aJobKind\x12\x18\n" +
 	"\x14JOB_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eJOB_KIND_BATCH\x10\x01\x12\x10\n" +

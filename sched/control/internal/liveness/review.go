@@ -23,13 +23,15 @@ func (p *pass) reviewAttempts() {
 		return
 	}
 	t.nextReview = p.at.Add(p.timing.Lease / 2)
+	onLostNodes := p.findWorkOnLostNodes()
 	for a := range p.view.LiveAttempts() {
-		var unfenced []uint32
-		hasChanged := false
+		known := p.view.Job(a.JobId).Status.Intervention
+		unfenced := onLostNodes[a]
 		if a.State == apiv1.AttemptState_ATTEMPT_STATE_ENDING {
-			unfenced, hasChanged = p.findUnfencedNodes(a)
+			unfenced = p.findUnfencedNodes(a, known.GetNodes())
 		}
-		if hasChanged || p.hasOverdueDiagnosis(a) {
+		isAboutOther := known != nil && (known.Kind != apiv1.Intervention_KIND_UNFENCED_NODES || known.Attempt != a.Number)
+		if hasChanged := !isAboutOther && !slices.Equal(unfenced, known.GetNodes()); hasChanged || p.hasOverdueDiagnosis(a) {
 			review := &logv1.ReviewAttempt{JobId: a.JobId, Attempt: a.Number, Unfenced: unfenced}
 			p.Decisions = append(p.Decisions, Decision{Command: &logv1.Command{Op: &logv1.Command_ReviewAttempt{ReviewAttempt: review}}})
 		}
@@ -47,29 +49,36 @@ func (p *pass) hasOverdueDiagnosis(a *apiv1.Attempt) bool {
 		slices.ContainsFunc(a.UndiagnosedSteps, func(id uint32) bool { return isOverdue(p.view.Step(a.JobId, a.Number, id).GetDiagnosis()) })
 }
 
-// findUnfencedNodes returns the nodes whose cleanup of an ended attempt will not be confirmed without a person, and whether the job's
-// status says otherwise.
-func (p *pass) findUnfencedNodes(a *apiv1.Attempt) (unfenced []uint32, hasChanged bool) {
-	known := p.view.Job(a.JobId).Status.Intervention
-	if known != nil && (known.Kind != apiv1.Intervention_KIND_UNFENCED_NODES || known.Attempt != a.Number) {
-		return nil, false
+// findWorkOnLostNodes returns the running attempts that nothing but a person can take off their lost nodes, with those nodes.
+func (p *pass) findWorkOnLostNodes() map[*apiv1.Attempt][]uint32 {
+	found := map[*apiv1.Attempt][]uint32{}
+	for _, n := range p.absent {
+		for a := range p.view.NodeAttempts(n.Number) {
+			if !isUp(n.Node) && !selfFences(p.view, a) && a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING && p.isLiveOn(a, n.Number) &&
+				slices.Contains(a.Unaccounted, n.Number) {
+				found[a] = append(found[a], n.Number)
+			}
+		}
 	}
+	return found
+}
+
+// findUnfencedNodes returns the nodes whose cleanup of an ended attempt will not be confirmed without a person. The known ones stay
+// among them, because a new leader counts silence from the start of its term.
+func (p *pass) findUnfencedNodes(a *apiv1.Attempt, known []uint32) (unfenced []uint32) {
 	if a.FinalState == apiv1.JobState_JOB_STATE_CANCELLED || a.FinalState == apiv1.JobState_JOB_STATE_COMPLETED {
-		return nil, known != nil
+		return nil
 	}
 	waited, patience := p.at.Sub(clustertime.ToLocal(a.EndTime.AsTime())), p.patienceWithSilence(a)
 	isStuck := waited >= stuckCleanupAfter+2*time.Duration(p.view.Settings().GetPrologTimeoutS())*time.Second
-	if waited < patience && !isStuck {
-		return nil, known != nil
-	}
 	for _, number := range a.Unaccounted {
-		wasUnfenced := slices.Contains(known.GetNodes(), number) // A new leader counts silence from the start of its term.
-		if wasUnfenced || isStuck || p.tracker.SilenceOf(p.view.Node(number), p.at) >= patience {
+		isSilent := waited >= patience && p.tracker.SilenceOf(p.view.Node(number), p.at) >= patience
+		if isStuck || isSilent || slices.Contains(known, number) {
 			unfenced = append(unfenced, number)
 		}
 	}
 	slices.Sort(unfenced)
-	return unfenced, !slices.Equal(unfenced, known.GetNodes())
+	return unfenced
 }
 
 // patienceWithSilence is the time in which a silent node's cleanup is confirmed if anything can confirm it.
