@@ -113,6 +113,7 @@ test-integration: build ## slow cluster tests, and tests that need root or other
 
 .PHONY: test-parallel
 test-parallel: ## the tests that mostly wait, side by side (part of test-integration)
+	$(TEST) -tags integration -count 1 -timeout 45m -run TheReleasesUnderTestBuild ./e2e/upgrade
 	$(TEST) -tags integration -p $(SIDE) -parallel 3 -timeout 45m -skip '$(TIMED_TESTS)' $(LONG_SUITES) $(SLOW_SUITES) $(TAGGED)
 
 .PHONY: test-alone

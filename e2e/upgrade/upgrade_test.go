@@ -17,6 +17,16 @@ import (
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
+// make test-parallel runs this test by itself first, so that no build competes with running clusters.
+func TestTheReleasesUnderTestBuild(t *testing.T) {
+	const oldestLevel = 7 // The manual covers the upgrade from there on.
+	for _, r := range release.List(t)[oldestLevel-1:] {
+		if _, err := os.Stat(filepath.Join(r.Build(t), "muster-controller")); err != nil {
+			t.Errorf("release %s: %v", r.Name, err)
+		}
+	}
+}
+
 func TestEveryProcessIsUpgradedUnderLoadAndThereIsAWayBack(t *testing.T) {
 	from := release.List(t)
 	if !cluster.Campaign() {

@@ -84,8 +84,6 @@ func (r Release) Build(t testing.TB) string {
 	}
 	build := exec.Command("make", "build", "VERSION="+r.Name)
 	build.Dir = source
-	// The Makefile lets compilers yield to running tests, but this test waits for them.
-	build.Env = append(os.Environ(), "GOFLAGS="+strings.ReplaceAll(os.Getenv("GOFLAGS"), " nice'", "'"))
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("release %s does not build any more: %v\n%s", r.Name, err, out)
 	}
