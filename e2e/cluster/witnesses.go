@@ -7,7 +7,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// AwaitWitnesses waits until every node has confirmed witnesses that have not rebooted since. A node that dies sooner is fenced
+// AwaitWitnesses waits until every node that is up has confirmed witnesses that have not rebooted since. A node that dies sooner is fenced
 // only after the length of an extension.
 func (c *Cluster) AwaitWitnesses() {
 	c.t.Helper()
@@ -22,7 +22,9 @@ func (c *Cluster) AwaitWitnesses() {
 		for _, n := range list.Nodes {
 			epochs[n.Number] = n.Epoch
 		}
-		return !slices.ContainsFunc(list.Nodes, func(n *apiv1.Node) bool { return !hasCurrentWitnesses(n, epochs) })
+		return !slices.ContainsFunc(list.Nodes, func(n *apiv1.Node) bool {
+			return n.State == apiv1.NodeState_NODE_STATE_UP && !hasCurrentWitnesses(n, epochs)
+		})
 	})
 }
 

@@ -72,6 +72,7 @@ func TestPlantedFlawsAreFound(t *testing.T) {
 		{"REPLACE", "CONFIRMS_DURING_EXTENSION", cleanupIsSafe},
 		{"REPLACE", "CONFIRMS_UNSAVED_LIST", cleanupIsSafe},
 		{"UPGRADE", "NO_OUTAGE_LIMIT", cleanupIsSafe},
+		{"UPGRADE", "LAST_POLL_FORGOTTEN", cleanupIsSafe},
 		{"UPGRADE", "RELEASED_PEERS_NOT_COUNTED", cleanupIsSafe},
 		{"UPGRADE", "ASKS_WHILE_NODE_POLLS", cleanupIsSafe},
 		{"UPGRADE", "THRESHOLD_STAYS_ON_DISK", cleanupIsSafe},

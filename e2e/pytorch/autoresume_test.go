@@ -68,8 +68,10 @@ func TestATrainingThatMeetsEveryKindOfFailureEndsWithTheUndisturbedLoss(t *testi
 		victim := secondNode(attempt)
 		c.AwaitWitnesses()
 		c.Dev("kill", victim)
-		secondNode(attempt + 1)
-		c.Dev("start", victim)
+	}
+	secondNode(6)
+	for attempt := 2; attempt <= 5; attempt++ {
+		c.Dev("start", secondNode(attempt))
 	}
 
 	t.Log("five of the sixteen nodes die together")

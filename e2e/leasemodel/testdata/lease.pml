@@ -91,6 +91,7 @@ typedef Tracker {
 	byte report;              /* of the newest Sync */
 	byte oldAgentWait;        /* until an extension from before the downgrade has ended */
 	byte outageHold;          /* lastOverLimit */
+	byte pollerHold;          /* keptRunningAt, as set above the limit */
 	byte pollHold;            /* keptRunningAt */
 
 	/* The last question to the witnesses. */
@@ -234,8 +235,8 @@ active [WITNESSES] proctype Witness() {
 #ifdef FLAW_NO_OUTAGE_LIMIT
 #define MAY_SURVEY (T.granted <= WINDOW)
 #else
-/* From the time at which the node is Silent. Above the limit only a node that cannot be polling is examined, here without a pause. */
-#define MAY_SURVEY (T.granted <= WINDOW && (T.outageHold == 0 || !MAY_POLL))
+/* From the time at which the node is Silent. Above the limit only a node that cannot have polled is examined, here without a pause. */
+#define MAY_SURVEY (T.granted <= WINDOW && (T.outageHold == 0 || !MAY_POLL && T.pollerHold == 0))
 #endif
 
 #ifdef FLAW_REBOOTED_WITNESS_BELIEVED
@@ -495,6 +496,9 @@ active proctype Node() {
 	:: d_step { /* Peers without a lease are overdue for the leader, so it holds back for every node. */
 		CAN_POLL ->
 		poll(); tracker[leader].outageHold = DEADLINE;
+#ifndef FLAW_LAST_POLL_FORGOTTEN
+		tracker[leader].pollerHold = (MAY_POLL -> DEADLINE : tracker[leader].pollerHold);
+#endif
 		printf("the node polls overdue peers\n")
 	}
 	:: d_step { /* The book still lists peers that a pool has released. The leader counts those only if the node may poll. */
@@ -516,7 +520,7 @@ inline tickOtherClocks() {
 	for (i : 0 .. WITNESSES - 1) { COUNT_DOWN(recorded[i]); COUNT_DOWN(onDisk[i]) }
 	for (i : 0 .. CONTROLLERS - 1) {
 		COUNT_DOWN(tracker[i].granted); COUNT_DOWN(tracker[i].oldAgentWait);
-		COUNT_DOWN(tracker[i].outageHold); COUNT_DOWN(tracker[i].pollHold);
+		COUNT_DOWN(tracker[i].outageHold); COUNT_DOWN(tracker[i].pollHold); COUNT_DOWN(tracker[i].pollerHold);
 		for (key : 0 .. WITNESSES - 1) { COUNT_DOWN(tracker[i].forgetfulWait[key]) }
 	}
 }

@@ -82,10 +82,15 @@ func (h *pollHistory) countListedDownNodes(p *pass) (count int) {
 	return count
 }
 
-// findUnfenceable returns the pollers that may be running although the leader's own count is within the limit.
+// findUnfenceable returns the nodes that a poll of their peers may have kept running.
 func (h *pollHistory) findUnfenceable(p *pass) map[uint32]bool {
 	if len(p.view.Configuration().GetNodePools()) > 0 {
 		h.judgeByOldBooks(p)
+	}
+	for _, n := range p.absent {
+		if p.Overdue > p.Limit && mayPollPeers(n.Node) { // Its last poll outlasts a change to witnesses.
+			h.keptRunningAt[n.Number] = p.at
+		}
 	}
 	maps.DeleteFunc(h.keptRunningAt, func(_ uint32, last time.Time) bool { return p.at.Sub(last) >= p.timing.confirmAfter() })
 	noneHasLease := p.Overdue >= p.view.PoweredNodeCount() // which is within the limit if there is one node

@@ -86,7 +86,7 @@ func (t *Tracker) Survey(v *fsm.View, at time.Time) Survey {
 		case !isMassOutage:
 			p.consultWitnesses(n, mayStillPoll[n.Number])
 			p.chooseCommands(n)
-		case t.hasOutlastedPause(p.timing, at):
+		case t.hasOutlastedPause(p.timing, at) && !mayStillPoll[n.Number]:
 			p.recoverInMassOutage(n)
 		}
 	}
