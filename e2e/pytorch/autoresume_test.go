@@ -102,7 +102,7 @@ func TestATrainingThatMeetsEveryKindOfFailureEndsWithTheUndisturbedLoss(t *testi
 		t.Errorf("the losses are\n%v\nand in an undisturbed training\n%v", got, want)
 	}
 	report := c.Must(c.Dir, "muster", "postmortem", id)
-	for _, reason := range []string{"fabric:", "failed too", "has failed first twice", "goes back to step 150"} {
+	for _, reason := range []string{"fabric:", "have self-fenced", "has failed first twice", "goes back to step 150"} {
 		if !strings.Contains(report, reason) {
 			t.Errorf("%q is missing in the postmortem:\n%s", reason, report)
 		}

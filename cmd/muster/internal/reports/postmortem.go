@@ -188,8 +188,9 @@ func (q *inquest) examine(i int) *failure {
 		Attempt: at.Number, Class: recovery.Class(at.Failure), Sentence: at.EndSentence, Failed: instant(at.FaultTime), Ended: instant(at.EndTime),
 		Node: at.FaultNode, Task: q.firstTask(at), Action: recovery.Action(at.Action), actionTaken: jobreport.Decision(at),
 		Warnings: jobreport.Warnings(at), outcome: jobreport.Outcome(at), GroupFailures: q.groupFailures(at),
-		Evidence: jobreport.Evidence(at.Diagnosis), BlamedNodes: at.Diagnosis.GetBlamedNodes(), ActionReason: at.Diagnosis.GetActionMessage(),
+		Evidence: jobreport.Evidence(at.Diagnosis), BlamedNodes: slices.Clone(at.Diagnosis.GetBlamedNodes()), ActionReason: at.Diagnosis.GetActionMessage(),
 	}
+	notation.Sort(f.BlamedNodes)
 	for _, change := range at.Membership.GetChanges() {
 		f.NodeChanges = append(f.NodeChanges, describe.Timestamp(change.Time)+": "+jobreport.NodeChange(change))
 	}
