@@ -40,7 +40,7 @@ type site struct {
 
 func startSite(t *testing.T, nodes int) *site {
 	t.Parallel()
-	c := cluster.Up(t, "--controllers", "1", "--nodes", fmt.Sprint(nodes), "--lease", "3s", "--fence-window", "1s")
+	c := cluster.Up(t, "--controllers", "1", "--nodes", fmt.Sprint(nodes), "--lease", "3s", "--fence-window", "2s")
 	s := &site{Cluster: c, t: t, api: c.Client(), rank: c.Script("rank", rank)}
 	check := c.Script("check", fmt.Sprintf("#!/bin/sh\n[ ! -e %s/link-down.$SLURMD_NODENAME ] || { echo port 1 is down; exit 1; }\n", c.Dir))
 	mail := c.Script("sendmail", fmt.Sprintf("#!/bin/sh\necho \"$2\" >> %s/mail\n", c.Dir))

@@ -33,7 +33,7 @@ func TestATrainingThatMeetsEveryKindOfFailureEndsWithTheUndisturbedLoss(t *testi
 	program := filepath.Join(examples(t), "train.py")
 	t.Parallel()
 	patience := cluster.Slack(2 * time.Minute)
-	c := cluster.Up(t, "--controllers", "1", "--nodes", "16", "--lease", "3s", "--fence-window", "1s")
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "16", "--lease", "3s", "--fence-window", "2s")
 	c.Must(c.Dir, "muster", "apply", "-f", c.Script("checks.yaml", fmt.Sprintf(fabricCheck, c.Dir)))
 	path := func(name string) string { return filepath.Join(c.Dir, name) }
 	write := func(name, text string) { fatal.On(t, os.WriteFile(path(name), []byte(text), 0o644)) }
