@@ -112,7 +112,7 @@ func TestAJobRestartsAfterFiveOfSixteenNodesDieTogether(t *testing.T) {
 	s.awaitStarts(id, "n2", "n3", "n4", "n5", "n6", "n7", "n8", "n9")
 	s.AwaitWitnesses()
 	s.KillTogether("n4", "n5", "n6", "n7", "n8")
-	s.await(id, s.output("muster", "cluster", "status"), "above the limit of 4")
+	s.await(id, s.file("logs/c1.log"), "above the limit of 4") // The alarm may have cleared by the time of the last kill.
 	s.Eventually(2*patience, "the job has restarted", func() bool { return len(s.startsOf(id, 6)) == 2 })
 	s.await(id, s.output("muster", "postmortem", id), "attempt 1 of 2: hardware", "n[4-8]")
 	s.finish(id)
