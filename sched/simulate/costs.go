@@ -22,7 +22,7 @@ type Costs struct {
 // prints, where two trainings over three nodes each lose one. Load and Save are those of examples/train; a large model has its own. docs/benchmarks.md has
 // the runs.
 var Measured = Costs{
-	Launch: 135 * time.Millisecond, Detect: 9600 * time.Millisecond, InPlace: 4500 * time.Millisecond, Requeue: 4600 * time.Millisecond,
+	Launch: 135 * time.Millisecond, Detect: 9600 * time.Millisecond, InPlace: 6500 * time.Millisecond, Requeue: 6600 * time.Millisecond,
 	Load: 115 * time.Millisecond, Save: 6 * time.Millisecond,
 }
 
