@@ -3,8 +3,9 @@ package fsm
 import (
 	"cmp"
 	"fmt"
-	"google.golang.org/protobuf/types/known/timestamppb"
 	"slices"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
