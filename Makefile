@@ -88,13 +88,15 @@ demo: build-cluster ## kill controllers and a node under a training job on a loc
 TEST = PGO=off $(GO) test -vet=off $(TEST_FLAGS)
 # Most tests wait for processes and clocks, so two packages run for each processor. The longest come first.
 SIDE := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
+# A cluster under test takes about a third of a processor. More than three for each processor are no faster, and starve each other.
+CLUSTER_SIDE := $(shell echo $$((3 * $$(getconf _NPROCESSORS_ONLN) / 2)))
 # The suites of e2e that `make test` runs. `make test-integration` runs all others, so a new suite is never left out.
 QUICK_SUITES := $(wildcard ./e2e/manual ./e2e/api ./e2e/ettr ./e2e/house) ./e2e/chaos/check ./e2e/chaos/history ./e2e/chaos/planted
 SLOW_SUITES  := $(filter-out $(QUICK_SUITES) ./e2e/cluster ./e2e/internal ./e2e/outage,$(patsubst %/,%,$(wildcard ./e2e/*/)))
 LONG_SUITES  := $(addprefix ./e2e/,recovery failover launch virtual upgrade elastic pytorch frameworks)
 # These tests assert tight bounds of time, so nothing else runs beside them.
-TIMED_SUITES := ./e2e/recovery ./e2e/failover
-TIMED_TESTS  := ^Test(AGangRunsAgainWithinSeconds|KillingTheLeaderLosesNothing|APausedLeaderIsReplaced|AGracefulTransferFails|ShortPausesCost)
+TIMED_SUITES := ./e2e/recovery ./e2e/failover ./e2e/upgrade
+TIMED_TESTS  := ^Test(AGangRunsAgainWithinSeconds|KillingTheLeaderLosesNothing|APausedLeaderIsReplaced|AGracefulTransferFails|ShortPausesCost|TheUpgradePage)
 # Packages outside e2e with tests that need other programs.
 TAGGED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build integration' $(PKGS:/...=))))
 
@@ -114,7 +116,7 @@ test-integration: build ## slow cluster tests, and tests that need root or other
 .PHONY: test-parallel
 test-parallel: ## the tests that mostly wait, side by side (part of test-integration)
 	$(TEST) -tags integration -count 1 -timeout 45m -run TheReleasesUnderTestBuild ./e2e/upgrade
-	$(TEST) -tags integration -p $(SIDE) -parallel 3 -timeout 45m -skip '$(TIMED_TESTS)' $(LONG_SUITES) $(SLOW_SUITES) $(TAGGED)
+	$(TEST) -tags integration -p $(CLUSTER_SIDE) -parallel 2 -timeout 45m -skip '$(TIMED_TESTS)' $(LONG_SUITES) $(SLOW_SUITES) $(TAGGED)
 
 .PHONY: test-alone
 test-alone: ## the tests with tight bounds of time, and the outages, one at a time (part of test-integration)

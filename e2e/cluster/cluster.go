@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
+	"github.com/muster-hpc/muster/e2e/internal/poll"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -275,7 +276,7 @@ func (c *Cluster) Client() *client.Client {
 // Eventually waits until what holds, looking every 20 ms, and fails the test after the bound.
 func (c *Cluster) Eventually(bound time.Duration, what string, holds func() bool) {
 	c.t.Helper()
-	for deadline := time.Now().Add(bound); !holds(); time.Sleep(20 * time.Millisecond) {
+	for began, deadline := time.Now(), time.Now().Add(bound); !holds(); poll.Pause(began) {
 		if time.Now().After(deadline) {
 			c.t.Fatalf("after %v it still is not so that %s", bound, what)
 		}
@@ -299,7 +300,7 @@ func (c *Cluster) isPreparing(id string) bool {
 // WaitState waits until a job is in one of the states. RUNNING means that its attempt has started.
 func (c *Cluster) WaitState(bound time.Duration, id string, states ...string) {
 	c.t.Helper()
-	for deadline := time.Now().Add(bound); ; time.Sleep(50 * time.Millisecond) {
+	for began, deadline := time.Now(), time.Now().Add(bound); ; poll.Pause(began) {
 		last, _ := c.JobState(id)
 		if last == "RUNNING" && c.isPreparing(id) {
 			last = "CONFIGURING"

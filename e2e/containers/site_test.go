@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
+	"github.com/muster-hpc/muster/e2e/internal/poll"
 	"github.com/muster-hpc/muster/e2e/registry"
 	"github.com/muster-hpc/muster/node/run/container/oci"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -152,7 +153,7 @@ func (a *account) fails(cause, script string, args ...string) {
 // waitFor repeats a script until its output has a text.
 func (a *account) waitFor(text, script string, args ...string) {
 	a.t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+	for began, deadline := time.Now(), time.Now().Add(patience); ; poll.Pause(began) {
 		out, _ := a.sh(script, args...)
 		if strings.Contains(out, text) {
 			return

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
+	"github.com/muster-hpc/muster/e2e/internal/poll"
 	"github.com/muster-hpc/muster/ops/hostlayout"
 )
 
@@ -111,7 +112,7 @@ func (h *Host) Init(flags string) Founded {
 // Eventually waits until a condition holds, and fails the test if that takes two minutes.
 func (s *Site) Eventually(what string, holds func() bool) {
 	s.t.Helper()
-	for deadline := time.Now().Add(cluster.Slack(time.Minute)); !holds(); time.Sleep(100 * time.Millisecond) {
+	for began, deadline := time.Now(), time.Now().Add(cluster.Slack(time.Minute)); !holds(); poll.Pause(began) {
 		if time.Now().After(deadline) {
 			s.t.Fatalf("timed out waiting until %s", what)
 		}

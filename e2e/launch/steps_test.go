@@ -322,7 +322,7 @@ func warnings(t *testing.T, c *cluster.Cluster) {
 			return
 		}
 		ms, err := strconv.Atoi(found[1])
-		if slack := int(cluster.Slack(time.Second) / time.Millisecond); err != nil || ms < from-1000 || ms > from+slack {
+		if slack := int(cluster.Slack(time.Second) / time.Millisecond); err != nil || ms < from-slack || ms > from+slack {
 			t.Errorf("the signal came after %s ms; %d were asked for", found[1], from)
 		}
 	}

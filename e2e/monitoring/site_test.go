@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
+	"github.com/muster-hpc/muster/e2e/internal/poll"
 	"github.com/muster-hpc/muster/rpc"
 )
 
@@ -126,7 +127,7 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 
 // awaitNames returns the received names once they include the wanted ones, or after a timeout. Exports are periodic, so they lag a scrape.
 func (r *receiver) awaitNames(wanted []string) []string {
-	for deadline := time.Now().Add(cluster.Slack(20 * time.Second)); ; time.Sleep(100 * time.Millisecond) {
+	for began, deadline := time.Now(), time.Now().Add(cluster.Slack(20*time.Second)); ; poll.Pause(began) {
 		names := r.received()
 		isMissing := func(name string) bool { return !slices.Contains(names, name) }
 		if !slices.ContainsFunc(wanted, isMissing) || time.Now().After(deadline) {

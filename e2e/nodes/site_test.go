@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
+	"github.com/muster-hpc/muster/e2e/internal/poll"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -72,7 +73,7 @@ func (s *site) refused(line string, texts ...string) {
 func (s *site) await(line, shown string) {
 	s.t.Helper()
 	pattern := regexp.MustCompile("(?s)^" + strings.ReplaceAll(regexp.QuoteMeta(shown), `\.\.\.`, ".*") + "$")
-	for deadline := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+	for began, deadline := time.Now(), time.Now().Add(patience); ; poll.Pause(began) {
 		got := strings.TrimSpace(s.sh(line).Stdout)
 		if pattern.MatchString(got) {
 			return

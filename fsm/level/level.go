@@ -1,14 +1,21 @@
 package level
 
-import "google.golang.org/protobuf/reflect/protoreflect"
+import (
+	"sync"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+)
 
 // Max is the highest level that this program knows.
 const Max uint32 = 10
 
 // Current returns the ladder of this program.
-func Current() *Ladder { return current }
+func Current() *Ladder { return current() }
 
-var current = must(New(Max, map[protoreflect.Name]uint32{
+// current is built at its first use, which most commands never get to.
+var current = sync.OnceValue(func() *Ladder { return must(New(Max, operationLevels, fieldLevels)) })
+
+var operationLevels = map[protoreflect.Name]uint32{
 	"submit_jobs":     1,
 	"cancel_jobs":     1,
 	"update_jobs":     1,
@@ -77,7 +84,9 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"record_groups":    UserGroups,
 
 	"review_attempt": Diagnoses,
-}, map[protoreflect.FullName]uint32{
+}
+
+var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.ResourceRequest.relative":       2,
 	"muster.api.v1.ResourceRequest.exact":          2,
 	"muster.api.v1.ResourceRequest.overlap":        2,
@@ -446,7 +455,7 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"muster.api.v1.NodeChange.CAUSE_MOVED":        GroupRepairs,
 	"muster.log.v1.ReplaceNodes.moving":           GroupRepairs,
 	"muster.api.v1.NodeSpec.other_addresses":      NodeNetworks,
-}))
+}
 
 func must(l *Ladder, err error) *Ladder {
 	if err != nil {

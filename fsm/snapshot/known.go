@@ -1,6 +1,8 @@
 package snapshot
 
 import (
+	"sync"
+
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -18,7 +20,9 @@ type fieldSchema struct {
 	enum    protoreflect.EnumValueDescriptors
 }
 
-var recordSchema = buildSchema((&logv1.Record{}).ProtoReflect().Descriptor(), map[protoreflect.FullName]*schema{})
+var recordSchema = sync.OnceValue(func() *schema {
+	return buildSchema((&logv1.Record{}).ProtoReflect().Descriptor(), map[protoreflect.FullName]*schema{})
+})
 
 func buildSchema(message protoreflect.MessageDescriptor, built map[protoreflect.FullName]*schema) *schema {
 	if s, isBuilt := built[message.FullName()]; isBuilt {
@@ -60,7 +64,7 @@ func wireTypeOf(field protoreflect.FieldDescriptor) protowire.Type {
 
 // IsKnown reports that the record last read certainly has no field or enum value that this program lacks. False proves nothing.
 // It scans the encoding, which is several times faster than searching the decoded record by reflection.
-func (r *Reader) IsKnown() bool { return recordSchema.covers(r.encoded) }
+func (r *Reader) IsKnown() bool { return recordSchema().covers(r.encoded) }
 
 func (s *schema) covers(encoded []byte) bool {
 	for len(encoded) > 0 {

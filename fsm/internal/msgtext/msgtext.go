@@ -3,6 +3,7 @@ package msgtext
 import (
 	"slices"
 	"strings"
+	"sync"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -44,7 +45,9 @@ type layout struct {
 }
 
 // layouts has an entry for each type of message in a snapshot.
-var layouts = collectLayouts((*logv1.Record)(nil).ProtoReflect().Descriptor())
+var layouts = sync.OnceValue(func() map[protoreflect.FullName]*layout {
+	return collectLayouts((*logv1.Record)(nil).ProtoReflect().Descriptor())
+})
 
 func collectLayouts(root protoreflect.MessageDescriptor) map[protoreflect.FullName]*layout {
 	all := make(map[protoreflect.FullName]*layout)
@@ -98,7 +101,7 @@ func canContainText(message protoreflect.MessageDescriptor, visited map[protoref
 // The result does not depend on which types can contain text, so a release that adds a text field computes the same digest for
 // records that lack it. It works on bytes because every changed record is hashed, and a deep copy would cost far more.
 func AppendWithout(dst []byte, message protoreflect.MessageDescriptor, encoded []byte) []byte {
-	return layouts[message.FullName()].appendWithoutText(dst, encoded)
+	return layouts()[message.FullName()].appendWithoutText(dst, encoded)
 }
 
 func (l *layout) appendWithoutText(dst, encoded []byte) []byte {
