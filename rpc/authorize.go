@@ -80,6 +80,8 @@ var table = map[string]Rule{
 	apiv1connect.NodeAdminServiceRebootNodesProcedure:    operators,
 	apiv1connect.NodeAdminServiceCancelRebootProcedure:   operators,
 	apiv1connect.NodeAdminServiceAcceptHardwareProcedure: operators,
+	apiv1connect.RepairServiceRecordRepairProcedure:      operators,
+	apiv1connect.FailureServiceListFailuresProcedure:     users,
 
 	apiv1connect.PoolServiceListPoolsProcedure:  users,
 	apiv1connect.PoolServicePowerNodesProcedure: operators,

@@ -117,6 +117,8 @@ func TestAuthorisationMatrix(t *testing.T) {
 		"/muster.peer.v1.RestoreService/ReportInventory":         {"member"},
 
 		"/muster.api.v1.UsageService/GetUsageReport":  people,
+		"/muster.api.v1.FailureService/ListFailures":  people,
+		"/muster.api.v1.RepairService/RecordRepair":   operators,
 		"/muster.api.v1.WebhookService/AddWebhook":    people,
 		"/muster.api.v1.WebhookService/RemoveWebhook": people,
 		"/muster.api.v1.WebhookService/ListWebhooks":  people,

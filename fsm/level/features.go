@@ -241,4 +241,16 @@ const (
 	GroupRepairs = 10
 	// NodeNetworks lets a node report its addresses on all its networks.
 	NodeNetworks = 10
+	// HangReports collects progress and stacks from the nodes of a hung attempt before its tasks are killed.
+	HangReports = 10
+	// OutputPatterns reads progress and failures from a job's output, and keeps a curve of its progress.
+	OutputPatterns = 10
+	// Repairs repairs and tests faulty nodes, gives reboots a deadline, and caps automatic drains by those that last.
+	Repairs = 10
+	// Incidents records failures and repairs, and charges a node only for work that had started there.
+	Incidents = 10
+	// GPUUsage records how attempts used their GPUs.
+	GPUUsage = 10
+	// SilentChecks lets a health check fail by giving no result.
+	SilentChecks = 10
 )

@@ -84,6 +84,7 @@ var operationLevels = map[protoreflect.Name]uint32{
 	"record_groups":    UserGroups,
 
 	"review_attempt": Diagnoses,
+	"review_repair":  Repairs,
 }
 
 var fieldLevels = map[protoreflect.FullName]uint32{
@@ -455,6 +456,29 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.NodeChange.CAUSE_MOVED":        GroupRepairs,
 	"muster.log.v1.ReplaceNodes.moving":           GroupRepairs,
 	"muster.api.v1.NodeSpec.other_addresses":      NodeNetworks,
+
+	"muster.api.v1.NodeFault.suspected":                 Diagnoses,
+	"muster.api.v1.Node.repair":                         Repairs,
+	"muster.api.v1.Node.repairs":                        Repairs,
+	"muster.api.v1.DRAIN_CAUSE_REPAIR":                  Repairs,
+	"muster.api.v1.Settings.repairs":                    Repairs,
+	"muster.api.v1.Settings.stack_program":              HangReports,
+	"muster.api.v1.CHECK_TIME_AFTER_REPAIR":             Repairs,
+	"muster.api.v1.CHECK_TIME_ON_REPEATED_FAILURE":      Repairs,
+	"muster.api.v1.HealthCheck.fail_after_unknown":      SilentChecks,
+	"muster.api.v1.RebootNodesRequest.end_work_after_s": Repairs,
+	"muster.api.v1.HangDetection.progress_pattern":      OutputPatterns,
+	"muster.api.v1.HangDetection.failure_pattern":       OutputPatterns,
+	"muster.api.v1.Attempt.hang":                        HangReports,
+	"muster.api.v1.Attempt.samples":                     OutputPatterns,
+	"muster.api.v1.Attempt.bad_output":                  OutputPatterns,
+	"muster.api.v1.Attempt.gpu_usage":                   GPUUsage,
+	"muster.log.v1.TaskReport.hang_inspected":           HangReports,
+	"muster.log.v1.TaskReport.bad_output":               OutputPatterns,
+	"muster.log.v1.AttemptReaped.gpu_usage":             GPUUsage,
+	"muster.log.v1.Progressed.loss_micros":              OutputPatterns,
+	"muster.log.v1.ReportHealth.repair":                 Repairs,
+	"muster.log.v1.AdministerNodes.record_repair":       Repairs,
 }
 
 func must(l *Ladder, err error) *Ladder {

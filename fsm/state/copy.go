@@ -194,6 +194,10 @@ func CopyAttempt(from *apiv1.Attempt) *apiv1.Attempt {
 		Diagnosis:            from.Diagnosis,
 		UndiagnosedSteps:     from.UndiagnosedSteps,
 		StoppedGroups:        from.StoppedGroups,
+		Hang:                 from.Hang,
+		Samples:              from.Samples,
+		BadOutput:            from.BadOutput,
+		GpuUsage:             from.GpuUsage,
 	}
 }
 
@@ -279,6 +283,8 @@ func CopyNode(from *apiv1.Node) *apiv1.Node {
 		Power:               from.Power,
 		WitnessSets:         from.WitnessSets,
 		AgentFeatures:       from.AgentFeatures,
+		Repair:              from.Repair,
+		Repairs:             from.Repairs,
 	}
 }
 

@@ -87,6 +87,16 @@ func (c *Client) NodeAdmin() apiv1connect.NodeAdminServiceClient {
 	return apiv1connect.NewNodeAdminServiceClient(connect.NewClient(c.balance))
 }
 
+// Repairs returns the service that records repairs of nodes; calls go to the leader where it is known.
+func (c *Client) Repairs() apiv1connect.RepairServiceClient {
+	return apiv1connect.NewRepairServiceClient(connect.NewClient(c.balance))
+}
+
+// Failures returns the service that reports failures.
+func (c *Client) Failures() apiv1connect.FailureServiceClient {
+	return apiv1connect.NewFailureServiceClient(connect.NewClient(c.balance))
+}
+
 // Pools returns the service that shows node pools and powers their nodes; calls go to the leader where it is known.
 func (c *Client) Pools() apiv1connect.PoolServiceClient {
 	return apiv1connect.NewPoolServiceClient(connect.NewClient(c.balance))

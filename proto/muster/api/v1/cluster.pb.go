@@ -149,6 +149,8 @@ const (
 	DrainCause_DRAIN_CAUSE_REBOOT DrainCause = 2
 	// Root on the node, which is not trusted, has drained it, and may resume it (feature level 9).
 	DrainCause_DRAIN_CAUSE_SITE_SCRIPT DrainCause = 410
+	// It is being repaired, or needs a person: see Node.repair (feature level 10).
+	DrainCause_DRAIN_CAUSE_REPAIR DrainCause = 3
 )
 
 // Enum value maps for DrainCause.
@@ -158,12 +160,14 @@ var (
 		1:   "DRAIN_CAUSE_HARDWARE",
 		2:   "DRAIN_CAUSE_REBOOT",
 		410: "DRAIN_CAUSE_SITE_SCRIPT",
+		3:   "DRAIN_CAUSE_REPAIR",
 	}
 	DrainCause_value = map[string]int32{
 		"DRAIN_CAUSE_UNSPECIFIED": 0,
 		"DRAIN_CAUSE_HARDWARE":    1,
 		"DRAIN_CAUSE_REBOOT":      2,
 		"DRAIN_CAUSE_SITE_SCRIPT": 410,
+		"DRAIN_CAUSE_REPAIR":      3,
 	}
 )
 
@@ -326,6 +330,10 @@ const (
 	CheckTime_CHECK_TIME_ON_FAILURE CheckTime = 4
 	// At every interval on an idle node. The check is stopped when a job arrives.
 	CheckTime_CHECK_TIME_IDLE CheckTime = 5
+	// After a repair, before the node returns. A check of this time must give a verdict (feature level 10).
+	CheckTime_CHECK_TIME_AFTER_REPAIR CheckTime = 6
+	// Like ON_FAILURE, from the third failure in a row without progress; for checks that take long (feature level 10).
+	CheckTime_CHECK_TIME_ON_REPEATED_FAILURE CheckTime = 7
 )
 
 // Enum value maps for CheckTime.
@@ -337,14 +345,18 @@ var (
 		3: "CHECK_TIME_AFTER_JOB",
 		4: "CHECK_TIME_ON_FAILURE",
 		5: "CHECK_TIME_IDLE",
+		6: "CHECK_TIME_AFTER_REPAIR",
+		7: "CHECK_TIME_ON_REPEATED_FAILURE",
 	}
 	CheckTime_value = map[string]int32{
-		"CHECK_TIME_UNSPECIFIED": 0,
-		"CHECK_TIME_PERIODIC":    1,
-		"CHECK_TIME_BEFORE_JOB":  2,
-		"CHECK_TIME_AFTER_JOB":   3,
-		"CHECK_TIME_ON_FAILURE":  4,
-		"CHECK_TIME_IDLE":        5,
+		"CHECK_TIME_UNSPECIFIED":         0,
+		"CHECK_TIME_PERIODIC":            1,
+		"CHECK_TIME_BEFORE_JOB":          2,
+		"CHECK_TIME_AFTER_JOB":           3,
+		"CHECK_TIME_ON_FAILURE":          4,
+		"CHECK_TIME_IDLE":                5,
+		"CHECK_TIME_AFTER_REPAIR":        6,
+		"CHECK_TIME_ON_REPEATED_FAILURE": 7,
 	}
 )
 
@@ -1080,7 +1092,9 @@ type NodeFault struct {
 	// Description for people.
 	Sentence string `protobuf:"bytes,3,opt,name=sentence,proto3" json:"sentence,omitempty"`
 	// It is only the job's suspicion, which does not count towards Settings.lemon_faults (feature level 9).
-	Reported      bool `protobuf:"varint,4,opt,name=reported,proto3" json:"reported,omitempty"`
+	Reported bool `protobuf:"varint,4,opt,name=reported,proto3" json:"reported,omitempty"`
+	// A diagnosis has blamed the node without proof; reported is set too (feature level 10).
+	Suspected     bool `protobuf:"varint,5,opt,name=suspected,proto3" json:"suspected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1140,6 +1154,13 @@ func (x *NodeFault) GetSentence() string {
 func (x *NodeFault) GetReported() bool {
 	if x != nil {
 		return x.Reported
+	}
+	return false
+}
+
+func (x *NodeFault) GetSuspected() bool {
+	if x != nil {
+		return x.Suspected
 	}
 	return false
 }
@@ -1511,6 +1532,10 @@ type Node struct {
 	WitnessSets []*WitnessSet `protobuf:"bytes,38,rep,name=witness_sets,json=witnessSets,proto3" json:"witness_sets,omitempty"`
 	// What its agent reports, while spec.features are those that an operator has set; unset otherwise (feature level 9).
 	AgentFeatures *NodeFeatures `protobuf:"bytes,39,opt,name=agent_features,json=agentFeatures,proto3" json:"agent_features,omitempty"`
+	// The automatic repair that is not finished; unset if there is none (feature level 10).
+	Repair *NodeRepair `protobuf:"bytes,40,opt,name=repair,proto3" json:"repair,omitempty"`
+	// The automatic repairs of the last 7 days, oldest first, at most 16. An operator's repair clears them (feature level 10).
+	Repairs       []*RepairRecord `protobuf:"bytes,41,rep,name=repairs,proto3" json:"repairs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1836,6 +1861,20 @@ func (x *Node) GetWitnessSets() []*WitnessSet {
 func (x *Node) GetAgentFeatures() *NodeFeatures {
 	if x != nil {
 		return x.AgentFeatures
+	}
+	return nil
+}
+
+func (x *Node) GetRepair() *NodeRepair {
+	if x != nil {
+		return x.Repair
+	}
+	return nil
+}
+
+func (x *Node) GetRepairs() []*RepairRecord {
+	if x != nil {
+		return x.Repairs
 	}
 	return nil
 }
@@ -2375,8 +2414,13 @@ type Settings struct {
 	IdleGpus *IdleGpuPolicy `protobuf:"bytes,40,opt,name=idle_gpus,json=idleGpus,proto3" json:"idle_gpus,omitempty"`
 	// Origins, such as "https://ci.example.org", to which users may point webhooks of their own; at most 64 (feature level 9).
 	UserWebhookOrigins []string `protobuf:"bytes,41,rep,name=user_webhook_origins,json=userWebhookOrigins,proto3" json:"user_webhook_origins,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// How faulty nodes are repaired; the first rule that matches applies. At most 32 (feature level 10).
+	Repairs []*RepairRule `protobuf:"bytes,42,rep,name=repairs,proto3" json:"repairs,omitempty"`
+	// Absolute path and arguments of a program that prints the stack of the process whose id is appended. It runs as root when a job
+	// hangs. Empty means py-spy, where it is installed (feature level 10).
+	StackProgram  []string `protobuf:"bytes,43,rep,name=stack_program,json=stackProgram,proto3" json:"stack_program,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -2788,6 +2832,20 @@ func (x *Settings) GetUserWebhookOrigins() []string {
 	return nil
 }
 
+func (x *Settings) GetRepairs() []*RepairRule {
+	if x != nil {
+		return x.Repairs
+	}
+	return nil
+}
+
+func (x *Settings) GetStackProgram() []string {
+	if x != nil {
+		return x.StackProgram
+	}
+	return nil
+}
+
 // IdleGpuPolicy is about jobs of which every GPU is idle. A GPU without a recent reading counts as busy.
 type IdleGpuPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3194,9 +3252,11 @@ type HealthCheck struct {
 	// Severity of a failure; default FAILED.
 	Severity ConditionSeverity `protobuf:"varint,6,opt,name=severity,proto3,enum=muster.api.v1.ConditionSeverity" json:"severity,omitempty"`
 	// A failure ends the attempts that run on the node.
-	EndsWork      bool `protobuf:"varint,7,opt,name=ends_work,json=endsWork,proto3" json:"ends_work,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	EndsWork bool `protobuf:"varint,7,opt,name=ends_work,json=endsWork,proto3" json:"ends_work,omitempty"`
+	// After this many runs in a row without a result, the check counts as failed; 0 means never (feature level 10).
+	FailAfterUnknown uint32 `protobuf:"varint,8,opt,name=fail_after_unknown,json=failAfterUnknown,proto3" json:"fail_after_unknown,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *HealthCheck) Reset() {
@@ -3277,6 +3337,13 @@ func (x *HealthCheck) GetEndsWork() bool {
 		return x.EndsWork
 	}
 	return false
+}
+
+func (x *HealthCheck) GetFailAfterUnknown() uint32 {
+	if x != nil {
+		return x.FailAfterUnknown
+	}
+	return 0
 }
 
 // Configuration is the replicated configuration.
@@ -5241,7 +5308,7 @@ var File_muster_api_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/api/v1/cluster.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x17muster/api/v1/job.proto\x1a\x18muster/api/v1/pool.proto\"\x91\x02\n" +
+	"\x1bmuster/api/v1/cluster.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x17muster/api/v1/job.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1amuster/api/v1/repair.proto\"\x91\x02\n" +
 	"\x03Gpu\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x12\n" +
@@ -5307,12 +5374,13 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x0fother_addresses\x18\" \x03(\tR\x0eotherAddressesB\x10\n" +
 	"\x0e_imex_channelsB\r\n" +
 	"\v_can_rebootB\x12\n" +
-	"\x10_runs_containers\"\x8a\x01\n" +
+	"\x10_runs_containers\"\xa8\x01\n" +
 	"\tNodeFault\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\rR\x05jobId\x12\x1a\n" +
 	"\bsentence\x18\x03 \x01(\tR\bsentence\x12\x1a\n" +
-	"\breported\x18\x04 \x01(\bR\breported\"9\n" +
+	"\breported\x18\x04 \x01(\bR\breported\x12\x1c\n" +
+	"\tsuspected\x18\x05 \x01(\bR\tsuspected\"9\n" +
 	"\bInstance\x12\x17\n" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\tR\x05nonce\"n\n" +
@@ -5333,7 +5401,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\frequested_by\x18\x05 \x01(\tR\vrequestedBy\x12=\n" +
 	"\frequest_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vrequestTime\x129\n" +
 	"\n" +
-	"issue_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tissueTime\"\xd6\x0e\n" +
+	"issue_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tissueTime\"\xc0\x0f\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12+\n" +
@@ -5383,7 +5451,9 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x05extra\x18\xe9\x02 \x01(\tR\x05extra\x12/\n" +
 	"\x05power\x18\xae\x03 \x01(\v2\x18.muster.api.v1.NodePowerR\x05power\x12<\n" +
 	"\fwitness_sets\x18& \x03(\v2\x19.muster.api.v1.WitnessSetR\vwitnessSets\x12B\n" +
-	"\x0eagent_features\x18' \x01(\v2\x1b.muster.api.v1.NodeFeaturesR\ragentFeatures\"$\n" +
+	"\x0eagent_features\x18' \x01(\v2\x1b.muster.api.v1.NodeFeaturesR\ragentFeatures\x121\n" +
+	"\x06repair\x18( \x01(\v2\x19.muster.api.v1.NodeRepairR\x06repair\x125\n" +
+	"\arepairs\x18) \x03(\v2\x1b.muster.api.v1.RepairRecordR\arepairs\"$\n" +
 	"\fNodeFeatures\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\"\xc9\x01\n" +
 	"\n" +
@@ -5425,7 +5495,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x11max_cpus_per_node\x18\x16 \x01(\rR\x0emaxCpusPerNode\x12-\n" +
 	"\x13max_cpus_per_socket\x18\x17 \x01(\rR\x10maxCpusPerSocket\x12\x1f\n" +
 	"\vauto_resume\x18\x18 \x01(\bR\n" +
-	"autoResume\"\x92\x13\n" +
+	"autoResume\"\xec\x13\n" +
 	"\bSettings\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12&\n" +
 	"\x0ffence_window_ms\x18\x02 \x01(\rR\rfenceWindowMs\x12\"\n" +
@@ -5489,7 +5559,9 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\vmail_domain\x18\xd5\x02 \x01(\tR\n" +
 	"mailDomain\x129\n" +
 	"\tidle_gpus\x18( \x01(\v2\x1c.muster.api.v1.IdleGpuPolicyR\bidleGpus\x120\n" +
-	"\x14user_webhook_origins\x18) \x03(\tR\x12userWebhookOriginsB\x17\n" +
+	"\x14user_webhook_origins\x18) \x03(\tR\x12userWebhookOrigins\x123\n" +
+	"\arepairs\x18* \x03(\v2\x19.muster.api.v1.RepairRuleR\arepairs\x12#\n" +
+	"\rstack_program\x18+ \x03(\tR\fstackProgramB\x17\n" +
 	"\x15_user_max_active_jobsB\x15\n" +
 	"\x13_user_max_stored_mbB\x13\n" +
 	"\x11_user_calls_per_s\"\xbc\x01\n" +
@@ -5523,7 +5595,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05nodes\x18\x02 \x01(\tR\x05nodes\x12\x1a\n" +
 	"\bswitches\x18\x03 \x01(\tR\bswitches\x12\x14\n" +
-	"\x05block\x18\x04 \x01(\bR\x05block\"\x82\x02\n" +
+	"\x05block\x18\x04 \x01(\bR\x05block\"\xb0\x02\n" +
 	"\vHealthCheck\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\acommand\x18\x02 \x03(\tR\acommand\x12.\n" +
@@ -5532,7 +5604,8 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"interval_s\x18\x04 \x01(\rR\tintervalS\x12\x1b\n" +
 	"\ttimeout_s\x18\x05 \x01(\rR\btimeoutS\x12<\n" +
 	"\bseverity\x18\x06 \x01(\x0e2 .muster.api.v1.ConditionSeverityR\bseverity\x12\x1b\n" +
-	"\tends_work\x18\a \x01(\bR\bendsWork\"\xf4\x01\n" +
+	"\tends_work\x18\a \x01(\bR\bendsWork\x12,\n" +
+	"\x12fail_after_unknown\x18\b \x01(\rR\x10failAfterUnknown\"\xf4\x01\n" +
 	"\rConfiguration\x12!\n" +
 	"\fcluster_name\x18\x01 \x01(\tR\vclusterName\x128\n" +
 	"\n" +
@@ -5705,13 +5778,14 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x1eCONDITION_SEVERITY_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17CONDITION_SEVERITY_INFO\x10\x01\x12\x1f\n" +
 	"\x1bCONDITION_SEVERITY_DEGRADED\x10\x02\x12\x1d\n" +
-	"\x19CONDITION_SEVERITY_FAILED\x10\x03*y\n" +
+	"\x19CONDITION_SEVERITY_FAILED\x10\x03*\x91\x01\n" +
 	"\n" +
 	"DrainCause\x12\x1b\n" +
 	"\x17DRAIN_CAUSE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14DRAIN_CAUSE_HARDWARE\x10\x01\x12\x16\n" +
 	"\x12DRAIN_CAUSE_REBOOT\x10\x02\x12\x1c\n" +
-	"\x17DRAIN_CAUSE_SITE_SCRIPT\x10\x9a\x03*|\n" +
+	"\x17DRAIN_CAUSE_SITE_SCRIPT\x10\x9a\x03\x12\x16\n" +
+	"\x12DRAIN_CAUSE_REPAIR\x10\x03*|\n" +
 	"\vRebootState\x12\x1c\n" +
 	"\x18REBOOT_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REBOOT_STATE_REQUESTED\x10\x01\x12\x17\n" +
@@ -5720,14 +5794,16 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x0fRebootNextState\x12!\n" +
 	"\x1dREBOOT_NEXT_STATE_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18REBOOT_NEXT_STATE_RESUME\x10\x01\x12\x1a\n" +
-	"\x16REBOOT_NEXT_STATE_DOWN\x10\x02*\xa5\x01\n" +
+	"\x16REBOOT_NEXT_STATE_DOWN\x10\x02*\xe6\x01\n" +
 	"\tCheckTime\x12\x1a\n" +
 	"\x16CHECK_TIME_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13CHECK_TIME_PERIODIC\x10\x01\x12\x19\n" +
 	"\x15CHECK_TIME_BEFORE_JOB\x10\x02\x12\x18\n" +
 	"\x14CHECK_TIME_AFTER_JOB\x10\x03\x12\x19\n" +
 	"\x15CHECK_TIME_ON_FAILURE\x10\x04\x12\x13\n" +
-	"\x0fCHECK_TIME_IDLE\x10\x05*\x8e\x01\n" +
+	"\x0fCHECK_TIME_IDLE\x10\x05\x12\x1b\n" +
+	"\x17CHECK_TIME_AFTER_REPAIR\x10\x06\x12\"\n" +
+	"\x1eCHECK_TIME_ON_REPEATED_FAILURE\x10\a*\x8e\x01\n" +
 	"\vPreemptMode\x12\x1c\n" +
 	"\x18PREEMPT_MODE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10PREEMPT_MODE_OFF\x10\x01\x12\x18\n" +
@@ -5813,12 +5889,15 @@ var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(*Revision)(nil),              // 51: muster.api.v1.Revision
 	(*GresShare)(nil),             // 52: muster.api.v1.GresShare
 	(*NodePower)(nil),             // 53: muster.api.v1.NodePower
-	(*RecoveryRule)(nil),          // 54: muster.api.v1.RecoveryRule
-	(*OidcSettings)(nil),          // 55: muster.api.v1.OidcSettings
-	(*NodePool)(nil),              // 56: muster.api.v1.NodePool
-	(*ReadOptions)(nil),           // 57: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),              // 58: muster.api.v1.ReadInfo
-	(*ErrorDetail)(nil),           // 59: muster.api.v1.ErrorDetail
+	(*NodeRepair)(nil),            // 54: muster.api.v1.NodeRepair
+	(*RepairRecord)(nil),          // 55: muster.api.v1.RepairRecord
+	(*RecoveryRule)(nil),          // 56: muster.api.v1.RecoveryRule
+	(*OidcSettings)(nil),          // 57: muster.api.v1.OidcSettings
+	(*RepairRule)(nil),            // 58: muster.api.v1.RepairRule
+	(*NodePool)(nil),              // 59: muster.api.v1.NodePool
+	(*ReadOptions)(nil),           // 60: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),              // 61: muster.api.v1.ReadInfo
+	(*ErrorDetail)(nil),           // 62: muster.api.v1.ErrorDetail
 }
 var file_muster_api_v1_cluster_proto_depIdxs = []int32{
 	1,  // 0: muster.api.v1.Condition.severity:type_name -> muster.api.v1.ConditionSeverity
@@ -5852,69 +5931,72 @@ var file_muster_api_v1_cluster_proto_depIdxs = []int32{
 	53, // 28: muster.api.v1.Node.power:type_name -> muster.api.v1.NodePower
 	18, // 29: muster.api.v1.Node.witness_sets:type_name -> muster.api.v1.WitnessSet
 	17, // 30: muster.api.v1.Node.agent_features:type_name -> muster.api.v1.NodeFeatures
-	51, // 31: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
-	6,  // 32: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	26, // 33: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
-	54, // 34: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
-	22, // 35: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
-	6,  // 36: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	24, // 37: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
-	25, // 38: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
-	55, // 39: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
-	21, // 40: muster.api.v1.Settings.idle_gpus:type_name -> muster.api.v1.IdleGpuPolicy
-	23, // 41: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
-	5,  // 42: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
-	1,  // 43: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
-	19, // 44: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
-	20, // 45: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
-	56, // 46: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
-	57, // 47: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
-	16, // 48: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
-	19, // 49: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
-	58, // 50: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
-	29, // 51: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
-	30, // 52: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
-	17, // 53: muster.api.v1.UpdateNodesRequest.features:type_name -> muster.api.v1.NodeFeatures
-	59, // 54: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	51, // 55: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
-	57, // 56: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
-	27, // 57: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
-	28, // 58: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
-	58, // 59: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
-	40, // 60: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
-	49, // 61: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
-	36, // 62: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
-	38, // 63: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
-	50, // 64: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
-	20, // 65: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
-	39, // 66: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
-	39, // 67: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
-	50, // 68: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
-	50, // 69: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
-	27, // 70: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
-	51, // 71: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
-	51, // 72: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
-	28, // 73: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
-	28, // 74: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
-	31, // 75: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
-	33, // 76: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
-	35, // 77: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
-	41, // 78: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
-	43, // 79: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
-	45, // 80: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
-	47, // 81: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
-	32, // 82: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
-	34, // 83: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
-	37, // 84: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
-	42, // 85: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
-	44, // 86: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
-	46, // 87: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
-	48, // 88: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
-	82, // [82:89] is the sub-list for method output_type
-	75, // [75:82] is the sub-list for method input_type
-	75, // [75:75] is the sub-list for extension type_name
-	75, // [75:75] is the sub-list for extension extendee
-	0,  // [0:75] is the sub-list for field type_name
+	54, // 31: muster.api.v1.Node.repair:type_name -> muster.api.v1.NodeRepair
+	55, // 32: muster.api.v1.Node.repairs:type_name -> muster.api.v1.RepairRecord
+	51, // 33: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
+	6,  // 34: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	26, // 35: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
+	56, // 36: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
+	22, // 37: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
+	6,  // 38: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	24, // 39: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
+	25, // 40: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
+	57, // 41: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
+	21, // 42: muster.api.v1.Settings.idle_gpus:type_name -> muster.api.v1.IdleGpuPolicy
+	58, // 43: muster.api.v1.Settings.repairs:type_name -> muster.api.v1.RepairRule
+	23, // 44: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
+	5,  // 45: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
+	1,  // 46: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
+	19, // 47: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
+	20, // 48: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
+	59, // 49: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
+	60, // 50: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
+	16, // 51: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
+	19, // 52: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
+	61, // 53: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
+	29, // 54: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
+	30, // 55: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
+	17, // 56: muster.api.v1.UpdateNodesRequest.features:type_name -> muster.api.v1.NodeFeatures
+	62, // 57: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	51, // 58: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
+	60, // 59: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
+	27, // 60: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
+	28, // 61: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
+	61, // 62: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
+	40, // 63: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
+	49, // 64: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
+	36, // 65: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
+	38, // 66: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
+	50, // 67: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
+	20, // 68: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
+	39, // 69: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
+	39, // 70: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
+	50, // 71: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
+	50, // 72: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
+	27, // 73: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
+	51, // 74: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
+	51, // 75: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
+	28, // 76: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
+	28, // 77: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
+	31, // 78: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
+	33, // 79: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
+	35, // 80: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
+	41, // 81: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
+	43, // 82: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
+	45, // 83: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
+	47, // 84: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
+	32, // 85: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
+	34, // 86: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
+	37, // 87: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
+	42, // 88: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
+	44, // 89: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
+	46, // 90: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
+	48, // 91: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
+	85, // [85:92] is the sub-list for method output_type
+	78, // [78:85] is the sub-list for method input_type
+	78, // [78:78] is the sub-list for extension type_name
+	78, // [78:78] is the sub-list for extension extendee
+	0,  // [0:78] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_cluster_proto_init) }
@@ -5926,6 +6008,7 @@ func file_muster_api_v1_cluster_proto_init() {
 	file_muster_api_v1_identity_proto_init()
 	file_muster_api_v1_job_proto_init()
 	file_muster_api_v1_pool_proto_init()
+	file_muster_api_v1_repair_proto_init()
 	file_muster_api_v1_cluster_proto_msgTypes[0].OneofWrappers = []any{}
 	file_muster_api_v1_cluster_proto_msgTypes[3].OneofWrappers = []any{}
 	file_muster_api_v1_cluster_proto_msgTypes[13].OneofWrappers = []any{}

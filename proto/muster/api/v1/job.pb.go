@@ -1477,6 +1477,10 @@ const (
 	Evidence_KIND_OUTAGE Evidence_Kind = 5
 	// The first task that failed ran on the node.
 	Evidence_KIND_FAILED_FIRST Evidence_Kind = 6
+	// In a hang, the node's ranks were behind the others, or did not wait where the others did.
+	Evidence_KIND_STALLED_FIRST Evidence_Kind = 7
+	// The job's output showed a failure, such as a loss that is not a number.
+	Evidence_KIND_BAD_OUTPUT Evidence_Kind = 8
 )
 
 // Enum value maps for Evidence_Kind.
@@ -1489,6 +1493,8 @@ var (
 		4: "KIND_CLUSTER_FAULT",
 		5: "KIND_OUTAGE",
 		6: "KIND_FAILED_FIRST",
+		7: "KIND_STALLED_FIRST",
+		8: "KIND_BAD_OUTPUT",
 	}
 	Evidence_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":   0,
@@ -1498,6 +1504,8 @@ var (
 		"KIND_CLUSTER_FAULT": 4,
 		"KIND_OUTAGE":        5,
 		"KIND_FAILED_FIRST":  6,
+		"KIND_STALLED_FIRST": 7,
+		"KIND_BAD_OUTPUT":    8,
 	}
 )
 
@@ -1668,8 +1676,13 @@ type HangDetection struct {
 	File string `protobuf:"bytes,2,opt,name=file,proto3" json:"file,omitempty"`
 	// With timeout_s 0: the shortest pause that is a hang, in seconds, if that is more than the default (feature level 10).
 	LeastTimeoutS uint32 `protobuf:"varint,3,opt,name=least_timeout_s,json=leastTimeoutS,proto3" json:"least_timeout_s,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Where the job's output shows its progress: "megatron", "torchtitan", "hf", "olmo", "auto" for all of them, "none", or a regular
+	// expression with the optional groups "step" and "loss". Empty means "auto" with auto_resume, and else "none" (feature level 10).
+	ProgressPattern string `protobuf:"bytes,4,opt,name=progress_pattern,json=progressPattern,proto3" json:"progress_pattern,omitempty"`
+	// A regular expression. A line of output that matches it fails the attempt (feature level 10).
+	FailurePattern string `protobuf:"bytes,5,opt,name=failure_pattern,json=failurePattern,proto3" json:"failure_pattern,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *HangDetection) Reset() {
@@ -1722,6 +1735,20 @@ func (x *HangDetection) GetLeastTimeoutS() uint32 {
 		return x.LeastTimeoutS
 	}
 	return 0
+}
+
+func (x *HangDetection) GetProgressPattern() string {
+	if x != nil {
+		return x.ProgressPattern
+	}
+	return ""
+}
+
+func (x *HangDetection) GetFailurePattern() string {
+	if x != nil {
+		return x.FailurePattern
+	}
+	return ""
 }
 
 // RecoveryPolicy says how a job recovers from failures.
@@ -5379,6 +5406,14 @@ type Attempt struct {
 	UndiagnosedSteps []uint32 `protobuf:"varint,39,rep,packed,name=undiagnosed_steps,json=undiagnosedSteps,proto3" json:"undiagnosed_steps,omitempty"`
 	// Replica groups that have failed and are not restarted (feature level 10).
 	StoppedGroups []*StoppedGroup `protobuf:"bytes,40,rep,name=stopped_groups,json=stoppedGroups,proto3" json:"stopped_groups,omitempty"`
+	// What its nodes showed when it, or one of its replica groups, last hung (feature level 10).
+	Hang *HangReport `protobuf:"bytes,41,opt,name=hang,proto3" json:"hang,omitempty"`
+	// Its progress over time, oldest first; at most 32 (feature level 10).
+	Samples []*ProgressSample `protobuf:"bytes,42,rep,name=samples,proto3" json:"samples,omitempty"`
+	// Set if its output showed a failure (feature level 10).
+	BadOutput *BadOutput `protobuf:"bytes,43,opt,name=bad_output,json=badOutput,proto3" json:"bad_output,omitempty"`
+	// How its GPUs were used, on the nodes that have confirmed cleanup; unset if none was measured (feature level 10).
+	GpuUsage      *GpuUsage `protobuf:"bytes,44,opt,name=gpu_usage,json=gpuUsage,proto3" json:"gpu_usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5697,6 +5732,34 @@ func (x *Attempt) GetUndiagnosedSteps() []uint32 {
 func (x *Attempt) GetStoppedGroups() []*StoppedGroup {
 	if x != nil {
 		return x.StoppedGroups
+	}
+	return nil
+}
+
+func (x *Attempt) GetHang() *HangReport {
+	if x != nil {
+		return x.Hang
+	}
+	return nil
+}
+
+func (x *Attempt) GetSamples() []*ProgressSample {
+	if x != nil {
+		return x.Samples
+	}
+	return nil
+}
+
+func (x *Attempt) GetBadOutput() *BadOutput {
+	if x != nil {
+		return x.BadOutput
+	}
+	return nil
+}
+
+func (x *Attempt) GetGpuUsage() *GpuUsage {
+	if x != nil {
+		return x.GpuUsage
 	}
 	return nil
 }
@@ -10281,7 +10344,9 @@ type Diagnosis struct {
 	// Seconds for which the restart waits, in case the cause passes by itself.
 	DelayS uint32 `protobuf:"varint,11,opt,name=delay_s,json=delayS,proto3" json:"delay_s,omitempty"`
 	// A command ended or requeued the job before the evidence was complete. action_message says which; action is not valid.
-	Abandoned     bool `protobuf:"varint,12,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
+	Abandoned bool `protobuf:"varint,12,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
+	// The nodes also run their ON_REPEATED_FAILURE checks.
+	IsThorough    bool `protobuf:"varint,13,opt,name=is_thorough,json=isThorough,proto3" json:"is_thorough,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10397,6 +10462,13 @@ func (x *Diagnosis) GetDelayS() uint32 {
 func (x *Diagnosis) GetAbandoned() bool {
 	if x != nil {
 		return x.Abandoned
+	}
+	return false
+}
+
+func (x *Diagnosis) GetIsThorough() bool {
+	if x != nil {
+		return x.IsThorough
 	}
 	return false
 }
@@ -10753,6 +10825,551 @@ func (x *Intervention) GetNodes() []uint32 {
 	return nil
 }
 
+// ProgressSample is a point on the curve of an attempt's progress.
+type ProgressSample struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When it was recorded.
+	Time *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
+	// Training step; 0 if unknown.
+	Step uint64 `protobuf:"varint,2,opt,name=step,proto3" json:"step,omitempty"`
+	// The loss in millionths; unset if unknown. Only the job's owner and operators see it.
+	LossMicros    *int64 `protobuf:"zigzag64,3,opt,name=loss_micros,json=lossMicros,proto3,oneof" json:"loss_micros,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProgressSample) Reset() {
+	*x = ProgressSample{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[87]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProgressSample) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProgressSample) ProtoMessage() {}
+
+func (x *ProgressSample) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[87]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProgressSample.ProtoReflect.Descriptor instead.
+func (*ProgressSample) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{87}
+}
+
+func (x *ProgressSample) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *ProgressSample) GetStep() uint64 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *ProgressSample) GetLossMicros() int64 {
+	if x != nil && x.LossMicros != nil {
+		return *x.LossMicros
+	}
+	return 0
+}
+
+// BadOutput says that an attempt's output showed a failure.
+type BadOutput struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The last training step that was reported before; 0 if none was.
+	GoodStep uint64 `protobuf:"varint,1,opt,name=good_step,json=goodStep,proto3" json:"good_step,omitempty"`
+	// When the output last showed progress before; unset if it never did.
+	GoodTime *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=good_time,json=goodTime,proto3" json:"good_time,omitempty"`
+	// What it showed, without quoting it.
+	Message       string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BadOutput) Reset() {
+	*x = BadOutput{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BadOutput) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BadOutput) ProtoMessage() {}
+
+func (x *BadOutput) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BadOutput.ProtoReflect.Descriptor instead.
+func (*BadOutput) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{88}
+}
+
+func (x *BadOutput) GetGoodStep() uint64 {
+	if x != nil {
+		return x.GoodStep
+	}
+	return 0
+}
+
+func (x *BadOutput) GetGoodTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.GoodTime
+	}
+	return nil
+}
+
+func (x *BadOutput) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+// GpuUsage sums the samples of GPUs.
+type GpuUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Sampled time, summed over GPUs, in milliseconds.
+	SampledMs uint64 `protobuf:"varint,1,opt,name=sampled_ms,json=sampledMs,proto3" json:"sampled_ms,omitempty"`
+	// The part of it in which a kernel ran.
+	BusyMs uint64 `protobuf:"varint,2,opt,name=busy_ms,json=busyMs,proto3" json:"busy_ms,omitempty"`
+	// Highest memory use of one GPU, in MiB.
+	MaxMemoryMb uint64 `protobuf:"varint,3,opt,name=max_memory_mb,json=maxMemoryMb,proto3" json:"max_memory_mb,omitempty"`
+	// Energy in joules.
+	EnergyJ       uint64 `protobuf:"varint,4,opt,name=energy_j,json=energyJ,proto3" json:"energy_j,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GpuUsage) Reset() {
+	*x = GpuUsage{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[89]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GpuUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GpuUsage) ProtoMessage() {}
+
+func (x *GpuUsage) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[89]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GpuUsage.ProtoReflect.Descriptor instead.
+func (*GpuUsage) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{89}
+}
+
+func (x *GpuUsage) GetSampledMs() uint64 {
+	if x != nil {
+		return x.SampledMs
+	}
+	return 0
+}
+
+func (x *GpuUsage) GetBusyMs() uint64 {
+	if x != nil {
+		return x.BusyMs
+	}
+	return 0
+}
+
+func (x *GpuUsage) GetMaxMemoryMb() uint64 {
+	if x != nil {
+		return x.MaxMemoryMb
+	}
+	return 0
+}
+
+func (x *GpuUsage) GetEnergyJ() uint64 {
+	if x != nil {
+		return x.EnergyJ
+	}
+	return 0
+}
+
+// HangReport is what the nodes of a hung attempt or replica group showed before their tasks were killed.
+type HangReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When the tasks are killed without the missing answers; unset once they are.
+	Deadline *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	// Rises with each hang of the attempt's groups.
+	Number uint32 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	// The step of the replica group that hangs; unset if the whole attempt does.
+	StepId *uint32 `protobuf:"varint,3,opt,name=step_id,json=stepId,proto3,oneof" json:"step_id,omitempty"`
+	// Numbers of the nodes that have not answered.
+	Unanswered []uint32 `protobuf:"varint,4,rep,packed,name=unanswered,proto3" json:"unanswered,omitempty"`
+	// How the hang was found.
+	Message string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	// The last sign of progress on any node.
+	LastTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
+	// The highest training step that a rank has reported.
+	HighestStep uint64 `protobuf:"varint,7,opt,name=highest_step,json=highestStep,proto3" json:"highest_step,omitempty"`
+	// The ranks with the lowest steps, lowest first; at most 16. Once the report is complete, only those below highest_step.
+	Behind []*RankProgress `protobuf:"bytes,8,rep,name=behind,proto3" json:"behind,omitempty"`
+	// Nodes with equal stacks, the largest group first. Once the report is complete, at most 6 groups are kept.
+	Groups []*StackGroup `protobuf:"bytes,9,rep,name=groups,proto3" json:"groups,omitempty"`
+	// Why a node has no stacks, for the first such node.
+	NoStacksMessage string `protobuf:"bytes,10,opt,name=no_stacks_message,json=noStacksMessage,proto3" json:"no_stacks_message,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *HangReport) Reset() {
+	*x = HangReport{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[90]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HangReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HangReport) ProtoMessage() {}
+
+func (x *HangReport) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[90]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HangReport.ProtoReflect.Descriptor instead.
+func (*HangReport) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{90}
+}
+
+func (x *HangReport) GetDeadline() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Deadline
+	}
+	return nil
+}
+
+func (x *HangReport) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *HangReport) GetStepId() uint32 {
+	if x != nil && x.StepId != nil {
+		return *x.StepId
+	}
+	return 0
+}
+
+func (x *HangReport) GetUnanswered() []uint32 {
+	if x != nil {
+		return x.Unanswered
+	}
+	return nil
+}
+
+func (x *HangReport) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *HangReport) GetLastTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastTime
+	}
+	return nil
+}
+
+func (x *HangReport) GetHighestStep() uint64 {
+	if x != nil {
+		return x.HighestStep
+	}
+	return 0
+}
+
+func (x *HangReport) GetBehind() []*RankProgress {
+	if x != nil {
+		return x.Behind
+	}
+	return nil
+}
+
+func (x *HangReport) GetGroups() []*StackGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *HangReport) GetNoStacksMessage() string {
+	if x != nil {
+		return x.NoStacksMessage
+	}
+	return ""
+}
+
+// RankProgress is the last heartbeat of a rank.
+type RankProgress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Rank.
+	Rank uint32 `protobuf:"varint,1,opt,name=rank,proto3" json:"rank,omitempty"`
+	// Name of its node.
+	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	// Training step.
+	Step uint64 `protobuf:"varint,3,opt,name=step,proto3" json:"step,omitempty"`
+	// When it was reported.
+	Time          *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=time,proto3" json:"time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RankProgress) Reset() {
+	*x = RankProgress{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[91]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RankProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RankProgress) ProtoMessage() {}
+
+func (x *RankProgress) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[91]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RankProgress.ProtoReflect.Descriptor instead.
+func (*RankProgress) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{91}
+}
+
+func (x *RankProgress) GetRank() uint32 {
+	if x != nil {
+		return x.Rank
+	}
+	return 0
+}
+
+func (x *RankProgress) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *RankProgress) GetStep() uint64 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *RankProgress) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+// StackGroup is the nodes whose processes have the same stacks.
+type StackGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Their numbers; empty once the report is complete.
+	Nodes []uint32 `protobuf:"varint,1,rep,packed,name=nodes,proto3" json:"nodes,omitempty"`
+	// Their names as a host list, once the report is complete.
+	NodeList string `protobuf:"bytes,2,opt,name=node_list,json=nodeList,proto3" json:"node_list,omitempty"`
+	// The stacks of the first of them. Only the job's owner and operators see them.
+	Stacks []*Stack `protobuf:"bytes,3,rep,name=stacks,proto3" json:"stacks,omitempty"`
+	// They are few, and lack a stack that most nodes have.
+	IsOdd         bool `protobuf:"varint,4,opt,name=is_odd,json=isOdd,proto3" json:"is_odd,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StackGroup) Reset() {
+	*x = StackGroup{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[92]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StackGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StackGroup) ProtoMessage() {}
+
+func (x *StackGroup) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[92]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StackGroup.ProtoReflect.Descriptor instead.
+func (*StackGroup) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92}
+}
+
+func (x *StackGroup) GetNodes() []uint32 {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *StackGroup) GetNodeList() string {
+	if x != nil {
+		return x.NodeList
+	}
+	return ""
+}
+
+func (x *StackGroup) GetStacks() []*Stack {
+	if x != nil {
+		return x.Stacks
+	}
+	return nil
+}
+
+func (x *StackGroup) GetIsOdd() bool {
+	if x != nil {
+		return x.IsOdd
+	}
+	return false
+}
+
+// Stack is where some processes of a node are.
+type Stack struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One frame on each line, the innermost first; at most 1,024 bytes.
+	Frames string `protobuf:"bytes,1,opt,name=frames,proto3" json:"frames,omitempty"`
+	// Number of processes.
+	Processes uint32 `protobuf:"varint,2,opt,name=processes,proto3" json:"processes,omitempty"`
+	// Their ranks, ascending; at most 16.
+	Ranks         []uint32 `protobuf:"varint,3,rep,packed,name=ranks,proto3" json:"ranks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Stack) Reset() {
+	*x = Stack{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Stack) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Stack) ProtoMessage() {}
+
+func (x *Stack) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Stack.ProtoReflect.Descriptor instead.
+func (*Stack) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *Stack) GetFrames() string {
+	if x != nil {
+		return x.Frames
+	}
+	return ""
+}
+
+func (x *Stack) GetProcesses() uint32 {
+	if x != nil {
+		return x.Processes
+	}
+	return 0
+}
+
+func (x *Stack) GetRanks() []uint32 {
+	if x != nil {
+		return x.Ranks
+	}
+	return nil
+}
+
 var File_muster_api_v1_job_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_job_proto_rawDesc = "" +
@@ -10761,11 +11378,13 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\fRecoveryRule\x125\n" +
 	"\afailure\x18\x01 \x01(\x0e2\x1b.muster.api.v1.FailureClassR\afailure\x125\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1d.muster.api.v1.RecoveryActionR\x06action\x12\x14\n" +
-	"\x05tries\x18\x03 \x01(\rR\x05tries\"h\n" +
+	"\x05tries\x18\x03 \x01(\rR\x05tries\"\xbc\x01\n" +
 	"\rHangDetection\x12\x1b\n" +
 	"\ttimeout_s\x18\x01 \x01(\rR\btimeoutS\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12&\n" +
-	"\x0fleast_timeout_s\x18\x03 \x01(\rR\rleastTimeoutS\"\xe1\x02\n" +
+	"\x0fleast_timeout_s\x18\x03 \x01(\rR\rleastTimeoutS\x12)\n" +
+	"\x10progress_pattern\x18\x04 \x01(\tR\x0fprogressPattern\x12'\n" +
+	"\x0ffailure_pattern\x18\x05 \x01(\tR\x0efailurePattern\"\xe1\x02\n" +
 	"\x0eRecoveryPolicy\x121\n" +
 	"\x05rules\x18\x01 \x03(\v2\x1b.muster.api.v1.RecoveryRuleR\x05rules\x12#\n" +
 	"\rstalled_tries\x18\x02 \x01(\rR\fstalledTries\x12\x16\n" +
@@ -11167,7 +11786,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"batch_only\x18\x04 \x01(\bR\tbatchOnly\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04full\x12\"\n" +
 	"\fnotification\x18\x06 \x01(\tR\fnotificationB\a\n" +
-	"\x05_step\"\xa8\x10\n" +
+	"\x05_step\"\xff\x11\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -11223,7 +11842,12 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\fobservations\x18% \x01(\v2\x1b.muster.api.v1.ObservationsR\fobservations\x126\n" +
 	"\tdiagnosis\x18& \x01(\v2\x18.muster.api.v1.DiagnosisR\tdiagnosis\x12+\n" +
 	"\x11undiagnosed_steps\x18' \x03(\rR\x10undiagnosedSteps\x12B\n" +
-	"\x0estopped_groups\x18( \x03(\v2\x1b.muster.api.v1.StoppedGroupR\rstoppedGroups\"\xbc\x01\n" +
+	"\x0estopped_groups\x18( \x03(\v2\x1b.muster.api.v1.StoppedGroupR\rstoppedGroups\x12-\n" +
+	"\x04hang\x18) \x01(\v2\x19.muster.api.v1.HangReportR\x04hang\x127\n" +
+	"\asamples\x18* \x03(\v2\x1d.muster.api.v1.ProgressSampleR\asamples\x127\n" +
+	"\n" +
+	"bad_output\x18+ \x01(\v2\x18.muster.api.v1.BadOutputR\tbadOutput\x124\n" +
+	"\tgpu_usage\x18, \x01(\v2\x17.muster.api.v1.GpuUsageR\bgpuUsage\"\xbc\x01\n" +
 	"\fObservations\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x128\n" +
 	"\n" +
@@ -11632,7 +12256,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0fPreemptionTimes\x12?\n" +
 	"\religible_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\feligibleTime\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12@\n" +
-	"\x0egrace_end_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\fgraceEndTime\"\xc3\x05\n" +
+	"\x0egrace_end_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\fgraceEndTime\"\xe4\x05\n" +
 	"\tDiagnosis\x125\n" +
 	"\asymptom\x18\x01 \x01(\x0e2\x1b.muster.api.v1.FailureClassR\asymptom\x123\n" +
 	"\bevidence\x18\x02 \x03(\v2\x17.muster.api.v1.EvidenceR\bevidence\x126\n" +
@@ -11646,17 +12270,19 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x06streak\x18\n" +
 	" \x01(\v2\x1c.muster.api.v1.FailureStreakR\x06streak\x12\x17\n" +
 	"\adelay_s\x18\v \x01(\rR\x06delayS\x12\x1c\n" +
-	"\tabandoned\x18\f \x01(\bR\tabandoned\"\x8e\x01\n" +
+	"\tabandoned\x18\f \x01(\bR\tabandoned\x12\x1f\n" +
+	"\vis_thorough\x18\r \x01(\bR\n" +
+	"isThorough\"\x8e\x01\n" +
 	"\x06Remedy\x12\x16\n" +
 	"\x12REMEDY_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15REMEDY_REPLACE_FAILED\x10\x01\x12\x1a\n" +
 	"\x16REMEDY_REPLACE_SUSPECT\x10\x02\x12\x1a\n" +
 	"\x16REMEDY_SKIP_CHECKPOINT\x10\x03\x12\x19\n" +
-	"\x15REMEDY_END_ALL_GROUPS\x10\x04\"\x8a\x02\n" +
+	"\x15REMEDY_END_ALL_GROUPS\x10\x04\"\xb7\x02\n" +
 	"\bEvidence\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.muster.api.v1.Evidence.KindR\x04kind\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"\x9d\x01\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\xca\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10KIND_NODE_FAILED\x10\x01\x12\x15\n" +
@@ -11664,7 +12290,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0eKIND_NO_ANSWER\x10\x03\x12\x16\n" +
 	"\x12KIND_CLUSTER_FAULT\x10\x04\x12\x0f\n" +
 	"\vKIND_OUTAGE\x10\x05\x12\x15\n" +
-	"\x11KIND_FAILED_FIRST\x10\x06\"\xdd\x01\n" +
+	"\x11KIND_FAILED_FIRST\x10\x06\x12\x16\n" +
+	"\x12KIND_STALLED_FIRST\x10\a\x12\x13\n" +
+	"\x0fKIND_BAD_OUTPUT\x10\b\"\xdd\x01\n" +
 	"\rFailureStreak\x12\x18\n" +
 	"\astalled\x18\x01 \x01(\rR\astalled\x12\x18\n" +
 	"\aexcused\x18\x02 \x01(\rR\aexcused\x12+\n" +
@@ -11689,7 +12317,55 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\tKIND_HELD\x10\x01\x12\x17\n" +
 	"\x13KIND_UNFENCED_NODES\x10\x02\x12\x16\n" +
 	"\x12KIND_TOO_FEW_NODES\x10\x03\x12\x17\n" +
-	"\x13KIND_STOPPED_GROUPS\x10\x04*b\n" +
+	"\x13KIND_STOPPED_GROUPS\x10\x04\"\x8a\x01\n" +
+	"\x0eProgressSample\x12.\n" +
+	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
+	"\x04step\x18\x02 \x01(\x04R\x04step\x12$\n" +
+	"\vloss_micros\x18\x03 \x01(\x12H\x00R\n" +
+	"lossMicros\x88\x01\x01B\x0e\n" +
+	"\f_loss_micros\"{\n" +
+	"\tBadOutput\x12\x1b\n" +
+	"\tgood_step\x18\x01 \x01(\x04R\bgoodStep\x127\n" +
+	"\tgood_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bgoodTime\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\x81\x01\n" +
+	"\bGpuUsage\x12\x1d\n" +
+	"\n" +
+	"sampled_ms\x18\x01 \x01(\x04R\tsampledMs\x12\x17\n" +
+	"\abusy_ms\x18\x02 \x01(\x04R\x06busyMs\x12\"\n" +
+	"\rmax_memory_mb\x18\x03 \x01(\x04R\vmaxMemoryMb\x12\x19\n" +
+	"\benergy_j\x18\x04 \x01(\x04R\aenergyJ\"\xb0\x03\n" +
+	"\n" +
+	"HangReport\x126\n" +
+	"\bdeadline\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\rR\x06number\x12\x1c\n" +
+	"\astep_id\x18\x03 \x01(\rH\x00R\x06stepId\x88\x01\x01\x12\x1e\n" +
+	"\n" +
+	"unanswered\x18\x04 \x03(\rR\n" +
+	"unanswered\x12\x18\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\x127\n" +
+	"\tlast_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\blastTime\x12!\n" +
+	"\fhighest_step\x18\a \x01(\x04R\vhighestStep\x123\n" +
+	"\x06behind\x18\b \x03(\v2\x1b.muster.api.v1.RankProgressR\x06behind\x121\n" +
+	"\x06groups\x18\t \x03(\v2\x19.muster.api.v1.StackGroupR\x06groups\x12*\n" +
+	"\x11no_stacks_message\x18\n" +
+	" \x01(\tR\x0fnoStacksMessageB\n" +
+	"\n" +
+	"\b_step_id\"z\n" +
+	"\fRankProgress\x12\x12\n" +
+	"\x04rank\x18\x01 \x01(\rR\x04rank\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
+	"\x04step\x18\x03 \x01(\x04R\x04step\x12.\n" +
+	"\x04time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x84\x01\n" +
+	"\n" +
+	"StackGroup\x12\x14\n" +
+	"\x05nodes\x18\x01 \x03(\rR\x05nodes\x12\x1b\n" +
+	"\tnode_list\x18\x02 \x01(\tR\bnodeList\x12,\n" +
+	"\x06stacks\x18\x03 \x03(\v2\x14.muster.api.v1.StackR\x06stacks\x12\x15\n" +
+	"\x06is_odd\x18\x04 \x01(\bR\x05isOdd\"S\n" +
+	"\x05Stack\x12\x16\n" +
+	"\x06frames\x18\x01 \x01(\tR\x06frames\x12\x1c\n" +
+	"\tprocesses\x18\x02 \x01(\rR\tprocesses\x12\x14\n" +
+	"\x05ranks\x18\x03 \x03(\rR\x05ranks*b\n" +
 	"\aJobKind\x12\x18\n" +
 	"\x14JOB_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eJOB_KIND_BATCH\x10\x01\x12\x10\n" +
@@ -11867,7 +12543,7 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 21)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 96)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -11977,18 +12653,25 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(*AvoidedNode)(nil),            // 105: muster.api.v1.AvoidedNode
 	(*StoppedGroup)(nil),           // 106: muster.api.v1.StoppedGroup
 	(*Intervention)(nil),           // 107: muster.api.v1.Intervention
-	nil,                            // 108: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 109: muster.api.v1.NodeShare.GresEntry
-	(*timestamppb.Timestamp)(nil),  // 110: google.protobuf.Timestamp
-	(*CheckpointOptions)(nil),      // 111: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 112: muster.api.v1.Revision
-	(*Fence)(nil),                  // 113: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 114: muster.api.v1.ResumePoint
-	(*ErrorDetail)(nil),            // 115: muster.api.v1.ErrorDetail
-	(*ReadOptions)(nil),            // 116: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 117: muster.api.v1.ReadInfo
-	(*Page)(nil),                   // 118: muster.api.v1.Page
-	(*TaskExit)(nil),               // 119: muster.api.v1.TaskExit
+	(*ProgressSample)(nil),         // 108: muster.api.v1.ProgressSample
+	(*BadOutput)(nil),              // 109: muster.api.v1.BadOutput
+	(*GpuUsage)(nil),               // 110: muster.api.v1.GpuUsage
+	(*HangReport)(nil),             // 111: muster.api.v1.HangReport
+	(*RankProgress)(nil),           // 112: muster.api.v1.RankProgress
+	(*StackGroup)(nil),             // 113: muster.api.v1.StackGroup
+	(*Stack)(nil),                  // 114: muster.api.v1.Stack
+	nil,                            // 115: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 116: muster.api.v1.NodeShare.GresEntry
+	(*timestamppb.Timestamp)(nil),  // 117: google.protobuf.Timestamp
+	(*CheckpointOptions)(nil),      // 118: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 119: muster.api.v1.Revision
+	(*Fence)(nil),                  // 120: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 121: muster.api.v1.ResumePoint
+	(*ErrorDetail)(nil),            // 122: muster.api.v1.ErrorDetail
+	(*ReadOptions)(nil),            // 123: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 124: muster.api.v1.ReadInfo
+	(*Page)(nil),                   // 125: muster.api.v1.Page
+	(*TaskExit)(nil),               // 126: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
@@ -11997,12 +12680,12 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	22,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
 	24,  // 4: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
 	5,   // 5: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	110, // 6: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	110, // 7: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	117, // 6: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	117, // 7: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 8: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	110, // 9: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	110, // 10: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
-	110, // 11: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	117, // 9: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	117, // 10: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	117, // 11: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
 	31,  // 12: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
 	30,  // 13: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
 	29,  // 14: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
@@ -12016,26 +12699,26 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	0,   // 22: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
 	29,  // 23: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
 	32,  // 24: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	110, // 25: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	117, // 25: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
 	38,  // 26: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
 	23,  // 27: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	111, // 28: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	118, // 28: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
 	40,  // 29: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	110, // 30: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	117, // 30: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
 	9,   // 31: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
 	33,  // 32: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
 	10,  // 33: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
 	1,   // 34: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
 	2,   // 35: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	110, // 36: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	110, // 37: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	110, // 38: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	110, // 39: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	110, // 40: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	117, // 36: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	117, // 37: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	117, // 38: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	117, // 39: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	117, // 40: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
 	26,  // 41: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
 	44,  // 42: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
 	98,  // 43: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	112, // 44: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	119, // 44: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
 	99,  // 45: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
 	100, // 46: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
 	101, // 47: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
@@ -12050,177 +12733,189 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	107, // 56: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
 	15,  // 57: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
 	16,  // 58: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	112, // 59: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	119, // 59: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
 	39,  // 60: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
 	41,  // 61: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
 	42,  // 62: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
 	46,  // 63: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
 	48,  // 64: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
 	47,  // 65: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	112, // 66: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	113, // 67: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	119, // 66: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	120, // 67: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
 	11,  // 68: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
 	49,  // 69: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
 	50,  // 70: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	110, // 71: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	110, // 72: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	110, // 73: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	117, // 71: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	117, // 72: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	117, // 73: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
 	3,   // 74: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
 	51,  // 75: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
 	1,   // 76: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
 	63,  // 77: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
 	62,  // 78: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
 	63,  // 79: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	110, // 80: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	114, // 81: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	117, // 80: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	121, // 81: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
 	4,   // 82: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	110, // 83: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	117, // 83: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
 	25,  // 84: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
 	27,  // 85: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	110, // 86: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	117, // 86: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
 	98,  // 87: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	112, // 88: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	119, // 88: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
 	61,  // 89: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	114, // 90: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	121, // 90: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
 	55,  // 91: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
 	53,  // 92: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
 	102, // 93: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
 	106, // 94: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
-	110, // 95: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
-	54,  // 96: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
-	110, // 97: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
-	59,  // 98: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
-	57,  // 99: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
-	58,  // 100: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
-	56,  // 101: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
-	110, // 102: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
-	17,  // 103: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	110, // 104: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	110, // 105: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	110, // 106: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
-	110, // 107: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
-	60,  // 108: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
-	12,  // 109: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	110, // 110: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	48,  // 111: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	65,  // 112: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	39,  // 113: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	108, // 114: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	67,  // 115: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	112, // 116: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	115, // 117: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	71,  // 118: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	115, // 119: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	112, // 120: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 121: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	110, // 122: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	110, // 123: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	70,  // 124: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	77,  // 125: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	110, // 126: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	110, // 127: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	29,  // 128: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	73,  // 129: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	76,  // 130: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	74,  // 131: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	75,  // 132: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
-	70,  // 133: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	39,  // 134: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	40,  // 135: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	115, // 136: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	112, // 137: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	116, // 138: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	45,  // 139: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	52,  // 140: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	89,  // 141: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	117, // 142: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	81,  // 143: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	109, // 144: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	71,  // 145: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	118, // 146: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	116, // 147: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	45,  // 148: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	89,  // 149: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	117, // 150: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	71,  // 151: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	112, // 152: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	45,  // 153: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	89,  // 154: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	112, // 155: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	29,  // 156: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	32,  // 157: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	86,  // 158: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	38,  // 159: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	87,  // 160: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	112, // 161: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	86,  // 162: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	13,  // 163: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	49,  // 164: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	119, // 165: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	110, // 166: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	110, // 167: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	110, // 168: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	50,  // 169: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	13,  // 170: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	88,  // 171: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	110, // 172: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	110, // 173: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	28,  // 174: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	46,  // 175: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	33,  // 176: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	114, // 177: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
-	102, // 178: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
-	27,  // 179: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
-	86,  // 180: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	89,  // 181: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	81,  // 182: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	112, // 183: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	116, // 184: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	89,  // 185: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	81,  // 186: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	117, // 187: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	112, // 188: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	116, // 189: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	117, // 190: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	110, // 191: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	110, // 192: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	110, // 193: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	110, // 194: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	3,   // 195: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
-	103, // 196: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
-	110, // 197: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
-	3,   // 198: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
-	4,   // 199: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
-	18,  // 200: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
-	104, // 201: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
-	19,  // 202: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
-	20,  // 203: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
-	110, // 204: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
-	64,  // 205: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	68,  // 206: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	72,  // 207: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	79,  // 208: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	82,  // 209: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	84,  // 210: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	90,  // 211: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	92,  // 212: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	94,  // 213: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	96,  // 214: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	66,  // 215: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	69,  // 216: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	78,  // 217: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	80,  // 218: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	83,  // 219: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	85,  // 220: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	91,  // 221: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	93,  // 222: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	95,  // 223: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	97,  // 224: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	215, // [215:225] is the sub-list for method output_type
-	205, // [205:215] is the sub-list for method input_type
-	205, // [205:205] is the sub-list for extension type_name
-	205, // [205:205] is the sub-list for extension extendee
-	0,   // [0:205] is the sub-list for field type_name
+	111, // 95: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
+	108, // 96: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
+	109, // 97: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
+	110, // 98: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	117, // 99: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	54,  // 100: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
+	117, // 101: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	59,  // 102: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
+	57,  // 103: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
+	58,  // 104: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
+	56,  // 105: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
+	117, // 106: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	17,  // 107: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
+	117, // 108: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	117, // 109: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	117, // 110: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	117, // 111: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	60,  // 112: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
+	12,  // 113: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	117, // 114: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	48,  // 115: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	65,  // 116: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	39,  // 117: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	115, // 118: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	67,  // 119: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	119, // 120: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	122, // 121: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	71,  // 122: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	122, // 123: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	119, // 124: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 125: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	117, // 126: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	117, // 127: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	70,  // 128: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	77,  // 129: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	117, // 130: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	117, // 131: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	29,  // 132: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	73,  // 133: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	76,  // 134: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	74,  // 135: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	75,  // 136: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	70,  // 137: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	39,  // 138: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	40,  // 139: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	122, // 140: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	119, // 141: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	123, // 142: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	45,  // 143: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	52,  // 144: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	89,  // 145: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	124, // 146: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	81,  // 147: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	116, // 148: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	71,  // 149: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	125, // 150: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	123, // 151: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	45,  // 152: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	89,  // 153: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	124, // 154: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	71,  // 155: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	119, // 156: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	45,  // 157: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	89,  // 158: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	119, // 159: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	29,  // 160: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	32,  // 161: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	86,  // 162: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	38,  // 163: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	87,  // 164: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	119, // 165: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	86,  // 166: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	13,  // 167: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	49,  // 168: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	126, // 169: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	117, // 170: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	117, // 171: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	117, // 172: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	50,  // 173: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	13,  // 174: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	88,  // 175: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	117, // 176: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	117, // 177: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	28,  // 178: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	46,  // 179: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	33,  // 180: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	121, // 181: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	102, // 182: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
+	27,  // 183: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
+	86,  // 184: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	89,  // 185: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	81,  // 186: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	119, // 187: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	123, // 188: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	89,  // 189: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	81,  // 190: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	124, // 191: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	119, // 192: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	123, // 193: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	124, // 194: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	117, // 195: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	117, // 196: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	117, // 197: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	117, // 198: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	3,   // 199: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
+	103, // 200: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
+	117, // 201: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	3,   // 202: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
+	4,   // 203: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
+	18,  // 204: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
+	104, // 205: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
+	19,  // 206: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
+	20,  // 207: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
+	117, // 208: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	117, // 209: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
+	117, // 210: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
+	117, // 211: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
+	117, // 212: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
+	112, // 213: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
+	113, // 214: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
+	117, // 215: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
+	114, // 216: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
+	64,  // 217: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	68,  // 218: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	72,  // 219: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	79,  // 220: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	82,  // 221: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	84,  // 222: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	90,  // 223: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	92,  // 224: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	94,  // 225: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	96,  // 226: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	66,  // 227: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	69,  // 228: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	78,  // 229: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	80,  // 230: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	83,  // 231: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	85,  // 232: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	91,  // 233: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	93,  // 234: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	95,  // 235: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	97,  // 236: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	227, // [227:237] is the sub-list for method output_type
+	217, // [217:227] is the sub-list for method input_type
+	217, // [217:217] is the sub-list for extension type_name
+	217, // [217:217] is the sub-list for extension extendee
+	0,   // [0:217] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -12269,13 +12964,15 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_job_proto_msgTypes[55].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[71].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[75].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[87].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[90].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
 			NumEnums:      21,
-			NumMessages:   89,
+			NumMessages:   96,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -222,7 +222,9 @@ type RebootNodesRequest struct {
 	// State of the nodes after the reboot.
 	NextState RebootNextState `protobuf:"varint,5,opt,name=next_state,json=nextState,proto3,enum=muster.api.v1.RebootNextState" json:"next_state,omitempty"`
 	// Why; shown as the nodes' reason.
-	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	// End running attempts after this many seconds, as UpdateNodesRequest.end_work_after_s does. It implies asap (feature level 10).
+	EndWorkAfterS uint32 `protobuf:"varint,7,opt,name=end_work_after_s,json=endWorkAfterS,proto3" json:"end_work_after_s,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -298,6 +300,13 @@ func (x *RebootNodesRequest) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *RebootNodesRequest) GetEndWorkAfterS() uint32 {
+	if x != nil {
+		return x.EndWorkAfterS
+	}
+	return 0
 }
 
 // RebootNodesResponse says which nodes will not be rebooted.
@@ -589,6 +598,127 @@ func (x *AcceptHardwareResponse) GetRevision() *Revision {
 	return nil
 }
 
+// RecordRepairRequest says that a person has repaired nodes.
+type RecordRepairRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Request id: a lower-case UUIDv7. A retry with the same id is not executed twice.
+	RequestId string `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Node names.
+	Names []string `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`
+	// What was done; required.
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordRepairRequest) Reset() {
+	*x = RecordRepairRequest{}
+	mi := &file_muster_api_v1_node_admin_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordRepairRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordRepairRequest) ProtoMessage() {}
+
+func (x *RecordRepairRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_node_admin_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordRepairRequest.ProtoReflect.Descriptor instead.
+func (*RecordRepairRequest) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_node_admin_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *RecordRepairRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *RecordRepairRequest) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *RecordRepairRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// RecordRepairResponse says which nodes were refused.
+type RecordRepairResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One error for each item that was not changed; the call itself succeeds.
+	Refusals []*ErrorDetail `protobuf:"bytes,1,rep,name=refusals,proto3" json:"refusals,omitempty"`
+	// Revision after the change.
+	Revision      *Revision `protobuf:"bytes,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordRepairResponse) Reset() {
+	*x = RecordRepairResponse{}
+	mi := &file_muster_api_v1_node_admin_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordRepairResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordRepairResponse) ProtoMessage() {}
+
+func (x *RecordRepairResponse) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_node_admin_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordRepairResponse.ProtoReflect.Descriptor instead.
+func (*RecordRepairResponse) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_node_admin_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *RecordRepairResponse) GetRefusals() []*ErrorDetail {
+	if x != nil {
+		return x.Refusals
+	}
+	return nil
+}
+
+func (x *RecordRepairResponse) GetRevision() *Revision {
+	if x != nil {
+		return x.Revision
+	}
+	return nil
+}
+
 var File_muster_api_v1_node_admin_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_node_admin_proto_rawDesc = "" +
@@ -607,7 +737,7 @@ const file_muster_api_v1_node_admin_proto_rawDesc = "" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12<\n" +
 	"\n" +
 	"references\x18\x03 \x03(\v2\x1c.muster.api.v1.NodeReferenceR\n" +
-	"references\"\xc6\x01\n" +
+	"references\"\xef\x01\n" +
 	"\x12RebootNodesRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x14\n" +
@@ -616,7 +746,8 @@ const file_muster_api_v1_node_admin_proto_rawDesc = "" +
 	"\x04asap\x18\x04 \x01(\bR\x04asap\x12=\n" +
 	"\n" +
 	"next_state\x18\x05 \x01(\x0e2\x1e.muster.api.v1.RebootNextStateR\tnextState\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\"\x82\x01\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\x12'\n" +
+	"\x10end_work_after_s\x18\a \x01(\rR\rendWorkAfterS\"\x82\x01\n" +
 	"\x13RebootNodesResponse\x126\n" +
 	"\brefusals\x18\x01 \x03(\v2\x1a.muster.api.v1.ErrorDetailR\brefusals\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"\\\n" +
@@ -634,12 +765,22 @@ const file_muster_api_v1_node_admin_proto_rawDesc = "" +
 	"\x05names\x18\x02 \x03(\tR\x05names\"\x85\x01\n" +
 	"\x16AcceptHardwareResponse\x126\n" +
 	"\brefusals\x18\x01 \x03(\v2\x1a.muster.api.v1.ErrorDetailR\brefusals\x123\n" +
+	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"b\n" +
+	"\x13RecordRepairRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x14\n" +
+	"\x05names\x18\x02 \x03(\tR\x05names\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x83\x01\n" +
+	"\x14RecordRepairResponse\x126\n" +
+	"\brefusals\x18\x01 \x03(\v2\x1a.muster.api.v1.ErrorDetailR\brefusals\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision2\xf6\x02\n" +
 	"\x10NodeAdminService\x12T\n" +
 	"\vRemoveNodes\x12!.muster.api.v1.RemoveNodesRequest\x1a\".muster.api.v1.RemoveNodesResponse\x12T\n" +
 	"\vRebootNodes\x12!.muster.api.v1.RebootNodesRequest\x1a\".muster.api.v1.RebootNodesResponse\x12W\n" +
 	"\fCancelReboot\x12\".muster.api.v1.CancelRebootRequest\x1a#.muster.api.v1.CancelRebootResponse\x12]\n" +
-	"\x0eAcceptHardware\x12$.muster.api.v1.AcceptHardwareRequest\x1a%.muster.api.v1.AcceptHardwareResponseB8Z6github.com/muster-hpc/muster/proto/muster/api/v1;apiv1b\x06proto3"
+	"\x0eAcceptHardware\x12$.muster.api.v1.AcceptHardwareRequest\x1a%.muster.api.v1.AcceptHardwareResponse2h\n" +
+	"\rRepairService\x12W\n" +
+	"\fRecordRepair\x12\".muster.api.v1.RecordRepairRequest\x1a#.muster.api.v1.RecordRepairResponseB8Z6github.com/muster-hpc/muster/proto/muster/api/v1;apiv1b\x06proto3"
 
 var (
 	file_muster_api_v1_node_admin_proto_rawDescOnce sync.Once
@@ -653,7 +794,7 @@ func file_muster_api_v1_node_admin_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_node_admin_proto_rawDescData
 }
 
-var file_muster_api_v1_node_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_muster_api_v1_node_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_muster_api_v1_node_admin_proto_goTypes = []any{
 	(*RemoveNodesRequest)(nil),     // 0: muster.api.v1.RemoveNodesRequest
 	(*NodeReference)(nil),          // 1: muster.api.v1.NodeReference
@@ -664,34 +805,40 @@ var file_muster_api_v1_node_admin_proto_goTypes = []any{
 	(*CancelRebootResponse)(nil),   // 6: muster.api.v1.CancelRebootResponse
 	(*AcceptHardwareRequest)(nil),  // 7: muster.api.v1.AcceptHardwareRequest
 	(*AcceptHardwareResponse)(nil), // 8: muster.api.v1.AcceptHardwareResponse
-	(*ErrorDetail)(nil),            // 9: muster.api.v1.ErrorDetail
-	(*Revision)(nil),               // 10: muster.api.v1.Revision
-	(RebootNextState)(0),           // 11: muster.api.v1.RebootNextState
+	(*RecordRepairRequest)(nil),    // 9: muster.api.v1.RecordRepairRequest
+	(*RecordRepairResponse)(nil),   // 10: muster.api.v1.RecordRepairResponse
+	(*ErrorDetail)(nil),            // 11: muster.api.v1.ErrorDetail
+	(*Revision)(nil),               // 12: muster.api.v1.Revision
+	(RebootNextState)(0),           // 13: muster.api.v1.RebootNextState
 }
 var file_muster_api_v1_node_admin_proto_depIdxs = []int32{
-	9,  // 0: muster.api.v1.RemoveNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	10, // 1: muster.api.v1.RemoveNodesResponse.revision:type_name -> muster.api.v1.Revision
+	11, // 0: muster.api.v1.RemoveNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	12, // 1: muster.api.v1.RemoveNodesResponse.revision:type_name -> muster.api.v1.Revision
 	1,  // 2: muster.api.v1.RemoveNodesResponse.references:type_name -> muster.api.v1.NodeReference
-	11, // 3: muster.api.v1.RebootNodesRequest.next_state:type_name -> muster.api.v1.RebootNextState
-	9,  // 4: muster.api.v1.RebootNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	10, // 5: muster.api.v1.RebootNodesResponse.revision:type_name -> muster.api.v1.Revision
-	9,  // 6: muster.api.v1.CancelRebootResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	10, // 7: muster.api.v1.CancelRebootResponse.revision:type_name -> muster.api.v1.Revision
-	9,  // 8: muster.api.v1.AcceptHardwareResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	10, // 9: muster.api.v1.AcceptHardwareResponse.revision:type_name -> muster.api.v1.Revision
-	0,  // 10: muster.api.v1.NodeAdminService.RemoveNodes:input_type -> muster.api.v1.RemoveNodesRequest
-	3,  // 11: muster.api.v1.NodeAdminService.RebootNodes:input_type -> muster.api.v1.RebootNodesRequest
-	5,  // 12: muster.api.v1.NodeAdminService.CancelReboot:input_type -> muster.api.v1.CancelRebootRequest
-	7,  // 13: muster.api.v1.NodeAdminService.AcceptHardware:input_type -> muster.api.v1.AcceptHardwareRequest
-	2,  // 14: muster.api.v1.NodeAdminService.RemoveNodes:output_type -> muster.api.v1.RemoveNodesResponse
-	4,  // 15: muster.api.v1.NodeAdminService.RebootNodes:output_type -> muster.api.v1.RebootNodesResponse
-	6,  // 16: muster.api.v1.NodeAdminService.CancelReboot:output_type -> muster.api.v1.CancelRebootResponse
-	8,  // 17: muster.api.v1.NodeAdminService.AcceptHardware:output_type -> muster.api.v1.AcceptHardwareResponse
-	14, // [14:18] is the sub-list for method output_type
-	10, // [10:14] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	13, // 3: muster.api.v1.RebootNodesRequest.next_state:type_name -> muster.api.v1.RebootNextState
+	11, // 4: muster.api.v1.RebootNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	12, // 5: muster.api.v1.RebootNodesResponse.revision:type_name -> muster.api.v1.Revision
+	11, // 6: muster.api.v1.CancelRebootResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	12, // 7: muster.api.v1.CancelRebootResponse.revision:type_name -> muster.api.v1.Revision
+	11, // 8: muster.api.v1.AcceptHardwareResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	12, // 9: muster.api.v1.AcceptHardwareResponse.revision:type_name -> muster.api.v1.Revision
+	11, // 10: muster.api.v1.RecordRepairResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	12, // 11: muster.api.v1.RecordRepairResponse.revision:type_name -> muster.api.v1.Revision
+	0,  // 12: muster.api.v1.NodeAdminService.RemoveNodes:input_type -> muster.api.v1.RemoveNodesRequest
+	3,  // 13: muster.api.v1.NodeAdminService.RebootNodes:input_type -> muster.api.v1.RebootNodesRequest
+	5,  // 14: muster.api.v1.NodeAdminService.CancelReboot:input_type -> muster.api.v1.CancelRebootRequest
+	7,  // 15: muster.api.v1.NodeAdminService.AcceptHardware:input_type -> muster.api.v1.AcceptHardwareRequest
+	9,  // 16: muster.api.v1.RepairService.RecordRepair:input_type -> muster.api.v1.RecordRepairRequest
+	2,  // 17: muster.api.v1.NodeAdminService.RemoveNodes:output_type -> muster.api.v1.RemoveNodesResponse
+	4,  // 18: muster.api.v1.NodeAdminService.RebootNodes:output_type -> muster.api.v1.RebootNodesResponse
+	6,  // 19: muster.api.v1.NodeAdminService.CancelReboot:output_type -> muster.api.v1.CancelRebootResponse
+	8,  // 20: muster.api.v1.NodeAdminService.AcceptHardware:output_type -> muster.api.v1.AcceptHardwareResponse
+	10, // 21: muster.api.v1.RepairService.RecordRepair:output_type -> muster.api.v1.RecordRepairResponse
+	17, // [17:22] is the sub-list for method output_type
+	12, // [12:17] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_node_admin_proto_init) }
@@ -707,9 +854,9 @@ func file_muster_api_v1_node_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_node_admin_proto_rawDesc), len(file_muster_api_v1_node_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   11,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_muster_api_v1_node_admin_proto_goTypes,
 		DependencyIndexes: file_muster_api_v1_node_admin_proto_depIdxs,

@@ -223,7 +223,13 @@ type UsageRow struct {
 	// CPU-hours allocated to jobs without GPUs.
 	CpuHours float64 `protobuf:"fixed64,9,opt,name=cpu_hours,json=cpuHours,proto3" json:"cpu_hours,omitempty"`
 	// Useful time divided by allocated time, from 0 to 1, as in GetGoodputResponse.sum: weighted by GPUs, or by CPUs for jobs without GPUs.
-	Goodput       float64 `protobuf:"fixed64,10,opt,name=goodput,proto3" json:"goodput,omitempty"`
+	Goodput float64 `protobuf:"fixed64,10,opt,name=goodput,proto3" json:"goodput,omitempty"`
+	// Mean utilization of the GPUs that were measured, from 0 to 1; unset if none was.
+	GpuUtilization *float64 `protobuf:"fixed64,11,opt,name=gpu_utilization,json=gpuUtilization,proto3,oneof" json:"gpu_utilization,omitempty"`
+	// Highest memory use of one GPU, in MiB.
+	MaxGpuMemoryMb uint64 `protobuf:"varint,12,opt,name=max_gpu_memory_mb,json=maxGpuMemoryMb,proto3" json:"max_gpu_memory_mb,omitempty"`
+	// Energy of the GPUs in kilowatt-hours.
+	GpuEnergyKwh  float64 `protobuf:"fixed64,13,opt,name=gpu_energy_kwh,json=gpuEnergyKwh,proto3" json:"gpu_energy_kwh,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -329,6 +335,27 @@ func (x *UsageRow) GetGoodput() float64 {
 	return 0
 }
 
+func (x *UsageRow) GetGpuUtilization() float64 {
+	if x != nil && x.GpuUtilization != nil {
+		return *x.GpuUtilization
+	}
+	return 0
+}
+
+func (x *UsageRow) GetMaxGpuMemoryMb() uint64 {
+	if x != nil {
+		return x.MaxGpuMemoryMb
+	}
+	return 0
+}
+
+func (x *UsageRow) GetGpuEnergyKwh() float64 {
+	if x != nil {
+		return x.GpuEnergyKwh
+	}
+	return 0
+}
+
 // GetUsageReportResponse is the report.
 type GetUsageReportResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -428,7 +455,7 @@ const file_muster_api_v1_usage_proto_rawDesc = "" +
 	"\aby_user\x18\x06 \x01(\bR\x06byUser\x12\x1a\n" +
 	"\baccounts\x18\a \x03(\tR\baccounts\x12\x14\n" +
 	"\x05users\x18\b \x03(\tR\x05users\x12.\n" +
-	"\x04read\x18\t \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\"\xe2\x02\n" +
+	"\x04read\x18\t \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\"\xf5\x03\n" +
 	"\bUsageRow\x129\n" +
 	"\n" +
 	"start_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x125\n" +
@@ -441,7 +468,11 @@ const file_muster_api_v1_usage_proto_rawDesc = "" +
 	"\x0elost_gpu_hours\x18\b \x01(\x01R\flostGpuHours\x12\x1b\n" +
 	"\tcpu_hours\x18\t \x01(\x01R\bcpuHours\x12\x18\n" +
 	"\agoodput\x18\n" +
-	" \x01(\x01R\agoodput\"\xde\x01\n" +
+	" \x01(\x01R\agoodput\x12,\n" +
+	"\x0fgpu_utilization\x18\v \x01(\x01H\x00R\x0egpuUtilization\x88\x01\x01\x12)\n" +
+	"\x11max_gpu_memory_mb\x18\f \x01(\x04R\x0emaxGpuMemoryMb\x12$\n" +
+	"\x0egpu_energy_kwh\x18\r \x01(\x01R\fgpuEnergyKwhB\x12\n" +
+	"\x10_gpu_utilization\"\xde\x01\n" +
 	"\x16GetUsageReportResponse\x12+\n" +
 	"\x04rows\x18\x01 \x03(\v2\x17.muster.api.v1.UsageRowR\x04rows\x12-\n" +
 	"\x05total\x18\x02 \x01(\v2\x17.muster.api.v1.UsageRowR\x05total\x12\x1b\n" +
@@ -506,6 +537,7 @@ func file_muster_api_v1_usage_proto_init() {
 		return
 	}
 	file_muster_api_v1_common_proto_init()
+	file_muster_api_v1_usage_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

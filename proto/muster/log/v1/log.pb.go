@@ -147,6 +147,7 @@ type Command struct {
 	//	*Command_ObserveAttempt
 	//	*Command_RecordGroups
 	//	*Command_ReviewAttempt
+	//	*Command_ReviewRepair
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -722,6 +723,15 @@ func (x *Command) GetReviewAttempt() *ReviewAttempt {
 	return nil
 }
 
+func (x *Command) GetReviewRepair() *ReviewRepair {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ReviewRepair); ok {
+			return x.ReviewRepair
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -991,6 +1001,11 @@ type Command_ReviewAttempt struct {
 	ReviewAttempt *ReviewAttempt `protobuf:"bytes,52,opt,name=review_attempt,json=reviewAttempt,proto3,oneof"`
 }
 
+type Command_ReviewRepair struct {
+	// Let a node's repair go on: its time has come, or the leader's program has ended (feature level 10).
+	ReviewRepair *ReviewRepair `protobuf:"bytes,53,opt,name=review_repair,json=reviewRepair,proto3,oneof"`
+}
+
 func (*Command_SubmitJobs) isCommand_Op() {}
 
 func (*Command_CancelJobs) isCommand_Op() {}
@@ -1096,6 +1111,8 @@ func (*Command_ObserveAttempt) isCommand_Op() {}
 func (*Command_RecordGroups) isCommand_Op() {}
 
 func (*Command_ReviewAttempt) isCommand_Op() {}
+
+func (*Command_ReviewRepair) isCommand_Op() {}
 
 // ObserveAttempt replaces the observations of a running attempt.
 type ObserveAttempt struct {
@@ -2813,6 +2830,8 @@ type TaskReport struct {
 	//	*TaskReport_Progressed
 	//	*TaskReport_ImageResolved
 	//	*TaskReport_InfrastructureFault
+	//	*TaskReport_HangInspected
+	//	*TaskReport_BadOutput
 	Event         isTaskReport_Event `protobuf_oneof:"event"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2948,6 +2967,24 @@ func (x *TaskReport) GetInfrastructureFault() *v1.InfrastructureFault {
 	return nil
 }
 
+func (x *TaskReport) GetHangInspected() *HangInspected {
+	if x != nil {
+		if x, ok := x.Event.(*TaskReport_HangInspected); ok {
+			return x.HangInspected
+		}
+	}
+	return nil
+}
+
+func (x *TaskReport) GetBadOutput() *v1.BadOutput {
+	if x != nil {
+		if x, ok := x.Event.(*TaskReport_BadOutput); ok {
+			return x.BadOutput
+		}
+	}
+	return nil
+}
+
 type isTaskReport_Event interface {
 	isTaskReport_Event()
 }
@@ -2992,6 +3029,16 @@ type TaskReport_InfrastructureFault struct {
 	InfrastructureFault *v1.InfrastructureFault `protobuf:"bytes,420,opt,name=infrastructure_fault,json=infrastructureFault,proto3,oneof"`
 }
 
+type TaskReport_HangInspected struct {
+	// What the node showed of a hang (feature level 10).
+	HangInspected *HangInspected `protobuf:"bytes,10,opt,name=hang_inspected,json=hangInspected,proto3,oneof"`
+}
+
+type TaskReport_BadOutput struct {
+	// The attempt's output shows a failure (feature level 10).
+	BadOutput *v1.BadOutput `protobuf:"bytes,11,opt,name=bad_output,json=badOutput,proto3,oneof"`
+}
+
 func (*TaskReport_StepEnded) isTaskReport_Event() {}
 
 func (*TaskReport_AttemptReaped) isTaskReport_Event() {}
@@ -3007,6 +3054,10 @@ func (*TaskReport_Progressed) isTaskReport_Event() {}
 func (*TaskReport_ImageResolved) isTaskReport_Event() {}
 
 func (*TaskReport_InfrastructureFault) isTaskReport_Event() {}
+
+func (*TaskReport_HangInspected) isTaskReport_Event() {}
+
+func (*TaskReport_BadOutput) isTaskReport_Event() {}
 
 // CheckpointSeen reports a checkpoint that the agent found in a directory that the job declared. It is entered under the line's fence.
 type CheckpointSeen struct {
@@ -3122,7 +3173,9 @@ func (x *Hung) GetSentence() string {
 type Progressed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Highest training step told; 0 if none was.
-	Step          uint64 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
+	Step uint64 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
+	// The last loss in millionths; unset if unknown (feature level 10).
+	LossMicros    *int64 `protobuf:"zigzag64,2,opt,name=loss_micros,json=lossMicros,proto3,oneof" json:"loss_micros,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3160,6 +3213,13 @@ func (*Progressed) Descriptor() ([]byte, []int) {
 func (x *Progressed) GetStep() uint64 {
 	if x != nil {
 		return x.Step
+	}
+	return 0
+}
+
+func (x *Progressed) GetLossMicros() int64 {
+	if x != nil && x.LossMicros != nil {
+		return *x.LossMicros
 	}
 	return 0
 }
@@ -3320,7 +3380,9 @@ func (x *StepEnded) GetScriptUnusable() bool {
 
 // AttemptReaped reports that no process, mount or device of an attempt is left.
 type AttemptReaped struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How the attempt used its GPUs here; unset if that was not measured (feature level 10).
+	GpuUsage      *v1.GpuUsage `protobuf:"bytes,1,opt,name=gpu_usage,json=gpuUsage,proto3" json:"gpu_usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3355,6 +3417,159 @@ func (*AttemptReaped) Descriptor() ([]byte, []int) {
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
+func (x *AttemptReaped) GetGpuUsage() *v1.GpuUsage {
+	if x != nil {
+		return x.GpuUsage
+	}
+	return nil
+}
+
+// HangInspected is a node's part of a HangReport.
+type HangInspected struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// HangReport.number.
+	Number uint32 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// Its ranks with the lowest steps, at most 16, without their node.
+	Ranks []*v1.RankProgress `protobuf:"bytes,2,rep,name=ranks,proto3" json:"ranks,omitempty"`
+	// The highest step of its ranks.
+	HighestStep uint64 `protobuf:"varint,3,opt,name=highest_step,json=highestStep,proto3" json:"highest_step,omitempty"`
+	// Its last sign of progress; unset if it had none.
+	LastTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
+	// Its distinct stacks, sorted by frames; at most 8.
+	Stacks []*v1.Stack `protobuf:"bytes,5,rep,name=stacks,proto3" json:"stacks,omitempty"`
+	// Why it has none.
+	NoStacksMessage string `protobuf:"bytes,6,opt,name=no_stacks_message,json=noStacksMessage,proto3" json:"no_stacks_message,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *HangInspected) Reset() {
+	*x = HangInspected{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HangInspected) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HangInspected) ProtoMessage() {}
+
+func (x *HangInspected) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HangInspected.ProtoReflect.Descriptor instead.
+func (*HangInspected) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *HangInspected) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *HangInspected) GetRanks() []*v1.RankProgress {
+	if x != nil {
+		return x.Ranks
+	}
+	return nil
+}
+
+func (x *HangInspected) GetHighestStep() uint64 {
+	if x != nil {
+		return x.HighestStep
+	}
+	return 0
+}
+
+func (x *HangInspected) GetLastTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastTime
+	}
+	return nil
+}
+
+func (x *HangInspected) GetStacks() []*v1.Stack {
+	if x != nil {
+		return x.Stacks
+	}
+	return nil
+}
+
+func (x *HangInspected) GetNoStacksMessage() string {
+	if x != nil {
+		return x.NoStacksMessage
+	}
+	return ""
+}
+
+// ReviewRepair lets a node's repair go on.
+type ReviewRepair struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node number.
+	Node uint32 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
+	// How the leader's program has ended; unset if only time has passed.
+	Result        *v1.RepairResult `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReviewRepair) Reset() {
+	*x = ReviewRepair{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReviewRepair) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReviewRepair) ProtoMessage() {}
+
+func (x *ReviewRepair) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReviewRepair.ProtoReflect.Descriptor instead.
+func (*ReviewRepair) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *ReviewRepair) GetNode() uint32 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *ReviewRepair) GetResult() *v1.RepairResult {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
 // PrepareFailed reports that a node could not prepare.
 type PrepareFailed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3372,7 +3587,7 @@ type PrepareFailed struct {
 
 func (x *PrepareFailed) Reset() {
 	*x = PrepareFailed{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[27]
+	mi := &file_muster_log_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3384,7 +3599,7 @@ func (x *PrepareFailed) String() string {
 func (*PrepareFailed) ProtoMessage() {}
 
 func (x *PrepareFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[27]
+	mi := &file_muster_log_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3397,7 +3612,7 @@ func (x *PrepareFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareFailed.ProtoReflect.Descriptor instead.
 func (*PrepareFailed) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PrepareFailed) GetStepId() uint32 {
@@ -3445,7 +3660,7 @@ type ReportTasks struct {
 
 func (x *ReportTasks) Reset() {
 	*x = ReportTasks{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[28]
+	mi := &file_muster_log_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3457,7 +3672,7 @@ func (x *ReportTasks) String() string {
 func (*ReportTasks) ProtoMessage() {}
 
 func (x *ReportTasks) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[28]
+	mi := &file_muster_log_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3470,7 +3685,7 @@ func (x *ReportTasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTasks.ProtoReflect.Descriptor instead.
 func (*ReportTasks) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReportTasks) GetNode() uint32 {
@@ -3513,14 +3728,16 @@ type ReportHealth struct {
 	// Everything that is the case, by owner and code.
 	Conditions []*v1.Condition `protobuf:"bytes,4,rep,name=conditions,proto3" json:"conditions,omitempty"`
 	// The checks that follow on a failure have run since the node's last fault.
-	Tested        bool `protobuf:"varint,5,opt,name=tested,proto3" json:"tested,omitempty"`
+	Tested bool `protobuf:"varint,5,opt,name=tested,proto3" json:"tested,omitempty"`
+	// How the agent's part of a repair has ended. The conditions are from after it (feature level 10).
+	Repair        *v1.RepairResult `protobuf:"bytes,6,opt,name=repair,proto3" json:"repair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReportHealth) Reset() {
 	*x = ReportHealth{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[29]
+	mi := &file_muster_log_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3532,7 +3749,7 @@ func (x *ReportHealth) String() string {
 func (*ReportHealth) ProtoMessage() {}
 
 func (x *ReportHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[29]
+	mi := &file_muster_log_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3545,7 +3762,7 @@ func (x *ReportHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportHealth.ProtoReflect.Descriptor instead.
 func (*ReportHealth) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReportHealth) GetNode() uint32 {
@@ -3583,6 +3800,13 @@ func (x *ReportHealth) GetTested() bool {
 	return false
 }
 
+func (x *ReportHealth) GetRepair() *v1.RepairResult {
+	if x != nil {
+		return x.Repair
+	}
+	return nil
+}
+
 // JoinNode lets a node join, or an agent return.
 type JoinNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3606,7 +3830,7 @@ type JoinNode struct {
 
 func (x *JoinNode) Reset() {
 	*x = JoinNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[30]
+	mi := &file_muster_log_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3618,7 +3842,7 @@ func (x *JoinNode) String() string {
 func (*JoinNode) ProtoMessage() {}
 
 func (x *JoinNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[30]
+	mi := &file_muster_log_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3631,7 +3855,7 @@ func (x *JoinNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNode.ProtoReflect.Descriptor instead.
 func (*JoinNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *JoinNode) GetSpec() *v1.NodeSpec {
@@ -3700,7 +3924,7 @@ type LoseNode struct {
 
 func (x *LoseNode) Reset() {
 	*x = LoseNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+	mi := &file_muster_log_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3712,7 +3936,7 @@ func (x *LoseNode) String() string {
 func (*LoseNode) ProtoMessage() {}
 
 func (x *LoseNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+	mi := &file_muster_log_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3725,7 +3949,7 @@ func (x *LoseNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseNode.ProtoReflect.Descriptor instead.
 func (*LoseNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LoseNode) GetNode() uint32 {
@@ -3776,7 +4000,7 @@ type FenceNode struct {
 
 func (x *FenceNode) Reset() {
 	*x = FenceNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+	mi := &file_muster_log_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3788,7 +4012,7 @@ func (x *FenceNode) String() string {
 func (*FenceNode) ProtoMessage() {}
 
 func (x *FenceNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+	mi := &file_muster_log_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3801,7 +4025,7 @@ func (x *FenceNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceNode.ProtoReflect.Descriptor instead.
 func (*FenceNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FenceNode) GetNode() uint32 {
@@ -3854,7 +4078,7 @@ type SuspectNode struct {
 
 func (x *SuspectNode) Reset() {
 	*x = SuspectNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+	mi := &file_muster_log_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3866,7 +4090,7 @@ func (x *SuspectNode) String() string {
 func (*SuspectNode) ProtoMessage() {}
 
 func (x *SuspectNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+	mi := &file_muster_log_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3879,7 +4103,7 @@ func (x *SuspectNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SuspectNode.ProtoReflect.Descriptor instead.
 func (*SuspectNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SuspectNode) GetNode() uint32 {
@@ -3914,7 +4138,7 @@ type AssignWitnesses struct {
 
 func (x *AssignWitnesses) Reset() {
 	*x = AssignWitnesses{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[34]
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3926,7 +4150,7 @@ func (x *AssignWitnesses) String() string {
 func (*AssignWitnesses) ProtoMessage() {}
 
 func (x *AssignWitnesses) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[34]
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3939,7 +4163,7 @@ func (x *AssignWitnesses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignWitnesses.ProtoReflect.Descriptor instead.
 func (*AssignWitnesses) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AssignWitnesses) GetChanges() []*WitnessChange {
@@ -3964,7 +4188,7 @@ type WitnessChange struct {
 
 func (x *WitnessChange) Reset() {
 	*x = WitnessChange{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[35]
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3976,7 +4200,7 @@ func (x *WitnessChange) String() string {
 func (*WitnessChange) ProtoMessage() {}
 
 func (x *WitnessChange) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[35]
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3989,7 +4213,7 @@ func (x *WitnessChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WitnessChange.ProtoReflect.Descriptor instead.
 func (*WitnessChange) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WitnessChange) GetNode() uint32 {
@@ -4026,7 +4250,7 @@ type Outage struct {
 
 func (x *Outage) Reset() {
 	*x = Outage{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4038,7 +4262,7 @@ func (x *Outage) String() string {
 func (*Outage) ProtoMessage() {}
 
 func (x *Outage) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4051,7 +4275,7 @@ func (x *Outage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outage.ProtoReflect.Descriptor instead.
 func (*Outage) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Outage) GetStartTime() *timestamppb.Timestamp {
@@ -4081,7 +4305,7 @@ type CommitCheckpoint struct {
 
 func (x *CommitCheckpoint) Reset() {
 	*x = CommitCheckpoint{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4093,7 +4317,7 @@ func (x *CommitCheckpoint) String() string {
 func (*CommitCheckpoint) ProtoMessage() {}
 
 func (x *CommitCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4106,7 +4330,7 @@ func (x *CommitCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCheckpoint.ProtoReflect.Descriptor instead.
 func (*CommitCheckpoint) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CommitCheckpoint) GetCheckpoint() *v1.Checkpoint {
@@ -4134,7 +4358,7 @@ type UpdateCheckpoint struct {
 
 func (x *UpdateCheckpoint) Reset() {
 	*x = UpdateCheckpoint{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4146,7 +4370,7 @@ func (x *UpdateCheckpoint) String() string {
 func (*UpdateCheckpoint) ProtoMessage() {}
 
 func (x *UpdateCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4159,7 +4383,7 @@ func (x *UpdateCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateCheckpoint.ProtoReflect.Descriptor instead.
 func (*UpdateCheckpoint) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *UpdateCheckpoint) GetRequest() *v1.UpdateCheckpointRequest {
@@ -4182,7 +4406,7 @@ type ReleaseNodes struct {
 
 func (x *ReleaseNodes) Reset() {
 	*x = ReleaseNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4194,7 +4418,7 @@ func (x *ReleaseNodes) String() string {
 func (*ReleaseNodes) ProtoMessage() {}
 
 func (x *ReleaseNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4207,7 +4431,7 @@ func (x *ReleaseNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseNodes.ProtoReflect.Descriptor instead.
 func (*ReleaseNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReleaseNodes) GetJobId() uint32 {
@@ -4249,7 +4473,7 @@ type NoticeAttempt struct {
 
 func (x *NoticeAttempt) Reset() {
 	*x = NoticeAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4261,7 +4485,7 @@ func (x *NoticeAttempt) String() string {
 func (*NoticeAttempt) ProtoMessage() {}
 
 func (x *NoticeAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4274,7 +4498,7 @@ func (x *NoticeAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoticeAttempt.ProtoReflect.Descriptor instead.
 func (*NoticeAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *NoticeAttempt) GetJobId() uint32 {
@@ -4344,7 +4568,7 @@ type UpdateNodes struct {
 
 func (x *UpdateNodes) Reset() {
 	*x = UpdateNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4356,7 +4580,7 @@ func (x *UpdateNodes) String() string {
 func (*UpdateNodes) ProtoMessage() {}
 
 func (x *UpdateNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4369,7 +4593,7 @@ func (x *UpdateNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodes.ProtoReflect.Descriptor instead.
 func (*UpdateNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *UpdateNodes) GetRequest() *v1.UpdateNodesRequest {
@@ -4390,6 +4614,7 @@ type AdministerNodes struct {
 	//	*AdministerNodes_Reboot
 	//	*AdministerNodes_CancelReboot
 	//	*AdministerNodes_AcceptHardware
+	//	*AdministerNodes_RecordRepair
 	Request       isAdministerNodes_Request `protobuf_oneof:"request"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4397,7 +4622,7 @@ type AdministerNodes struct {
 
 func (x *AdministerNodes) Reset() {
 	*x = AdministerNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4409,7 +4634,7 @@ func (x *AdministerNodes) String() string {
 func (*AdministerNodes) ProtoMessage() {}
 
 func (x *AdministerNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4422,7 +4647,7 @@ func (x *AdministerNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdministerNodes.ProtoReflect.Descriptor instead.
 func (*AdministerNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AdministerNodes) GetRequest() isAdministerNodes_Request {
@@ -4468,6 +4693,15 @@ func (x *AdministerNodes) GetAcceptHardware() *v1.AcceptHardwareRequest {
 	return nil
 }
 
+func (x *AdministerNodes) GetRecordRepair() *v1.RecordRepairRequest {
+	if x != nil {
+		if x, ok := x.Request.(*AdministerNodes_RecordRepair); ok {
+			return x.RecordRepair
+		}
+	}
+	return nil
+}
+
 type isAdministerNodes_Request interface {
 	isAdministerNodes_Request()
 }
@@ -4492,6 +4726,11 @@ type AdministerNodes_AcceptHardware struct {
 	AcceptHardware *v1.AcceptHardwareRequest `protobuf:"bytes,4,opt,name=accept_hardware,json=acceptHardware,proto3,oneof"`
 }
 
+type AdministerNodes_RecordRepair struct {
+	// Record a person's repair (feature level 10).
+	RecordRepair *v1.RecordRepairRequest `protobuf:"bytes,5,opt,name=record_repair,json=recordRepair,proto3,oneof"`
+}
+
 func (*AdministerNodes_Remove) isAdministerNodes_Request() {}
 
 func (*AdministerNodes_Reboot) isAdministerNodes_Request() {}
@@ -4499,6 +4738,8 @@ func (*AdministerNodes_Reboot) isAdministerNodes_Request() {}
 func (*AdministerNodes_CancelReboot) isAdministerNodes_Request() {}
 
 func (*AdministerNodes_AcceptHardware) isAdministerNodes_Request() {}
+
+func (*AdministerNodes_RecordRepair) isAdministerNodes_Request() {}
 
 // Configure replaces the configuration.
 type Configure struct {
@@ -4517,7 +4758,7 @@ type Configure struct {
 
 func (x *Configure) Reset() {
 	*x = Configure{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4529,7 +4770,7 @@ func (x *Configure) String() string {
 func (*Configure) ProtoMessage() {}
 
 func (x *Configure) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4542,7 +4783,7 @@ func (x *Configure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configure.ProtoReflect.Descriptor instead.
 func (*Configure) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Configure) GetConfiguration() *v1.Configuration {
@@ -4584,7 +4825,7 @@ type PutBlob struct {
 
 func (x *PutBlob) Reset() {
 	*x = PutBlob{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4596,7 +4837,7 @@ func (x *PutBlob) String() string {
 func (*PutBlob) ProtoMessage() {}
 
 func (x *PutBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4609,7 +4850,7 @@ func (x *PutBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlob.ProtoReflect.Descriptor instead.
 func (*PutBlob) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *PutBlob) GetPiece() *v1.PutBlobRequest {
@@ -4632,7 +4873,7 @@ type AnnounceMember struct {
 
 func (x *AnnounceMember) Reset() {
 	*x = AnnounceMember{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4644,7 +4885,7 @@ func (x *AnnounceMember) String() string {
 func (*AnnounceMember) ProtoMessage() {}
 
 func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4657,7 +4898,7 @@ func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnounceMember.ProtoReflect.Descriptor instead.
 func (*AnnounceMember) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AnnounceMember) GetMember() *v1.Member {
@@ -4685,7 +4926,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4697,7 +4938,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4710,7 +4951,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RaiseLevel) GetLevel() uint32 {
@@ -4735,7 +4976,7 @@ type Tick struct {
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4747,7 +4988,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4760,7 +5001,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Tick) GetMarkDigest() bool {
@@ -4797,7 +5038,7 @@ type ExplainJobs struct {
 
 func (x *ExplainJobs) Reset() {
 	*x = ExplainJobs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4809,7 +5050,7 @@ func (x *ExplainJobs) String() string {
 func (*ExplainJobs) ProtoMessage() {}
 
 func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4822,7 +5063,7 @@ func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainJobs.ProtoReflect.Descriptor instead.
 func (*ExplainJobs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ExplainJobs) GetReasons() []*JobReason {
@@ -4856,7 +5097,7 @@ type StepProgress struct {
 
 func (x *StepProgress) Reset() {
 	*x = StepProgress{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4868,7 +5109,7 @@ func (x *StepProgress) String() string {
 func (*StepProgress) ProtoMessage() {}
 
 func (x *StepProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4881,7 +5122,7 @@ func (x *StepProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepProgress.ProtoReflect.Descriptor instead.
 func (*StepProgress) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *StepProgress) GetJobId() uint32 {
@@ -4929,7 +5170,7 @@ type JobReason struct {
 
 func (x *JobReason) Reset() {
 	*x = JobReason{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4941,7 +5182,7 @@ func (x *JobReason) String() string {
 func (*JobReason) ProtoMessage() {}
 
 func (x *JobReason) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4954,7 +5195,7 @@ func (x *JobReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobReason.ProtoReflect.Descriptor instead.
 func (*JobReason) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *JobReason) GetJobId() uint32 {
@@ -5000,7 +5241,7 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5012,7 +5253,7 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5025,7 +5266,7 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Prune) GetJobIds() []uint32 {
@@ -5060,7 +5301,7 @@ type ChangeAccounts struct {
 
 func (x *ChangeAccounts) Reset() {
 	*x = ChangeAccounts{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5072,7 +5313,7 @@ func (x *ChangeAccounts) String() string {
 func (*ChangeAccounts) ProtoMessage() {}
 
 func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5085,7 +5326,7 @@ func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAccounts.ProtoReflect.Descriptor instead.
 func (*ChangeAccounts) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ChangeAccounts) GetRequest() *v1.ChangeAccountsRequest {
@@ -5110,7 +5351,7 @@ type ChangeReservation struct {
 
 func (x *ChangeReservation) Reset() {
 	*x = ChangeReservation{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5122,7 +5363,7 @@ func (x *ChangeReservation) String() string {
 func (*ChangeReservation) ProtoMessage() {}
 
 func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5135,7 +5376,7 @@ func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReservation.ProtoReflect.Descriptor instead.
 func (*ChangeReservation) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ChangeReservation) GetRequest() *v1.ChangeReservationRequest {
@@ -5172,7 +5413,7 @@ type UserGroups struct {
 
 func (x *UserGroups) Reset() {
 	*x = UserGroups{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5184,7 +5425,7 @@ func (x *UserGroups) String() string {
 func (*UserGroups) ProtoMessage() {}
 
 func (x *UserGroups) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5197,7 +5438,7 @@ func (x *UserGroups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserGroups.ProtoReflect.Descriptor instead.
 func (*UserGroups) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *UserGroups) GetUser() string {
@@ -5231,7 +5472,7 @@ type PublishOutputs struct {
 
 func (x *PublishOutputs) Reset() {
 	*x = PublishOutputs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5243,7 +5484,7 @@ func (x *PublishOutputs) String() string {
 func (*PublishOutputs) ProtoMessage() {}
 
 func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5256,7 +5497,7 @@ func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputs.ProtoReflect.Descriptor instead.
 func (*PublishOutputs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *PublishOutputs) GetJobId() uint32 {
@@ -5303,7 +5544,7 @@ type ChangeJoinToken struct {
 
 func (x *ChangeJoinToken) Reset() {
 	*x = ChangeJoinToken{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5315,7 +5556,7 @@ func (x *ChangeJoinToken) String() string {
 func (*ChangeJoinToken) ProtoMessage() {}
 
 func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5328,7 +5569,7 @@ func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeJoinToken.ProtoReflect.Descriptor instead.
 func (*ChangeJoinToken) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ChangeJoinToken) GetChange() isChangeJoinToken_Change {
@@ -5387,7 +5628,7 @@ type RegisterHost struct {
 
 func (x *RegisterHost) Reset() {
 	*x = RegisterHost{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5399,7 +5640,7 @@ func (x *RegisterHost) String() string {
 func (*RegisterHost) ProtoMessage() {}
 
 func (x *RegisterHost) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5412,7 +5653,7 @@ func (x *RegisterHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterHost.ProtoReflect.Descriptor instead.
 func (*RegisterHost) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RegisterHost) GetHost() *v1.Host {
@@ -5440,7 +5681,7 @@ type ChangeHosts struct {
 
 func (x *ChangeHosts) Reset() {
 	*x = ChangeHosts{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5452,7 +5693,7 @@ func (x *ChangeHosts) String() string {
 func (*ChangeHosts) ProtoMessage() {}
 
 func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5465,7 +5706,7 @@ func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeHosts.ProtoReflect.Descriptor instead.
 func (*ChangeHosts) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ChangeHosts) GetRequest() *v1.ChangeHostsRequest {
@@ -5512,6 +5753,7 @@ type Entry struct {
 	//	*Entry_PoolStatus
 	//	*Entry_UserGroups
 	//	*Entry_ReservationUsage
+	//	*Entry_Incident
 	Item          isEntry_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5519,7 +5761,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5531,7 +5773,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5544,7 +5786,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Entry) GetKey() string {
@@ -5802,6 +6044,15 @@ func (x *Entry) GetReservationUsage() *v1.ReservationUsage {
 	return nil
 }
 
+func (x *Entry) GetIncident() *v1.Incident {
+	if x != nil {
+		if x, ok := x.Item.(*Entry_Incident); ok {
+			return x.Incident
+		}
+	}
+	return nil
+}
+
 type isEntry_Item interface {
 	isEntry_Item()
 }
@@ -5937,6 +6188,11 @@ type Entry_ReservationUsage struct {
 	ReservationUsage *v1.ReservationUsage `protobuf:"bytes,9,opt,name=reservation_usage,json=reservationUsage,proto3,oneof"`
 }
 
+type Entry_Incident struct {
+	// Key "incident/TIME/SUBJECT", with the seconds since 1970 in 12 digits (feature level 10).
+	Incident *v1.Incident `protobuf:"bytes,10,opt,name=incident,proto3,oneof"`
+}
+
 func (*Entry_Account) isEntry_Item() {}
 
 func (*Entry_User) isEntry_Item() {}
@@ -5989,6 +6245,8 @@ func (*Entry_UserGroups) isEntry_Item() {}
 
 func (*Entry_ReservationUsage) isEntry_Item() {}
 
+func (*Entry_Incident) isEntry_Item() {}
+
 // RequestRecord remembers the answer to a request for 15 minutes of state time.
 type RequestRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6008,7 +6266,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6020,7 +6278,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6033,7 +6291,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -6094,7 +6352,7 @@ type BlobRecord struct {
 
 func (x *BlobRecord) Reset() {
 	*x = BlobRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[61]
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6106,7 +6364,7 @@ func (x *BlobRecord) String() string {
 func (*BlobRecord) ProtoMessage() {}
 
 func (x *BlobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[61]
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6119,7 +6377,7 @@ func (x *BlobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobRecord.ProtoReflect.Descriptor instead.
 func (*BlobRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *BlobRecord) GetSha256() string {
@@ -6208,7 +6466,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[62]
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6220,7 +6478,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[62]
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6233,7 +6491,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Cluster) GetClusterId() string {
@@ -6361,7 +6619,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[63]
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6373,7 +6631,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[63]
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6386,7 +6644,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Record) GetItem() isRecord_Item {
@@ -6624,7 +6882,7 @@ type Ledger struct {
 
 func (x *Ledger) Reset() {
 	*x = Ledger{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6636,7 +6894,7 @@ func (x *Ledger) String() string {
 func (*Ledger) ProtoMessage() {}
 
 func (x *Ledger) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6649,7 +6907,7 @@ func (x *Ledger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
 func (*Ledger) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Ledger) GetJobId() uint32 {
@@ -6688,7 +6946,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[65]
+	mi := &file_muster_log_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6700,7 +6958,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[65]
+	mi := &file_muster_log_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6713,7 +6971,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Tombstone) GetKind() string {
@@ -6754,7 +7012,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[66]
+	mi := &file_muster_log_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6766,7 +7024,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[66]
+	mi := &file_muster_log_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6779,7 +7037,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -6821,7 +7079,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[67]
+	mi := &file_muster_log_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6833,7 +7091,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[67]
+	mi := &file_muster_log_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6846,7 +7104,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SnapshotTrailer) GetRecords() uint64 {
@@ -6871,7 +7129,7 @@ type ReviewAttempt struct {
 
 func (x *ReviewAttempt) Reset() {
 	*x = ReviewAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[68]
+	mi := &file_muster_log_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6883,7 +7141,7 @@ func (x *ReviewAttempt) String() string {
 func (*ReviewAttempt) ProtoMessage() {}
 
 func (x *ReviewAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[68]
+	mi := &file_muster_log_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6896,7 +7154,7 @@ func (x *ReviewAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewAttempt.ProtoReflect.Descriptor instead.
 func (*ReviewAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ReviewAttempt) GetJobId() uint32 {
@@ -6924,9 +7182,9 @@ var File_muster_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x19muster/api/v1/audit.proto\x1a\x1fmuster/api/v1/certificate.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1bmuster/api/v1/webhook.proto\x1a\x1bmuster/log/v1/archive.proto\x1a\x19muster/log/v1/audit.proto\x1a\x1amuster/log/v1/backup.proto\x1a\x1fmuster/log/v1/certificate.proto\x1a\x1fmuster/log/v1/idempotency.proto\x1a\x18muster/log/v1/mail.proto\x1a\x18muster/log/v1/pool.proto\x1a#muster/log/v1/recovery_totals.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x19muster/log/v1/token.proto\x1a\x1bmuster/log/v1/webhook.proto\";\n" +
+	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x19muster/api/v1/audit.proto\x1a\x1fmuster/api/v1/certificate.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x1cmuster/api/v1/incident.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1amuster/api/v1/repair.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1bmuster/api/v1/webhook.proto\x1a\x1bmuster/log/v1/archive.proto\x1a\x19muster/log/v1/audit.proto\x1a\x1amuster/log/v1/backup.proto\x1a\x1fmuster/log/v1/certificate.proto\x1a\x1fmuster/log/v1/idempotency.proto\x1a\x18muster/log/v1/mail.proto\x1a\x18muster/log/v1/pool.proto\x1a#muster/log/v1/recovery_totals.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x19muster/log/v1/token.proto\x1a\x1bmuster/log/v1/webhook.proto\";\n" +
 	"\x05Batch\x122\n" +
-	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xaa\x1e\n" +
+	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xee\x1e\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12;\n" +
 	"\vproposed_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -7001,7 +7259,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\rreplace_nodes\x181 \x01(\v2\x1b.muster.log.v1.ReplaceNodesH\x00R\freplaceNodes\x12H\n" +
 	"\x0fobserve_attempt\x182 \x01(\v2\x1d.muster.log.v1.ObserveAttemptH\x00R\x0eobserveAttempt\x12@\n" +
 	"\rrecord_groups\x183 \x01(\v2\x19.muster.log.v1.UserGroupsH\x00R\frecordGroups\x12E\n" +
-	"\x0ereview_attempt\x184 \x01(\v2\x1c.muster.log.v1.ReviewAttemptH\x00R\rreviewAttemptB\x04\n" +
+	"\x0ereview_attempt\x184 \x01(\v2\x1c.muster.log.v1.ReviewAttemptH\x00R\rreviewAttempt\x12B\n" +
+	"\rreview_repair\x185 \x01(\v2\x1b.muster.log.v1.ReviewRepairH\x00R\freviewRepairB\x04\n" +
 	"\x02op\"\xad\x01\n" +
 	"\x0eObserveAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
@@ -7157,7 +7416,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x05fence\x18\x03 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12.\n" +
 	"\x05state\x18\x04 \x01(\x0e2\x18.muster.api.v1.StepStateR\x05state\x12\x1a\n" +
 	"\bsentence\x18\x05 \x01(\tR\bsentence\x12\"\n" +
-	"\fnot_prepared\x18\xa4\x03 \x01(\bR\vnotPrepared\"\x92\x05\n" +
+	"\fnot_prepared\x18\xa4\x03 \x01(\bR\vnotPrepared\"\x94\x06\n" +
 	"\n" +
 	"TaskReport\x12\x1d\n" +
 	"\n" +
@@ -7174,7 +7433,11 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"progressed\x18\t \x01(\v2\x19.muster.log.v1.ProgressedH\x00R\n" +
 	"progressed\x12D\n" +
 	"\x0eimage_resolved\x18\xc0\x02 \x01(\v2\x1a.muster.api.v1.PinnedImageH\x00R\rimageResolved\x12X\n" +
-	"\x14infrastructure_fault\x18\xa4\x03 \x01(\v2\".muster.api.v1.InfrastructureFaultH\x00R\x13infrastructureFaultB\a\n" +
+	"\x14infrastructure_fault\x18\xa4\x03 \x01(\v2\".muster.api.v1.InfrastructureFaultH\x00R\x13infrastructureFault\x12E\n" +
+	"\x0ehang_inspected\x18\n" +
+	" \x01(\v2\x1c.muster.log.v1.HangInspectedH\x00R\rhangInspected\x129\n" +
+	"\n" +
+	"bad_output\x18\v \x01(\v2\x18.muster.api.v1.BadOutputH\x00R\tbadOutputB\a\n" +
 	"\x05event\"K\n" +
 	"\x0eCheckpointSeen\x129\n" +
 	"\n" +
@@ -7184,10 +7447,13 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\bsilent_s\x18\x01 \x01(\rR\asilentS\x12\x17\n" +
 	"\x04rank\x18\x02 \x01(\rH\x00R\x04rank\x88\x01\x01\x12\x1a\n" +
 	"\bsentence\x18\x03 \x01(\tR\bsentenceB\a\n" +
-	"\x05_rank\" \n" +
+	"\x05_rank\"V\n" +
 	"\n" +
 	"Progressed\x12\x12\n" +
-	"\x04step\x18\x01 \x01(\x04R\x04step\"\xc4\x04\n" +
+	"\x04step\x18\x01 \x01(\x04R\x04step\x12$\n" +
+	"\vloss_micros\x18\x02 \x01(\x12H\x00R\n" +
+	"lossMicros\x88\x01\x01B\x0e\n" +
+	"\f_loss_micros\"\xc4\x04\n" +
 	"\tStepEnded\x12\x17\n" +
 	"\astep_id\x18\x01 \x01(\rR\x06stepId\x12-\n" +
 	"\x05exits\x18\x02 \x03(\v2\x17.muster.api.v1.TaskExitR\x05exits\x12\x1d\n" +
@@ -7204,8 +7470,19 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	" \x01(\v2\x1b.muster.api.v1.StorageFaultR\fstorageFault\x12'\n" +
 	"\x0fgrace_signalled\x18\v \x01(\bR\x0egraceSignalled\x12;\n" +
 	"\fpublications\x18\f \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\x12(\n" +
-	"\x0fscript_unusable\x18\x9a\x03 \x01(\bR\x0escriptUnusable\"\x0f\n" +
-	"\rAttemptReaped\"\xb8\x01\n" +
+	"\x0fscript_unusable\x18\x9a\x03 \x01(\bR\x0escriptUnusable\"E\n" +
+	"\rAttemptReaped\x124\n" +
+	"\tgpu_usage\x18\x01 \x01(\v2\x17.muster.api.v1.GpuUsageR\bgpuUsage\"\x90\x02\n" +
+	"\rHangInspected\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x121\n" +
+	"\x05ranks\x18\x02 \x03(\v2\x1b.muster.api.v1.RankProgressR\x05ranks\x12!\n" +
+	"\fhighest_step\x18\x03 \x01(\x04R\vhighestStep\x127\n" +
+	"\tlast_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\blastTime\x12,\n" +
+	"\x06stacks\x18\x05 \x03(\v2\x14.muster.api.v1.StackR\x06stacks\x12*\n" +
+	"\x11no_stacks_message\x18\x06 \x01(\tR\x0fnoStacksMessage\"W\n" +
+	"\fReviewRepair\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\rR\x04node\x123\n" +
+	"\x06result\x18\x02 \x01(\v2\x1b.muster.api.v1.RepairResultR\x06result\"\xb8\x01\n" +
 	"\rPrepareFailed\x12\x1c\n" +
 	"\astep_id\x18\x01 \x01(\rH\x00R\x06stepId\x88\x01\x01\x12\x1a\n" +
 	"\bsentence\x18\x02 \x01(\tR\bsentence\x12\x1f\n" +
@@ -7218,7 +7495,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x123\n" +
 	"\binstance\x18\x03 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x123\n" +
-	"\areports\x18\x04 \x03(\v2\x19.muster.log.v1.TaskReportR\areports\"\xbf\x01\n" +
+	"\areports\x18\x04 \x03(\v2\x19.muster.log.v1.TaskReportR\areports\"\xf4\x01\n" +
 	"\fReportHealth\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x123\n" +
@@ -7226,7 +7503,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"conditions\x18\x04 \x03(\v2\x18.muster.api.v1.ConditionR\n" +
 	"conditions\x12\x16\n" +
-	"\x06tested\x18\x05 \x01(\bR\x06tested\"\xce\x02\n" +
+	"\x06tested\x18\x05 \x01(\bR\x06tested\x123\n" +
+	"\x06repair\x18\x06 \x01(\v2\x1b.muster.api.v1.RepairResultR\x06repair\"\xce\x02\n" +
 	"\bJoinNode\x12+\n" +
 	"\x04spec\x18\x01 \x01(\v2\x17.muster.api.v1.NodeSpecR\x04spec\x123\n" +
 	"\binstance\x18\x02 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x12\x1d\n" +
@@ -7284,12 +7562,13 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\bwithdraw\x18\a \x01(\bR\bwithdraw\x12\x18\n" +
 	"\aleaving\x18\b \x03(\rR\aleaving\"J\n" +
 	"\vUpdateNodes\x12;\n" +
-	"\arequest\x18\x01 \x01(\v2!.muster.api.v1.UpdateNodesRequestR\arequest\"\xb2\x02\n" +
+	"\arequest\x18\x01 \x01(\v2!.muster.api.v1.UpdateNodesRequestR\arequest\"\xfd\x02\n" +
 	"\x0fAdministerNodes\x12;\n" +
 	"\x06remove\x18\x01 \x01(\v2!.muster.api.v1.RemoveNodesRequestH\x00R\x06remove\x12;\n" +
 	"\x06reboot\x18\x02 \x01(\v2!.muster.api.v1.RebootNodesRequestH\x00R\x06reboot\x12I\n" +
 	"\rcancel_reboot\x18\x03 \x01(\v2\".muster.api.v1.CancelRebootRequestH\x00R\fcancelReboot\x12O\n" +
-	"\x0faccept_hardware\x18\x04 \x01(\v2$.muster.api.v1.AcceptHardwareRequestH\x00R\x0eacceptHardwareB\t\n" +
+	"\x0faccept_hardware\x18\x04 \x01(\v2$.muster.api.v1.AcceptHardwareRequestH\x00R\x0eacceptHardware\x12I\n" +
+	"\rrecord_repair\x18\x05 \x01(\v2\".muster.api.v1.RecordRepairRequestH\x00R\frecordRepairB\t\n" +
 	"\arequest\"\xef\x01\n" +
 	"\tConfigure\x12B\n" +
 	"\rconfiguration\x18\x01 \x01(\v2\x1c.muster.api.v1.ConfigurationR\rconfiguration\x123\n" +
@@ -7349,7 +7628,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x04host\x18\x01 \x01(\v2\x13.muster.api.v1.HostR\x04host\x12#\n" +
 	"\rrequire_trust\x18\x02 \x01(\bR\frequireTrust\"J\n" +
 	"\vChangeHosts\x12;\n" +
-	"\arequest\x18\x01 \x01(\v2!.muster.api.v1.ChangeHostsRequestR\arequest\"\x85\r\n" +
+	"\arequest\x18\x01 \x01(\v2!.muster.api.v1.ChangeHostsRequestR\arequest\"\xbc\r\n" +
 	"\x05Entry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x122\n" +
@@ -7386,7 +7665,9 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"poolStatus\x12<\n" +
 	"\vuser_groups\x18\b \x01(\v2\x19.muster.log.v1.UserGroupsH\x00R\n" +
 	"userGroups\x12N\n" +
-	"\x11reservation_usage\x18\t \x01(\v2\x1f.muster.api.v1.ReservationUsageH\x00R\x10reservationUsageB\x06\n" +
+	"\x11reservation_usage\x18\t \x01(\v2\x1f.muster.api.v1.ReservationUsageH\x00R\x10reservationUsage\x125\n" +
+	"\bincident\x18\n" +
+	" \x01(\v2\x17.muster.api.v1.IncidentH\x00R\bincidentB\x06\n" +
 	"\x04item\"\xf9\x01\n" +
 	"\rRequestRecord\x12\x1d\n" +
 	"\n" +
@@ -7474,7 +7755,7 @@ func file_muster_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_log_proto_rawDescData
 }
 
-var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
+var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Batch)(nil),                       // 0: muster.log.v1.Batch
 	(*Command)(nil),                     // 1: muster.log.v1.Command
@@ -7503,143 +7784,152 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Progressed)(nil),                  // 24: muster.log.v1.Progressed
 	(*StepEnded)(nil),                   // 25: muster.log.v1.StepEnded
 	(*AttemptReaped)(nil),               // 26: muster.log.v1.AttemptReaped
-	(*PrepareFailed)(nil),               // 27: muster.log.v1.PrepareFailed
-	(*ReportTasks)(nil),                 // 28: muster.log.v1.ReportTasks
-	(*ReportHealth)(nil),                // 29: muster.log.v1.ReportHealth
-	(*JoinNode)(nil),                    // 30: muster.log.v1.JoinNode
-	(*LoseNode)(nil),                    // 31: muster.log.v1.LoseNode
-	(*FenceNode)(nil),                   // 32: muster.log.v1.FenceNode
-	(*SuspectNode)(nil),                 // 33: muster.log.v1.SuspectNode
-	(*AssignWitnesses)(nil),             // 34: muster.log.v1.AssignWitnesses
-	(*WitnessChange)(nil),               // 35: muster.log.v1.WitnessChange
-	(*Outage)(nil),                      // 36: muster.log.v1.Outage
-	(*CommitCheckpoint)(nil),            // 37: muster.log.v1.CommitCheckpoint
-	(*UpdateCheckpoint)(nil),            // 38: muster.log.v1.UpdateCheckpoint
-	(*ReleaseNodes)(nil),                // 39: muster.log.v1.ReleaseNodes
-	(*NoticeAttempt)(nil),               // 40: muster.log.v1.NoticeAttempt
-	(*UpdateNodes)(nil),                 // 41: muster.log.v1.UpdateNodes
-	(*AdministerNodes)(nil),             // 42: muster.log.v1.AdministerNodes
-	(*Configure)(nil),                   // 43: muster.log.v1.Configure
-	(*PutBlob)(nil),                     // 44: muster.log.v1.PutBlob
-	(*AnnounceMember)(nil),              // 45: muster.log.v1.AnnounceMember
-	(*RaiseLevel)(nil),                  // 46: muster.log.v1.RaiseLevel
-	(*Tick)(nil),                        // 47: muster.log.v1.Tick
-	(*ExplainJobs)(nil),                 // 48: muster.log.v1.ExplainJobs
-	(*StepProgress)(nil),                // 49: muster.log.v1.StepProgress
-	(*JobReason)(nil),                   // 50: muster.log.v1.JobReason
-	(*Prune)(nil),                       // 51: muster.log.v1.Prune
-	(*ChangeAccounts)(nil),              // 52: muster.log.v1.ChangeAccounts
-	(*ChangeReservation)(nil),           // 53: muster.log.v1.ChangeReservation
-	(*UserGroups)(nil),                  // 54: muster.log.v1.UserGroups
-	(*PublishOutputs)(nil),              // 55: muster.log.v1.PublishOutputs
-	(*ChangeJoinToken)(nil),             // 56: muster.log.v1.ChangeJoinToken
-	(*RegisterHost)(nil),                // 57: muster.log.v1.RegisterHost
-	(*ChangeHosts)(nil),                 // 58: muster.log.v1.ChangeHosts
-	(*Entry)(nil),                       // 59: muster.log.v1.Entry
-	(*RequestRecord)(nil),               // 60: muster.log.v1.RequestRecord
-	(*BlobRecord)(nil),                  // 61: muster.log.v1.BlobRecord
-	(*Cluster)(nil),                     // 62: muster.log.v1.Cluster
-	(*Record)(nil),                      // 63: muster.log.v1.Record
-	(*Ledger)(nil),                      // 64: muster.log.v1.Ledger
-	(*Tombstone)(nil),                   // 65: muster.log.v1.Tombstone
-	(*SnapshotHeader)(nil),              // 66: muster.log.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),             // 67: muster.log.v1.SnapshotTrailer
-	(*ReviewAttempt)(nil),               // 68: muster.log.v1.ReviewAttempt
-	(*timestamppb.Timestamp)(nil),       // 69: google.protobuf.Timestamp
-	(*v1.Principal)(nil),                // 70: muster.api.v1.Principal
-	(*ArchiveLookup)(nil),               // 71: muster.log.v1.ArchiveLookup
-	(*SettleRestore)(nil),               // 72: muster.log.v1.SettleRestore
-	(*ChangeBackups)(nil),               // 73: muster.log.v1.ChangeBackups
-	(*ChangeTokens)(nil),                // 74: muster.log.v1.ChangeTokens
-	(*ChangeCertificates)(nil),          // 75: muster.log.v1.ChangeCertificates
-	(*OpenBatch)(nil),                   // 76: muster.log.v1.OpenBatch
-	(*ReleaseBatch)(nil),                // 77: muster.log.v1.ReleaseBatch
-	(*RecallJobs)(nil),                  // 78: muster.log.v1.RecallJobs
-	(*ChangeWebhook)(nil),               // 79: muster.log.v1.ChangeWebhook
-	(*AcknowledgeWebhook)(nil),          // 80: muster.log.v1.AcknowledgeWebhook
-	(*RecordAudit)(nil),                 // 81: muster.log.v1.RecordAudit
-	(*ReportMail)(nil),                  // 82: muster.log.v1.ReportMail
-	(*ChangePower)(nil),                 // 83: muster.log.v1.ChangePower
-	(*v1.Fence)(nil),                    // 84: muster.api.v1.Fence
-	(*v1.Straggler)(nil),                // 85: muster.api.v1.Straggler
-	(*v1.Placement)(nil),                // 86: muster.api.v1.Placement
-	(*v1.ErrorDetail)(nil),              // 87: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 88: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 89: muster.api.v1.SubmitResult
-	(*v1.Configuration)(nil),            // 90: muster.api.v1.Configuration
-	(*Restore)(nil),                     // 91: muster.log.v1.Restore
-	(*v1.JobSpec)(nil),                  // 92: muster.api.v1.JobSpec
-	(*v1.TraceContext)(nil),             // 93: muster.api.v1.TraceContext
-	(*SubmissionKey)(nil),               // 94: muster.log.v1.SubmissionKey
-	(*v1.ArrayElements)(nil),            // 95: muster.api.v1.ArrayElements
-	(*v1.UpdateJobRequest)(nil),         // 96: muster.api.v1.UpdateJobRequest
-	(*v1.PreparedNode)(nil),             // 97: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 98: muster.api.v1.JobStorage
-	(*v1.ResumePoint)(nil),              // 99: muster.api.v1.ResumePoint
-	(v1.FailureClass)(0),                // 100: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 101: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 102: muster.api.v1.StepState
-	(*v1.PinnedImage)(nil),              // 103: muster.api.v1.PinnedImage
-	(*v1.InfrastructureFault)(nil),      // 104: muster.api.v1.InfrastructureFault
-	(*v1.Checkpoint)(nil),               // 105: muster.api.v1.Checkpoint
-	(*v1.TaskExit)(nil),                 // 106: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 107: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 108: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 109: muster.api.v1.StorageFault
-	(*v1.Instance)(nil),                 // 110: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 111: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 112: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 113: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 114: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 115: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 116: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 117: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 118: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 119: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 120: muster.api.v1.AcceptHardwareRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 121: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 122: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 123: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 124: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 125: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 126: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 127: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 128: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 129: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 130: muster.api.v1.Account
-	(*v1.User)(nil),                     // 131: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 132: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 133: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 134: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 135: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 136: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 137: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 138: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 139: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 140: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 141: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 142: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 143: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 144: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 145: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 146: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 147: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 148: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 149: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 150: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 151: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 152: muster.api.v1.PoolStatus
-	(*v1.ReservationUsage)(nil),         // 153: muster.api.v1.ReservationUsage
-	(*v1.Job)(nil),                      // 154: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 155: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 156: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 157: muster.api.v1.Node
+	(*HangInspected)(nil),               // 27: muster.log.v1.HangInspected
+	(*ReviewRepair)(nil),                // 28: muster.log.v1.ReviewRepair
+	(*PrepareFailed)(nil),               // 29: muster.log.v1.PrepareFailed
+	(*ReportTasks)(nil),                 // 30: muster.log.v1.ReportTasks
+	(*ReportHealth)(nil),                // 31: muster.log.v1.ReportHealth
+	(*JoinNode)(nil),                    // 32: muster.log.v1.JoinNode
+	(*LoseNode)(nil),                    // 33: muster.log.v1.LoseNode
+	(*FenceNode)(nil),                   // 34: muster.log.v1.FenceNode
+	(*SuspectNode)(nil),                 // 35: muster.log.v1.SuspectNode
+	(*AssignWitnesses)(nil),             // 36: muster.log.v1.AssignWitnesses
+	(*WitnessChange)(nil),               // 37: muster.log.v1.WitnessChange
+	(*Outage)(nil),                      // 38: muster.log.v1.Outage
+	(*CommitCheckpoint)(nil),            // 39: muster.log.v1.CommitCheckpoint
+	(*UpdateCheckpoint)(nil),            // 40: muster.log.v1.UpdateCheckpoint
+	(*ReleaseNodes)(nil),                // 41: muster.log.v1.ReleaseNodes
+	(*NoticeAttempt)(nil),               // 42: muster.log.v1.NoticeAttempt
+	(*UpdateNodes)(nil),                 // 43: muster.log.v1.UpdateNodes
+	(*AdministerNodes)(nil),             // 44: muster.log.v1.AdministerNodes
+	(*Configure)(nil),                   // 45: muster.log.v1.Configure
+	(*PutBlob)(nil),                     // 46: muster.log.v1.PutBlob
+	(*AnnounceMember)(nil),              // 47: muster.log.v1.AnnounceMember
+	(*RaiseLevel)(nil),                  // 48: muster.log.v1.RaiseLevel
+	(*Tick)(nil),                        // 49: muster.log.v1.Tick
+	(*ExplainJobs)(nil),                 // 50: muster.log.v1.ExplainJobs
+	(*StepProgress)(nil),                // 51: muster.log.v1.StepProgress
+	(*JobReason)(nil),                   // 52: muster.log.v1.JobReason
+	(*Prune)(nil),                       // 53: muster.log.v1.Prune
+	(*ChangeAccounts)(nil),              // 54: muster.log.v1.ChangeAccounts
+	(*ChangeReservation)(nil),           // 55: muster.log.v1.ChangeReservation
+	(*UserGroups)(nil),                  // 56: muster.log.v1.UserGroups
+	(*PublishOutputs)(nil),              // 57: muster.log.v1.PublishOutputs
+	(*ChangeJoinToken)(nil),             // 58: muster.log.v1.ChangeJoinToken
+	(*RegisterHost)(nil),                // 59: muster.log.v1.RegisterHost
+	(*ChangeHosts)(nil),                 // 60: muster.log.v1.ChangeHosts
+	(*Entry)(nil),                       // 61: muster.log.v1.Entry
+	(*RequestRecord)(nil),               // 62: muster.log.v1.RequestRecord
+	(*BlobRecord)(nil),                  // 63: muster.log.v1.BlobRecord
+	(*Cluster)(nil),                     // 64: muster.log.v1.Cluster
+	(*Record)(nil),                      // 65: muster.log.v1.Record
+	(*Ledger)(nil),                      // 66: muster.log.v1.Ledger
+	(*Tombstone)(nil),                   // 67: muster.log.v1.Tombstone
+	(*SnapshotHeader)(nil),              // 68: muster.log.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),             // 69: muster.log.v1.SnapshotTrailer
+	(*ReviewAttempt)(nil),               // 70: muster.log.v1.ReviewAttempt
+	(*timestamppb.Timestamp)(nil),       // 71: google.protobuf.Timestamp
+	(*v1.Principal)(nil),                // 72: muster.api.v1.Principal
+	(*ArchiveLookup)(nil),               // 73: muster.log.v1.ArchiveLookup
+	(*SettleRestore)(nil),               // 74: muster.log.v1.SettleRestore
+	(*ChangeBackups)(nil),               // 75: muster.log.v1.ChangeBackups
+	(*ChangeTokens)(nil),                // 76: muster.log.v1.ChangeTokens
+	(*ChangeCertificates)(nil),          // 77: muster.log.v1.ChangeCertificates
+	(*OpenBatch)(nil),                   // 78: muster.log.v1.OpenBatch
+	(*ReleaseBatch)(nil),                // 79: muster.log.v1.ReleaseBatch
+	(*RecallJobs)(nil),                  // 80: muster.log.v1.RecallJobs
+	(*ChangeWebhook)(nil),               // 81: muster.log.v1.ChangeWebhook
+	(*AcknowledgeWebhook)(nil),          // 82: muster.log.v1.AcknowledgeWebhook
+	(*RecordAudit)(nil),                 // 83: muster.log.v1.RecordAudit
+	(*ReportMail)(nil),                  // 84: muster.log.v1.ReportMail
+	(*ChangePower)(nil),                 // 85: muster.log.v1.ChangePower
+	(*v1.Fence)(nil),                    // 86: muster.api.v1.Fence
+	(*v1.Straggler)(nil),                // 87: muster.api.v1.Straggler
+	(*v1.Placement)(nil),                // 88: muster.api.v1.Placement
+	(*v1.ErrorDetail)(nil),              // 89: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 90: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 91: muster.api.v1.SubmitResult
+	(*v1.Configuration)(nil),            // 92: muster.api.v1.Configuration
+	(*Restore)(nil),                     // 93: muster.log.v1.Restore
+	(*v1.JobSpec)(nil),                  // 94: muster.api.v1.JobSpec
+	(*v1.TraceContext)(nil),             // 95: muster.api.v1.TraceContext
+	(*SubmissionKey)(nil),               // 96: muster.log.v1.SubmissionKey
+	(*v1.ArrayElements)(nil),            // 97: muster.api.v1.ArrayElements
+	(*v1.UpdateJobRequest)(nil),         // 98: muster.api.v1.UpdateJobRequest
+	(*v1.PreparedNode)(nil),             // 99: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 100: muster.api.v1.JobStorage
+	(*v1.ResumePoint)(nil),              // 101: muster.api.v1.ResumePoint
+	(v1.FailureClass)(0),                // 102: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 103: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 104: muster.api.v1.StepState
+	(*v1.PinnedImage)(nil),              // 105: muster.api.v1.PinnedImage
+	(*v1.InfrastructureFault)(nil),      // 106: muster.api.v1.InfrastructureFault
+	(*v1.BadOutput)(nil),                // 107: muster.api.v1.BadOutput
+	(*v1.Checkpoint)(nil),               // 108: muster.api.v1.Checkpoint
+	(*v1.TaskExit)(nil),                 // 109: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 110: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 111: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 112: muster.api.v1.StorageFault
+	(*v1.GpuUsage)(nil),                 // 113: muster.api.v1.GpuUsage
+	(*v1.RankProgress)(nil),             // 114: muster.api.v1.RankProgress
+	(*v1.Stack)(nil),                    // 115: muster.api.v1.Stack
+	(*v1.RepairResult)(nil),             // 116: muster.api.v1.RepairResult
+	(*v1.Instance)(nil),                 // 117: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 118: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 119: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 120: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 121: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 122: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 123: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 124: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 125: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 126: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 127: muster.api.v1.AcceptHardwareRequest
+	(*v1.RecordRepairRequest)(nil),      // 128: muster.api.v1.RecordRepairRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 129: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 130: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 131: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 132: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 133: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 134: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 135: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 136: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 137: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 138: muster.api.v1.Account
+	(*v1.User)(nil),                     // 139: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 140: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 141: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 142: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 143: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 144: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 145: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 146: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 147: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 148: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 149: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 150: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 151: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 152: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 153: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 154: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 155: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 156: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 157: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 158: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 159: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 160: muster.api.v1.PoolStatus
+	(*v1.ReservationUsage)(nil),         // 161: muster.api.v1.ReservationUsage
+	(*v1.Incident)(nil),                 // 162: muster.api.v1.Incident
+	(*v1.Job)(nil),                      // 163: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 164: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 165: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 166: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
-	69,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
-	70,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
-	71,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
+	71,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
+	72,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
+	73,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
 	10,  // 4: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
 	12,  // 5: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
 	13,  // 6: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
@@ -7649,209 +7939,220 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	18,  // 10: muster.log.v1.Command.create_step:type_name -> muster.log.v1.CreateStep
 	19,  // 11: muster.log.v1.Command.start_step:type_name -> muster.log.v1.StartStep
 	20,  // 12: muster.log.v1.Command.end_step:type_name -> muster.log.v1.EndStep
-	28,  // 13: muster.log.v1.Command.report_tasks:type_name -> muster.log.v1.ReportTasks
-	30,  // 14: muster.log.v1.Command.join_node:type_name -> muster.log.v1.JoinNode
-	31,  // 15: muster.log.v1.Command.lose_node:type_name -> muster.log.v1.LoseNode
-	32,  // 16: muster.log.v1.Command.fence_node:type_name -> muster.log.v1.FenceNode
-	41,  // 17: muster.log.v1.Command.update_nodes:type_name -> muster.log.v1.UpdateNodes
-	43,  // 18: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
-	44,  // 19: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
-	45,  // 20: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
-	46,  // 21: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
-	47,  // 22: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
-	48,  // 23: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
-	51,  // 24: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
+	30,  // 13: muster.log.v1.Command.report_tasks:type_name -> muster.log.v1.ReportTasks
+	32,  // 14: muster.log.v1.Command.join_node:type_name -> muster.log.v1.JoinNode
+	33,  // 15: muster.log.v1.Command.lose_node:type_name -> muster.log.v1.LoseNode
+	34,  // 16: muster.log.v1.Command.fence_node:type_name -> muster.log.v1.FenceNode
+	43,  // 17: muster.log.v1.Command.update_nodes:type_name -> muster.log.v1.UpdateNodes
+	45,  // 18: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
+	46,  // 19: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
+	47,  // 20: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
+	48,  // 21: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
+	49,  // 22: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
+	50,  // 23: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
+	53,  // 24: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
 	6,   // 25: muster.log.v1.Command.bootstrap:type_name -> muster.log.v1.Bootstrap
-	29,  // 26: muster.log.v1.Command.report_health:type_name -> muster.log.v1.ReportHealth
-	33,  // 27: muster.log.v1.Command.suspect_node:type_name -> muster.log.v1.SuspectNode
-	37,  // 28: muster.log.v1.Command.commit_checkpoint:type_name -> muster.log.v1.CommitCheckpoint
-	38,  // 29: muster.log.v1.Command.update_checkpoint:type_name -> muster.log.v1.UpdateCheckpoint
-	39,  // 30: muster.log.v1.Command.release_nodes:type_name -> muster.log.v1.ReleaseNodes
-	40,  // 31: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
-	52,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
-	53,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
-	55,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
-	72,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
-	73,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
-	42,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
-	56,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
-	57,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
-	58,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
-	74,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
-	75,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
-	76,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
-	77,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
-	78,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
-	79,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
-	80,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
-	81,  // 48: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
-	82,  // 49: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
-	83,  // 50: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
-	34,  // 51: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
+	31,  // 26: muster.log.v1.Command.report_health:type_name -> muster.log.v1.ReportHealth
+	35,  // 27: muster.log.v1.Command.suspect_node:type_name -> muster.log.v1.SuspectNode
+	39,  // 28: muster.log.v1.Command.commit_checkpoint:type_name -> muster.log.v1.CommitCheckpoint
+	40,  // 29: muster.log.v1.Command.update_checkpoint:type_name -> muster.log.v1.UpdateCheckpoint
+	41,  // 30: muster.log.v1.Command.release_nodes:type_name -> muster.log.v1.ReleaseNodes
+	42,  // 31: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
+	54,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
+	55,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
+	57,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
+	74,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
+	75,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
+	44,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
+	58,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
+	59,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
+	60,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
+	76,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
+	77,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
+	78,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
+	79,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
+	80,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
+	81,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
+	82,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
+	83,  // 48: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
+	84,  // 49: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
+	85,  // 50: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
+	36,  // 51: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
 	4,   // 52: muster.log.v1.Command.change_spares:type_name -> muster.log.v1.ChangeSpares
 	3,   // 53: muster.log.v1.Command.replace_nodes:type_name -> muster.log.v1.ReplaceNodes
 	2,   // 54: muster.log.v1.Command.observe_attempt:type_name -> muster.log.v1.ObserveAttempt
-	54,  // 55: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
-	68,  // 56: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
-	84,  // 57: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
-	85,  // 58: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
-	84,  // 59: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
-	86,  // 60: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
-	84,  // 61: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
-	86,  // 62: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
-	87,  // 63: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	88,  // 64: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	89,  // 65: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	87,  // 66: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	90,  // 67: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
-	9,   // 68: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	69,  // 69: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	88,  // 70: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
-	7,   // 71: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	69,  // 72: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
-	8,   // 73: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
-	8,   // 74: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	91,  // 75: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
-	92,  // 76: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
-	11,  // 77: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	93,  // 78: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
-	94,  // 79: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
-	95,  // 80: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	96,  // 81: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	88,  // 82: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	86,  // 83: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	86,  // 84: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	84,  // 85: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	97,  // 86: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	16,  // 87: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	98,  // 88: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	99,  // 89: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	84,  // 90: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	100, // 91: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	69,  // 92: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	101, // 93: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	11,  // 94: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	93,  // 95: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
-	84,  // 96: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	97,  // 97: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	84,  // 98: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	102, // 99: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	84,  // 100: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	25,  // 101: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	26,  // 102: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	27,  // 103: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	22,  // 104: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	23,  // 105: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	24,  // 106: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	103, // 107: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
-	104, // 108: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
-	105, // 109: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	106, // 110: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	69,  // 111: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	107, // 112: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	108, // 113: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	109, // 114: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	88,  // 115: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	109, // 116: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	110, // 117: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	21,  // 118: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	110, // 119: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	111, // 120: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	112, // 121: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	110, // 122: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	35,  // 123: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	88,  // 124: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	113, // 125: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	69,  // 126: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	69,  // 127: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	105, // 128: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	114, // 129: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	84,  // 130: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	115, // 131: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	116, // 132: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	117, // 133: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	118, // 134: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	119, // 135: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	120, // 136: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	90,  // 137: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	88,  // 138: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	121, // 139: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	122, // 140: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	123, // 141: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	50,  // 142: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	49,  // 143: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	84,  // 144: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	124, // 145: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	125, // 146: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	69,  // 147: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	121, // 148: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	126, // 149: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	88,  // 150: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	127, // 151: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	128, // 152: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	129, // 153: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	88,  // 154: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	130, // 155: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	131, // 156: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	132, // 157: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	133, // 158: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	134, // 159: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	135, // 160: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	136, // 161: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	128, // 162: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	137, // 163: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	138, // 164: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	139, // 165: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	140, // 166: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	141, // 167: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	142, // 168: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	143, // 169: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	144, // 170: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	145, // 171: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	146, // 172: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	147, // 173: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	148, // 174: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	149, // 175: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	150, // 176: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	151, // 177: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	152, // 178: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	54,  // 179: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	153, // 180: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	70,  // 181: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 182: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	69,  // 183: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	69,  // 184: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	88,  // 185: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	90,  // 186: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	88,  // 187: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	69,  // 188: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	88,  // 189: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	69,  // 190: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	7,   // 191: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	9,   // 192: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	36,  // 193: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	66,  // 194: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	62,  // 195: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	154, // 196: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	155, // 197: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	156, // 198: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	157, // 199: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	123, // 200: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	61,  // 201: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	60,  // 202: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	67,  // 203: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	65,  // 204: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	64,  // 205: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	59,  // 206: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	88,  // 207: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	105, // 208: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	88,  // 209: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	88,  // 210: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	211, // [211:211] is the sub-list for method output_type
-	211, // [211:211] is the sub-list for method input_type
-	211, // [211:211] is the sub-list for extension type_name
-	211, // [211:211] is the sub-list for extension extendee
-	0,   // [0:211] is the sub-list for field type_name
+	56,  // 55: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
+	70,  // 56: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
+	28,  // 57: muster.log.v1.Command.review_repair:type_name -> muster.log.v1.ReviewRepair
+	86,  // 58: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
+	87,  // 59: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
+	86,  // 60: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
+	88,  // 61: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
+	86,  // 62: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
+	88,  // 63: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
+	89,  // 64: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	90,  // 65: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	91,  // 66: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	89,  // 67: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	92,  // 68: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	9,   // 69: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
+	71,  // 70: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	90,  // 71: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	7,   // 72: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
+	71,  // 73: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	8,   // 74: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
+	8,   // 75: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
+	93,  // 76: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
+	94,  // 77: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	11,  // 78: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
+	95,  // 79: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
+	96,  // 80: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
+	97,  // 81: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	98,  // 82: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	90,  // 83: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	88,  // 84: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	88,  // 85: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	86,  // 86: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	99,  // 87: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	16,  // 88: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	100, // 89: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	101, // 90: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	86,  // 91: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	102, // 92: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	71,  // 93: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	103, // 94: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	11,  // 95: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	95,  // 96: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
+	86,  // 97: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	99,  // 98: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	86,  // 99: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	104, // 100: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	86,  // 101: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	25,  // 102: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	26,  // 103: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	29,  // 104: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	22,  // 105: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	23,  // 106: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	24,  // 107: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	105, // 108: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
+	106, // 109: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
+	27,  // 110: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
+	107, // 111: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
+	108, // 112: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	109, // 113: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	71,  // 114: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	110, // 115: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	111, // 116: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	112, // 117: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	90,  // 118: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	113, // 119: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	114, // 120: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
+	71,  // 121: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
+	115, // 122: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
+	116, // 123: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
+	112, // 124: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	117, // 125: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	21,  // 126: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	117, // 127: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	118, // 128: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	116, // 129: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
+	119, // 130: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	117, // 131: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	37,  // 132: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	90,  // 133: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	120, // 134: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	71,  // 135: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	71,  // 136: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	108, // 137: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	121, // 138: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	86,  // 139: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	122, // 140: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	123, // 141: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	124, // 142: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	125, // 143: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	126, // 144: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	127, // 145: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	128, // 146: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
+	92,  // 147: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	90,  // 148: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	129, // 149: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	130, // 150: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	131, // 151: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	52,  // 152: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	51,  // 153: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	86,  // 154: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	132, // 155: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	133, // 156: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	71,  // 157: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	129, // 158: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	134, // 159: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	90,  // 160: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	135, // 161: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	136, // 162: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	137, // 163: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	90,  // 164: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	138, // 165: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	139, // 166: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	140, // 167: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	141, // 168: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	142, // 169: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	143, // 170: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	144, // 171: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	136, // 172: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	145, // 173: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	146, // 174: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	147, // 175: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	148, // 176: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	149, // 177: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	150, // 178: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	151, // 179: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	152, // 180: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	153, // 181: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	154, // 182: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	155, // 183: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	156, // 184: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	157, // 185: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	158, // 186: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	159, // 187: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	160, // 188: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	56,  // 189: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	161, // 190: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	162, // 191: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
+	72,  // 192: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 193: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	71,  // 194: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	71,  // 195: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	90,  // 196: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	92,  // 197: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	90,  // 198: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	71,  // 199: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	90,  // 200: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	71,  // 201: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	7,   // 202: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	9,   // 203: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	38,  // 204: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	68,  // 205: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	64,  // 206: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	163, // 207: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	164, // 208: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	165, // 209: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	166, // 210: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	131, // 211: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	63,  // 212: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	62,  // 213: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	69,  // 214: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	67,  // 215: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	66,  // 216: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	61,  // 217: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	90,  // 218: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	108, // 219: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	90,  // 220: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	90,  // 221: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	222, // [222:222] is the sub-list for method output_type
+	222, // [222:222] is the sub-list for method input_type
+	222, // [222:222] is the sub-list for extension type_name
+	222, // [222:222] is the sub-list for extension extendee
+	0,   // [0:222] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -7924,6 +8225,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Command_ObserveAttempt)(nil),
 		(*Command_RecordGroups)(nil),
 		(*Command_ReviewAttempt)(nil),
+		(*Command_ReviewRepair)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[12].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[14].OneofWrappers = []any{}
@@ -7936,21 +8238,25 @@ func file_muster_log_v1_log_proto_init() {
 		(*TaskReport_Progressed)(nil),
 		(*TaskReport_ImageResolved)(nil),
 		(*TaskReport_InfrastructureFault)(nil),
+		(*TaskReport_HangInspected)(nil),
+		(*TaskReport_BadOutput)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[23].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[27].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[30].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[42].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[24].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[29].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[32].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[44].OneofWrappers = []any{
 		(*AdministerNodes_Remove)(nil),
 		(*AdministerNodes_Reboot)(nil),
 		(*AdministerNodes_CancelReboot)(nil),
 		(*AdministerNodes_AcceptHardware)(nil),
+		(*AdministerNodes_RecordRepair)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[56].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[58].OneofWrappers = []any{
 		(*ChangeJoinToken_Create)(nil),
 		(*ChangeJoinToken_Revoke)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[59].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[61].OneofWrappers = []any{
 		(*Entry_Account)(nil),
 		(*Entry_User)(nil),
 		(*Entry_Qos)(nil),
@@ -7977,8 +8283,9 @@ func file_muster_log_v1_log_proto_init() {
 		(*Entry_PoolStatus)(nil),
 		(*Entry_UserGroups)(nil),
 		(*Entry_ReservationUsage)(nil),
+		(*Entry_Incident)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[63].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[65].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Job)(nil),
@@ -7999,7 +8306,7 @@ func file_muster_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_log_proto_rawDesc), len(file_muster_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   69,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

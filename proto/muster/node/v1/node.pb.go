@@ -1109,7 +1109,9 @@ type SyncRequest struct {
 	// Jobs that have a local directory here but no attempt (feature level 9).
 	LocalDirJobs []uint32 `protobuf:"varint,19,rep,packed,name=local_dir_jobs,json=localDirJobs,proto3" json:"local_dir_jobs,omitempty"`
 	// The running attempts that report compute times or have idle GPUs; from feature level 9.
-	Activities    []*Activity `protobuf:"bytes,20,rep,name=activities,proto3" json:"activities,omitempty"`
+	Activities []*Activity `protobuf:"bytes,20,rep,name=activities,proto3" json:"activities,omitempty"`
+	// How the phase of SyncResponse.repair has ended; unset while it goes on.
+	Repair        *v1.RepairResult `protobuf:"bytes,21,opt,name=repair,proto3" json:"repair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1308,6 +1310,13 @@ func (x *SyncRequest) GetLocalDirJobs() []uint32 {
 func (x *SyncRequest) GetActivities() []*Activity {
 	if x != nil {
 		return x.Activities
+	}
+	return nil
+}
+
+func (x *SyncRequest) GetRepair() *v1.RepairResult {
+	if x != nil {
+		return x.Repair
 	}
 	return nil
 }
@@ -1732,6 +1741,10 @@ type DesiredAttempt struct {
 	LastChange *v1.NodeChange `protobuf:"bytes,41,opt,name=last_change,json=lastChange,proto3" json:"last_change,omitempty"`
 	// A diagnosis waits for evidence: the node runs its failure checks and reads its GPUs before it confirms cleanup (feature level 10).
 	WantsEvidence bool `protobuf:"varint,42,opt,name=wants_evidence,json=wantsEvidence,proto3" json:"wants_evidence,omitempty"`
+	// With wants_evidence: the node also runs its ON_REPEATED_FAILURE checks.
+	WantsThoroughEvidence bool `protobuf:"varint,43,opt,name=wants_thorough_evidence,json=wantsThoroughEvidence,proto3" json:"wants_thorough_evidence,omitempty"`
+	// HangReport.number of a hang that the node is to inspect; 0 if there is none (feature level 10).
+	InspectsHang  uint32 `protobuf:"varint,44,opt,name=inspects_hang,json=inspectsHang,proto3" json:"inspects_hang,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2067,6 +2080,20 @@ func (x *DesiredAttempt) GetWantsEvidence() bool {
 	return false
 }
 
+func (x *DesiredAttempt) GetWantsThoroughEvidence() bool {
+	if x != nil {
+		return x.WantsThoroughEvidence
+	}
+	return false
+}
+
+func (x *DesiredAttempt) GetInspectsHang() uint32 {
+	if x != nil {
+		return x.InspectsHang
+	}
+	return 0
+}
+
 // DesiredRetention is what an attempt's first node is told about retention.
 type DesiredRetention struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2173,7 +2200,9 @@ type SyncResponse struct {
 	// The state's time, while it is ahead of controller_time because the clocks were set back.
 	StateTime *timestamppb.Timestamp `protobuf:"bytes,19,opt,name=state_time,json=stateTime,proto3" json:"state_time,omitempty"`
 	// Those of SyncRequest.local_dir_jobs that have released the node.
-	ReleasedJobs  []uint32 `protobuf:"varint,20,rep,packed,name=released_jobs,json=releasedJobs,proto3" json:"released_jobs,omitempty"`
+	ReleasedJobs []uint32 `protobuf:"varint,20,rep,packed,name=released_jobs,json=releasedJobs,proto3" json:"released_jobs,omitempty"`
+	// The node's repair, while the agent is to act or to test (feature level 10).
+	Repair        *v1.NodeRepair `protobuf:"bytes,21,opt,name=repair,proto3" json:"repair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2365,6 +2394,13 @@ func (x *SyncResponse) GetStateTime() *timestamppb.Timestamp {
 func (x *SyncResponse) GetReleasedJobs() []uint32 {
 	if x != nil {
 		return x.ReleasedJobs
+	}
+	return nil
+}
+
+func (x *SyncResponse) GetRepair() *v1.NodeRepair {
+	if x != nil {
+		return x.Repair
 	}
 	return nil
 }
@@ -4146,7 +4182,7 @@ var File_muster_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x19muster/node/v1/node.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x17muster/api/v1/job.proto\x1a\x17muster/log/v1/log.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x1cmuster/node/v1/witness.proto\"\xc6\x02\n" +
+	"\x19muster/node/v1/node.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x17muster/api/v1/job.proto\x1a\x1amuster/api/v1/repair.proto\x1a\x17muster/log/v1/log.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x1cmuster/node/v1/witness.proto\"\xc6\x02\n" +
 	"\vJoinRequest\x12+\n" +
 	"\x04spec\x18\x01 \x01(\v2\x17.muster.api.v1.NodeSpecR\x04spec\x123\n" +
 	"\binstance\x18\x02 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x12$\n" +
@@ -4216,7 +4252,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x05peers\x18\x04 \x03(\v2\x14.muster.node.v1.PeerR\x05peers\"8\n" +
 	"\x04Peer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\taddresses\x18\x02 \x03(\tR\taddresses\"\xef\a\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\"\xa4\b\n" +
 	"\vSyncRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x123\n" +
 	"\binstance\x18\x02 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x12\x14\n" +
@@ -4249,7 +4285,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x0elocal_dir_jobs\x18\x13 \x03(\rR\flocalDirJobs\x128\n" +
 	"\n" +
 	"activities\x18\x14 \x03(\v2\x18.muster.node.v1.ActivityR\n" +
-	"activities\"\x88\x01\n" +
+	"activities\x123\n" +
+	"\x06repair\x18\x15 \x01(\v2\x1b.muster.api.v1.RepairResultR\x06repair\"\x88\x01\n" +
 	"\bActivity\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
@@ -4275,7 +4312,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tnode_list\x18\x01 \x01(\tR\bnodeList\x12\"\n" +
 	"\rcpus_per_node\x18\x02 \x01(\tR\vcpusPerNode\x12$\n" +
 	"\x0etasks_per_node\x18\x03 \x01(\tR\ftasksPerNode\x12\x1b\n" +
-	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\xa6\x0f\n" +
+	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\x83\x10\n" +
 	"\x0eDesiredAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12-\n" +
@@ -4330,10 +4367,12 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\fvacant_slots\x18( \x03(\rR\vvacantSlots\x12:\n" +
 	"\vlast_change\x18) \x01(\v2\x19.muster.api.v1.NodeChangeR\n" +
 	"lastChange\x12%\n" +
-	"\x0ewants_evidence\x18* \x01(\bR\rwantsEvidence\"y\n" +
+	"\x0ewants_evidence\x18* \x01(\bR\rwantsEvidence\x126\n" +
+	"\x17wants_thorough_evidence\x18+ \x01(\bR\x15wantsThoroughEvidence\x12#\n" +
+	"\rinspects_hang\x18, \x01(\rR\finspectsHang\"y\n" +
 	"\x10DesiredRetention\x125\n" +
 	"\bprunable\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\bprunable\x12.\n" +
-	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\xb4\b\n" +
+	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\xe7\b\n" +
 	"\fSyncResponse\x123\n" +
 	"\brevision\x18\x01 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x1c\n" +
 	"\tunchanged\x18\x02 \x01(\bR\tunchanged\x128\n" +
@@ -4361,7 +4400,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\arest_ms\x18\x12 \x01(\rR\x06restMs\x129\n" +
 	"\n" +
 	"state_time\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\tstateTime\x12#\n" +
-	"\rreleased_jobs\x18\x14 \x03(\rR\freleasedJobs\"\xae\x02\n" +
+	"\rreleased_jobs\x18\x14 \x03(\rR\freleasedJobs\x121\n" +
+	"\x06repair\x18\x15 \x01(\v2\x19.muster.api.v1.NodeRepairR\x06repair\"\xae\x02\n" +
 	"\x11ReadOutputRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
@@ -4607,139 +4647,143 @@ var file_muster_node_v1_node_proto_goTypes = []any{
 	(*v11.Inventory)(nil),          // 57: muster.log.v1.Inventory
 	(*v1.NodeLoad)(nil),            // 58: muster.api.v1.NodeLoad
 	(*WitnessReport)(nil),          // 59: muster.node.v1.WitnessReport
-	(*v1.Step)(nil),                // 60: muster.api.v1.Step
-	(*v1.Job)(nil),                 // 61: muster.api.v1.Job
-	(*v1.SignalOrder)(nil),         // 62: muster.api.v1.SignalOrder
-	(*v1.GresShare)(nil),           // 63: muster.api.v1.GresShare
-	(*v1.Checkpoint)(nil),          // 64: muster.api.v1.Checkpoint
-	(*v1.Notice)(nil),              // 65: muster.api.v1.Notice
-	(v1.FailureClass)(0),           // 66: muster.api.v1.FailureClass
-	(*v1.Progress)(nil),            // 67: muster.api.v1.Progress
-	(*v1.Suspension)(nil),          // 68: muster.api.v1.Suspension
-	(*v1.NodeChange)(nil),          // 69: muster.api.v1.NodeChange
-	(*timestamppb.Timestamp)(nil),  // 70: google.protobuf.Timestamp
-	(*v1.HostAccess)(nil),          // 71: muster.api.v1.HostAccess
-	(*v11.Restore)(nil),            // 72: muster.log.v1.Restore
-	(*WitnessList)(nil),            // 73: muster.node.v1.WitnessList
-	(*v1.TaskExit)(nil),            // 74: muster.api.v1.TaskExit
-	(v1.CredentialOrigin)(0),       // 75: muster.api.v1.CredentialOrigin
+	(*v1.RepairResult)(nil),        // 60: muster.api.v1.RepairResult
+	(*v1.Step)(nil),                // 61: muster.api.v1.Step
+	(*v1.Job)(nil),                 // 62: muster.api.v1.Job
+	(*v1.SignalOrder)(nil),         // 63: muster.api.v1.SignalOrder
+	(*v1.GresShare)(nil),           // 64: muster.api.v1.GresShare
+	(*v1.Checkpoint)(nil),          // 65: muster.api.v1.Checkpoint
+	(*v1.Notice)(nil),              // 66: muster.api.v1.Notice
+	(v1.FailureClass)(0),           // 67: muster.api.v1.FailureClass
+	(*v1.Progress)(nil),            // 68: muster.api.v1.Progress
+	(*v1.Suspension)(nil),          // 69: muster.api.v1.Suspension
+	(*v1.NodeChange)(nil),          // 70: muster.api.v1.NodeChange
+	(*timestamppb.Timestamp)(nil),  // 71: google.protobuf.Timestamp
+	(*v1.HostAccess)(nil),          // 72: muster.api.v1.HostAccess
+	(*v11.Restore)(nil),            // 73: muster.log.v1.Restore
+	(*WitnessList)(nil),            // 74: muster.node.v1.WitnessList
+	(*v1.NodeRepair)(nil),          // 75: muster.api.v1.NodeRepair
+	(*v1.TaskExit)(nil),            // 76: muster.api.v1.TaskExit
+	(v1.CredentialOrigin)(0),       // 77: muster.api.v1.CredentialOrigin
 }
 var file_muster_node_v1_node_proto_depIdxs = []int32{
-	45, // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
-	46, // 1: muster.node.v1.JoinRequest.instance:type_name -> muster.api.v1.Instance
-	47, // 2: muster.node.v1.JoinRequest.position:type_name -> muster.log.v1.Position
-	4,  // 3: muster.node.v1.JoinRequest.reboot_failure:type_name -> muster.node.v1.RebootFailure
-	48, // 4: muster.node.v1.JoinResponse.settings:type_name -> muster.api.v1.Settings
-	49, // 5: muster.node.v1.JoinResponse.revision:type_name -> muster.api.v1.Revision
-	50, // 6: muster.node.v1.JoinResponse.members:type_name -> muster.api.v1.Member
-	47, // 7: muster.node.v1.JoinResponse.position:type_name -> muster.log.v1.Position
-	0,  // 8: muster.node.v1.ActualStep.state:type_name -> muster.node.v1.WorkState
-	7,  // 9: muster.node.v1.ActualStep.failure:type_name -> muster.node.v1.StepFailure
-	51, // 10: muster.node.v1.ActualAttempt.fence:type_name -> muster.api.v1.Fence
-	0,  // 11: muster.node.v1.ActualAttempt.state:type_name -> muster.node.v1.WorkState
-	6,  // 12: muster.node.v1.ActualAttempt.steps:type_name -> muster.node.v1.ActualStep
-	52, // 13: muster.node.v1.ActualAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	53, // 14: muster.node.v1.ActualAttempt.storage:type_name -> muster.api.v1.JobStorage
-	54, // 15: muster.node.v1.ActualAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	51, // 16: muster.node.v1.PeerQuestion.fence:type_name -> muster.api.v1.Fence
-	51, // 17: muster.node.v1.PeerFinding.fence:type_name -> muster.api.v1.Fence
-	12, // 18: muster.node.v1.PeerBook.peers:type_name -> muster.node.v1.Peer
-	46, // 19: muster.node.v1.SyncRequest.instance:type_name -> muster.api.v1.Instance
-	49, // 20: muster.node.v1.SyncRequest.seen:type_name -> muster.api.v1.Revision
-	49, // 21: muster.node.v1.SyncRequest.holds:type_name -> muster.api.v1.Revision
-	8,  // 22: muster.node.v1.SyncRequest.actual:type_name -> muster.node.v1.ActualAttempt
-	55, // 23: muster.node.v1.SyncRequest.reports:type_name -> muster.log.v1.TaskReport
-	56, // 24: muster.node.v1.SyncRequest.conditions:type_name -> muster.api.v1.Condition
-	10, // 25: muster.node.v1.SyncRequest.findings:type_name -> muster.node.v1.PeerFinding
-	47, // 26: muster.node.v1.SyncRequest.position:type_name -> muster.log.v1.Position
-	57, // 27: muster.node.v1.SyncRequest.inventory:type_name -> muster.log.v1.Inventory
-	58, // 28: muster.node.v1.SyncRequest.load:type_name -> muster.api.v1.NodeLoad
-	59, // 29: muster.node.v1.SyncRequest.witnesses:type_name -> muster.node.v1.WitnessReport
-	14, // 30: muster.node.v1.SyncRequest.activities:type_name -> muster.node.v1.Activity
-	60, // 31: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
-	0,  // 32: muster.node.v1.DesiredStep.want:type_name -> muster.node.v1.WorkState
-	61, // 33: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
-	51, // 34: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
-	0,  // 35: muster.node.v1.DesiredAttempt.want:type_name -> muster.node.v1.WorkState
-	16, // 36: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
-	62, // 37: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
-	63, // 38: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
-	64, // 39: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
-	54, // 40: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
-	65, // 41: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
-	66, // 42: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
-	64, // 43: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
-	67, // 44: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
-	17, // 45: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
-	68, // 46: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
-	66, // 47: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
-	19, // 48: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
-	49, // 49: muster.node.v1.DesiredAttempt.publications:type_name -> muster.api.v1.Revision
-	64, // 50: muster.node.v1.DesiredAttempt.committed:type_name -> muster.api.v1.Checkpoint
-	12, // 51: muster.node.v1.DesiredAttempt.watched_peers:type_name -> muster.node.v1.Peer
-	54, // 52: muster.node.v1.DesiredAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	69, // 53: muster.node.v1.DesiredAttempt.last_change:type_name -> muster.api.v1.NodeChange
-	64, // 54: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
-	49, // 55: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
-	18, // 56: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
-	15, // 57: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
-	50, // 58: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
-	48, // 59: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
-	70, // 60: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
-	9,  // 61: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
-	11, // 62: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
-	47, // 63: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
-	71, // 64: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
-	72, // 65: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
-	73, // 66: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
-	70, // 67: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
-	1,  // 68: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	22, // 69: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,  // 70: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,  // 71: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	74, // 72: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	74, // 73: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	8,  // 74: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	46, // 75: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	70, // 76: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	33, // 77: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	65, // 78: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	70, // 79: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	70, // 80: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	70, // 81: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,  // 82: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	75, // 83: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
-	13, // 84: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	20, // 85: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	3,  // 86: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	13, // 87: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	43, // 88: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	35, // 89: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	37, // 90: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	21, // 91: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	24, // 92: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	26, // 93: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	28, // 94: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	30, // 95: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	32, // 96: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	39, // 97: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	5,  // 98: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	20, // 99: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	44, // 100: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	36, // 101: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	38, // 102: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	23, // 103: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	25, // 104: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	27, // 105: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	29, // 106: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	31, // 107: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	34, // 108: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	40, // 109: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	98, // [98:110] is the sub-list for method output_type
-	86, // [86:98] is the sub-list for method input_type
-	86, // [86:86] is the sub-list for extension type_name
-	86, // [86:86] is the sub-list for extension extendee
-	0,  // [0:86] is the sub-list for field type_name
+	45,  // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
+	46,  // 1: muster.node.v1.JoinRequest.instance:type_name -> muster.api.v1.Instance
+	47,  // 2: muster.node.v1.JoinRequest.position:type_name -> muster.log.v1.Position
+	4,   // 3: muster.node.v1.JoinRequest.reboot_failure:type_name -> muster.node.v1.RebootFailure
+	48,  // 4: muster.node.v1.JoinResponse.settings:type_name -> muster.api.v1.Settings
+	49,  // 5: muster.node.v1.JoinResponse.revision:type_name -> muster.api.v1.Revision
+	50,  // 6: muster.node.v1.JoinResponse.members:type_name -> muster.api.v1.Member
+	47,  // 7: muster.node.v1.JoinResponse.position:type_name -> muster.log.v1.Position
+	0,   // 8: muster.node.v1.ActualStep.state:type_name -> muster.node.v1.WorkState
+	7,   // 9: muster.node.v1.ActualStep.failure:type_name -> muster.node.v1.StepFailure
+	51,  // 10: muster.node.v1.ActualAttempt.fence:type_name -> muster.api.v1.Fence
+	0,   // 11: muster.node.v1.ActualAttempt.state:type_name -> muster.node.v1.WorkState
+	6,   // 12: muster.node.v1.ActualAttempt.steps:type_name -> muster.node.v1.ActualStep
+	52,  // 13: muster.node.v1.ActualAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	53,  // 14: muster.node.v1.ActualAttempt.storage:type_name -> muster.api.v1.JobStorage
+	54,  // 15: muster.node.v1.ActualAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	51,  // 16: muster.node.v1.PeerQuestion.fence:type_name -> muster.api.v1.Fence
+	51,  // 17: muster.node.v1.PeerFinding.fence:type_name -> muster.api.v1.Fence
+	12,  // 18: muster.node.v1.PeerBook.peers:type_name -> muster.node.v1.Peer
+	46,  // 19: muster.node.v1.SyncRequest.instance:type_name -> muster.api.v1.Instance
+	49,  // 20: muster.node.v1.SyncRequest.seen:type_name -> muster.api.v1.Revision
+	49,  // 21: muster.node.v1.SyncRequest.holds:type_name -> muster.api.v1.Revision
+	8,   // 22: muster.node.v1.SyncRequest.actual:type_name -> muster.node.v1.ActualAttempt
+	55,  // 23: muster.node.v1.SyncRequest.reports:type_name -> muster.log.v1.TaskReport
+	56,  // 24: muster.node.v1.SyncRequest.conditions:type_name -> muster.api.v1.Condition
+	10,  // 25: muster.node.v1.SyncRequest.findings:type_name -> muster.node.v1.PeerFinding
+	47,  // 26: muster.node.v1.SyncRequest.position:type_name -> muster.log.v1.Position
+	57,  // 27: muster.node.v1.SyncRequest.inventory:type_name -> muster.log.v1.Inventory
+	58,  // 28: muster.node.v1.SyncRequest.load:type_name -> muster.api.v1.NodeLoad
+	59,  // 29: muster.node.v1.SyncRequest.witnesses:type_name -> muster.node.v1.WitnessReport
+	14,  // 30: muster.node.v1.SyncRequest.activities:type_name -> muster.node.v1.Activity
+	60,  // 31: muster.node.v1.SyncRequest.repair:type_name -> muster.api.v1.RepairResult
+	61,  // 32: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
+	0,   // 33: muster.node.v1.DesiredStep.want:type_name -> muster.node.v1.WorkState
+	62,  // 34: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
+	51,  // 35: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
+	0,   // 36: muster.node.v1.DesiredAttempt.want:type_name -> muster.node.v1.WorkState
+	16,  // 37: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
+	63,  // 38: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
+	64,  // 39: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
+	65,  // 40: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
+	54,  // 41: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
+	66,  // 42: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
+	67,  // 43: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
+	65,  // 44: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
+	68,  // 45: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
+	17,  // 46: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
+	69,  // 47: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
+	67,  // 48: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
+	19,  // 49: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
+	49,  // 50: muster.node.v1.DesiredAttempt.publications:type_name -> muster.api.v1.Revision
+	65,  // 51: muster.node.v1.DesiredAttempt.committed:type_name -> muster.api.v1.Checkpoint
+	12,  // 52: muster.node.v1.DesiredAttempt.watched_peers:type_name -> muster.node.v1.Peer
+	54,  // 53: muster.node.v1.DesiredAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	70,  // 54: muster.node.v1.DesiredAttempt.last_change:type_name -> muster.api.v1.NodeChange
+	65,  // 55: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
+	49,  // 56: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
+	18,  // 57: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
+	15,  // 58: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
+	50,  // 59: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
+	48,  // 60: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
+	71,  // 61: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
+	9,   // 62: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
+	11,  // 63: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
+	47,  // 64: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
+	72,  // 65: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
+	73,  // 66: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
+	74,  // 67: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
+	71,  // 68: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
+	75,  // 69: muster.node.v1.SyncResponse.repair:type_name -> muster.api.v1.NodeRepair
+	1,   // 70: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	22,  // 71: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,   // 72: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,   // 73: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	76,  // 74: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	76,  // 75: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	8,   // 76: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	46,  // 77: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	71,  // 78: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	33,  // 79: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	66,  // 80: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	71,  // 81: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	71,  // 82: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	71,  // 83: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,   // 84: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	77,  // 85: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
+	13,  // 86: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	20,  // 87: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	3,   // 88: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	13,  // 89: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	43,  // 90: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	35,  // 91: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	37,  // 92: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	21,  // 93: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	24,  // 94: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	26,  // 95: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	28,  // 96: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	30,  // 97: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	32,  // 98: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	39,  // 99: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	5,   // 100: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	20,  // 101: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	44,  // 102: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	36,  // 103: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	38,  // 104: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	23,  // 105: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	25,  // 106: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	27,  // 107: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	29,  // 108: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	31,  // 109: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	34,  // 110: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	40,  // 111: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	100, // [100:112] is the sub-list for method output_type
+	88,  // [88:100] is the sub-list for method input_type
+	88,  // [88:88] is the sub-list for extension type_name
+	88,  // [88:88] is the sub-list for extension extendee
+	0,   // [0:88] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }

@@ -53,7 +53,9 @@ type AttemptRecord struct {
 	// The newest publication of outputs in each incarnation, according to all orders so far.
 	Publications []*v1.Revision `protobuf:"bytes,11,rep,name=publications,proto3" json:"publications,omitempty"`
 	// The committed checkpoint with the highest revision that an order has named.
-	Committed     *v1.Checkpoint `protobuf:"bytes,12,opt,name=committed,proto3" json:"committed,omitempty"`
+	Committed *v1.Checkpoint `protobuf:"bytes,12,opt,name=committed,proto3" json:"committed,omitempty"`
+	// How it has used its GPUs so far. Only written from feature level 10.
+	GpuUsage      *v1.GpuUsage `protobuf:"bytes,13,opt,name=gpu_usage,json=gpuUsage,proto3" json:"gpu_usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -168,6 +170,13 @@ func (x *AttemptRecord) GetPublications() []*v1.Revision {
 func (x *AttemptRecord) GetCommitted() *v1.Checkpoint {
 	if x != nil {
 		return x.Committed
+	}
+	return nil
+}
+
+func (x *AttemptRecord) GetGpuUsage() *v1.GpuUsage {
+	if x != nil {
+		return x.GpuUsage
 	}
 	return nil
 }
@@ -955,7 +964,7 @@ var File_muster_node_v1_record_proto protoreflect.FileDescriptor
 
 const file_muster_node_v1_record_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/node/v1/record.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\x1a\x19muster/node/v1/node.proto\x1a\x1cmuster/node/v1/witness.proto\"\x8f\x04\n" +
+	"\x1bmuster/node/v1/record.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\x1a\x19muster/node/v1/node.proto\x1a\x1cmuster/node/v1/witness.proto\"\xc5\x04\n" +
 	"\rAttemptRecord\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12\x17\n" +
@@ -970,7 +979,8 @@ const file_muster_node_v1_record_proto_rawDesc = "" +
 	"\x0eleft_on_notice\x18\n" +
 	" \x01(\bR\fleftOnNotice\x12;\n" +
 	"\fpublications\x18\v \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\x127\n" +
-	"\tcommitted\x18\f \x01(\v2\x19.muster.api.v1.CheckpointR\tcommitted\"\xe7\x02\n" +
+	"\tcommitted\x18\f \x01(\v2\x19.muster.api.v1.CheckpointR\tcommitted\x124\n" +
+	"\tgpu_usage\x18\r \x01(\v2\x17.muster.api.v1.GpuUsageR\bgpuUsage\"\xe7\x02\n" +
 	"\n" +
 	"StepRecord\x124\n" +
 	"\x05order\x18\x01 \x01(\v2\x1e.muster.node.v1.DesiredAttemptR\x05order\x12/\n" +
@@ -1068,12 +1078,13 @@ var file_muster_node_v1_record_proto_goTypes = []any{
 	(*v1.JobOwner)(nil),           // 13: muster.api.v1.JobOwner
 	(*v1.Revision)(nil),           // 14: muster.api.v1.Revision
 	(*v1.Checkpoint)(nil),         // 15: muster.api.v1.Checkpoint
-	(*DesiredAttempt)(nil),        // 16: muster.node.v1.DesiredAttempt
-	(v1.CheckpointVerdict)(0),     // 17: muster.api.v1.CheckpointVerdict
-	(*PeerBook)(nil),              // 18: muster.node.v1.PeerBook
-	(*WitnessList)(nil),           // 19: muster.node.v1.WitnessList
-	(*v1.NodeSpec)(nil),           // 20: muster.api.v1.NodeSpec
-	(*v1.Condition)(nil),          // 21: muster.api.v1.Condition
+	(*v1.GpuUsage)(nil),           // 16: muster.api.v1.GpuUsage
+	(*DesiredAttempt)(nil),        // 17: muster.node.v1.DesiredAttempt
+	(v1.CheckpointVerdict)(0),     // 18: muster.api.v1.CheckpointVerdict
+	(*PeerBook)(nil),              // 19: muster.node.v1.PeerBook
+	(*WitnessList)(nil),           // 20: muster.node.v1.WitnessList
+	(*v1.NodeSpec)(nil),           // 21: muster.api.v1.NodeSpec
+	(*v1.Condition)(nil),          // 22: muster.api.v1.Condition
 }
 var file_muster_node_v1_record_proto_depIdxs = []int32{
 	11, // 0: muster.node.v1.AttemptRecord.fence:type_name -> muster.api.v1.Fence
@@ -1082,21 +1093,22 @@ var file_muster_node_v1_record_proto_depIdxs = []int32{
 	7,  // 3: muster.node.v1.AttemptRecord.progress:type_name -> muster.node.v1.ProgressRecord
 	14, // 4: muster.node.v1.AttemptRecord.publications:type_name -> muster.api.v1.Revision
 	15, // 5: muster.node.v1.AttemptRecord.committed:type_name -> muster.api.v1.Checkpoint
-	16, // 6: muster.node.v1.StepRecord.order:type_name -> muster.node.v1.DesiredAttempt
-	4,  // 7: muster.node.v1.StepRecord.files:type_name -> muster.node.v1.TaskFiles
-	3,  // 8: muster.node.v1.StepRecord.stuck:type_name -> muster.node.v1.StuckProcess
-	2,  // 9: muster.node.v1.StepRecord.user:type_name -> muster.node.v1.UserRecord
-	6,  // 10: muster.node.v1.LedgerRecord.known:type_name -> muster.node.v1.KnownCheckpoint
-	17, // 11: muster.node.v1.KnownCheckpoint.verdict:type_name -> muster.api.v1.CheckpointVerdict
-	18, // 12: muster.node.v1.WitnessRecord.book:type_name -> muster.node.v1.PeerBook
-	19, // 13: muster.node.v1.WitnessRecord.witnesses:type_name -> muster.node.v1.WitnessList
-	20, // 14: muster.node.v1.KeeperRecord.spec:type_name -> muster.api.v1.NodeSpec
-	21, // 15: muster.node.v1.KeeperRecord.conditions:type_name -> muster.api.v1.Condition
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	16, // 6: muster.node.v1.AttemptRecord.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	17, // 7: muster.node.v1.StepRecord.order:type_name -> muster.node.v1.DesiredAttempt
+	4,  // 8: muster.node.v1.StepRecord.files:type_name -> muster.node.v1.TaskFiles
+	3,  // 9: muster.node.v1.StepRecord.stuck:type_name -> muster.node.v1.StuckProcess
+	2,  // 10: muster.node.v1.StepRecord.user:type_name -> muster.node.v1.UserRecord
+	6,  // 11: muster.node.v1.LedgerRecord.known:type_name -> muster.node.v1.KnownCheckpoint
+	18, // 12: muster.node.v1.KnownCheckpoint.verdict:type_name -> muster.api.v1.CheckpointVerdict
+	19, // 13: muster.node.v1.WitnessRecord.book:type_name -> muster.node.v1.PeerBook
+	20, // 14: muster.node.v1.WitnessRecord.witnesses:type_name -> muster.node.v1.WitnessList
+	21, // 15: muster.node.v1.KeeperRecord.spec:type_name -> muster.api.v1.NodeSpec
+	22, // 16: muster.node.v1.KeeperRecord.conditions:type_name -> muster.api.v1.Condition
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_record_proto_init() }

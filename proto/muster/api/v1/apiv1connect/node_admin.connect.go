@@ -15,6 +15,8 @@ import (
 const (
 	// NodeAdminServiceName is the fully-qualified name of the NodeAdminService service.
 	NodeAdminServiceName = "muster.api.v1.NodeAdminService"
+	// RepairServiceName is the fully-qualified name of the RepairService service.
+	RepairServiceName = "muster.api.v1.RepairService"
 )
 
 // These constants are the procedure names of the RPCs defined in this package. They're exposed at
@@ -37,6 +39,8 @@ const (
 	// NodeAdminServiceAcceptHardwareProcedure is the procedure name of the NodeAdminService's
 	// AcceptHardware RPC.
 	NodeAdminServiceAcceptHardwareProcedure = "/muster.api.v1.NodeAdminService/AcceptHardware"
+	// RepairServiceRecordRepairProcedure is the procedure name of the RepairService's RecordRepair RPC.
+	RepairServiceRecordRepairProcedure = "/muster.api.v1.RepairService/RecordRepair"
 )
 
 var (
@@ -215,6 +219,77 @@ func (h nodeAdminServiceHandler) acceptHardware(ctx context.Context, _ connect.S
 		return err
 	}
 	res, err := h.svc.AcceptHardware(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+var (
+	repairServiceRecordRepairSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_muster_api_v1_node_admin_proto.Services().ByName("RepairService").Methods().ByName("RecordRepair"),
+			Procedure:  RepairServiceRecordRepairProcedure,
+		}
+	})
+)
+
+// RepairServiceClient is a client for the muster.api.v1.RepairService service.
+type RepairServiceClient interface {
+	// RecordRepair forgets the nodes' failures and automatic repairs, and ends their drains. Operators only.
+	RecordRepair(context.Context, *v1.RecordRepairRequest) (*v1.RecordRepairResponse, error)
+}
+
+// NewRepairServiceClient constructs a client for the muster.api.v1.RepairService service. Multiple
+// service clients may share a single connect.Client.
+func NewRepairServiceClient(client *connect.Client) RepairServiceClient {
+	return &repairServiceClient{client: client}
+}
+
+// RepairServiceHandler is an implementation of the muster.api.v1.RepairService service.
+type RepairServiceHandler interface {
+	// RecordRepair forgets the nodes' failures and automatic repairs, and ends their drains. Operators only.
+	RecordRepair(context.Context, *v1.RecordRepairRequest) (*v1.RecordRepairResponse, error)
+}
+
+// RegisterRepairServiceHandler registers svc as the muster.api.v1.RepairService implementation on
+// server.
+func RegisterRepairServiceHandler(server *connect.Server, svc RepairServiceHandler) {
+	adapter := repairServiceHandler{svc: svc}
+	server.Register(
+		connect.Method{Spec: repairServiceRecordRepairSpec(), Handler: adapter.recordRepair},
+	)
+}
+
+// UnimplementedRepairServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedRepairServiceHandler struct{}
+
+func (UnimplementedRepairServiceHandler) RecordRepair(context.Context, *v1.RecordRepairRequest) (*v1.RecordRepairResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, "muster.api.v1.RepairService.RecordRepair is not implemented")
+}
+
+type repairServiceClient struct {
+	client *connect.Client
+}
+
+func (c *repairServiceClient) RecordRepair(ctx context.Context, req *v1.RecordRepairRequest) (*v1.RecordRepairResponse, error) {
+	var res v1.RecordRepairResponse
+	if err := c.client.CallUnary(ctx, repairServiceRecordRepairSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+type repairServiceHandler struct{ svc RepairServiceHandler }
+
+func (h repairServiceHandler) recordRepair(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.RecordRepairRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.RecordRepair(ctx, &req)
 	if err != nil {
 		return err
 	}
