@@ -229,7 +229,7 @@ func (m *Machine) avoidSuspect(job *apiv1.Job, d *apiv1.Diagnosis) {
 		return
 	}
 	m.changeNode(n, func(n *apiv1.Node) {
-		n.Faults = withFault(n.Faults, &apiv1.NodeFault{Time: m.now(), JobId: job.Id, Sentence: d.ActionMessage, Reported: true})
+		n.Faults = withFault(n.Faults, &apiv1.NodeFault{Time: m.now(), JobId: job.Id, Sentence: d.ActionMessage, Reported: true, Suspected: true})
 	})
 	m.changeJob(job, func(s *apiv1.JobStatus) {
 		avoided := slices.DeleteFunc(slices.Clone(s.AvoidedNodes), func(old *apiv1.AvoidedNode) bool { return old.Node == n.Spec.Name })
@@ -245,7 +245,7 @@ func (m *Machine) clearSuspects(job *apiv1.Job, count uint32) {
 	for _, suspect := range avoided[len(kept):] {
 		if n := m.s.NodeByName(suspect.Node); n != nil {
 			m.changeNode(n, func(n *apiv1.Node) {
-				n.Faults = slices.DeleteFunc(slices.Clone(n.Faults), func(f *apiv1.NodeFault) bool { return f.Reported && f.JobId == job.Id })
+				n.Faults = slices.DeleteFunc(slices.Clone(n.Faults), func(f *apiv1.NodeFault) bool { return f.Suspected && f.JobId == job.Id })
 			})
 		}
 	}

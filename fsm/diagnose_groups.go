@@ -20,6 +20,8 @@ const (
 	leastGroupHangS = 150
 	// autoGroupHangS stands in for the automatic timeout, because only agents know the pauses between training steps.
 	autoGroupHangS = 600
+	// autoGroupStartS is the same for the time before a group's first report, in which it loads and compiles.
+	autoGroupStartS = 1800
 )
 
 // noteGroupLoss tells the steps of a group why a node leaves them.
@@ -186,11 +188,25 @@ func (m *Machine) noteGroupProgress(a *apiv1.Attempt, node uint32, trainingStep 
 	// The comparison is with this group's previous report. After an outage or a suspension, the others' reports may be just behind this one.
 	limitS := int64(max(cmp.Or(hang.TimeoutS, max(hang.LeastTimeoutS, autoGroupHangS)), leastGroupHangS))
 	for _, other := range steps {
-		if before == nil || other.Progress == nil || before.LastTime.Seconds-other.Progress.LastTime.Seconds <= limitS {
+		since, patienceS := other.Progress.GetLastTime(), limitS
+		if since == nil {
+			since, patienceS = other.StartTime, int64(max(cmp.Or(hang.TimeoutS, autoGroupStartS), leastGroupHangS))
+		}
+		if before == nil || before.LastTime.Seconds-since.GetSeconds() <= patienceS || other.Progress == nil && !m.reportsByGroup(next) {
 			continue
 		}
 		message := fmt.Sprintf("group %d showed no progress for %d s while group %d went on",
-			other.Spec.Group.Index, m.now().Seconds-other.Progress.LastTime.Seconds, next.Spec.Group.Index)
+			other.Spec.Group.Index, m.now().Seconds-since.GetSeconds(), next.Spec.Group.Index)
 		m.storeGroupDiagnosis(m.orderStepEnd(other, apiv1.StepState_STEP_STATE_FAILED, message), &apiv1.Diagnosis{Symptom: classHang})
 	}
+}
+
+// reportsByGroup reports whether another group than a step's has shown progress. Otherwise one rank may be speaking for the whole job.
+func (m *Machine) reportsByGroup(step *apiv1.Step) bool {
+	for other := range m.s.AttemptSteps(step.JobId, step.Attempt) {
+		if other.Progress != nil && other.Spec.GetGroup().GetIndex() != step.Spec.Group.Index {
+			return true
+		}
+	}
+	return false
 }

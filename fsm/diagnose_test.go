@@ -167,3 +167,36 @@ func TestAHungGroupIsEndedAloneAndRestarts(t *testing.T) {
 		t.Errorf("the diagnosis is %s", text(d))
 	}
 }
+
+func TestAGroupThatNeverReportsHangsOnlyIfGroupsReportForThemselves(t *testing.T) {
+	for _, reporting := range []uint32{1, 2} {
+		r := newRig(t)
+		r.boot()
+		for _, name := range []string{"n1", "n2", "n3"} {
+			r.join(name, 8, 4)
+		}
+		spec := batchSpec()
+		spec.Resources, spec.Recovery = &apiv1.ResourceRequest{NodesMin: 3}, &apiv1.RecoveryPolicy{GroupSize: 1, AutoResume: new(true)}
+		g := groupRig{rig: r, job: r.submit(alice, spec)}
+		g.fence = r.start(g.job, r.placement(0xff, 0xf, 1, 2, 3))
+		for group := range uint32(3) {
+			g.startStep(g.createStep(group).StepId)
+		}
+		isSuspected := func() bool { return r.m.s.Step(g.job, 1, 2).Ending }
+		for minute := range 33 {
+			if isSuspected() && minute <= 30 {
+				t.Fatalf("the group was ended after %d minutes", minute)
+			}
+			for node := range reporting {
+				n := r.m.s.Node(node + 1)
+				r.must(agentOf(n.Spec.Name), &logv1.ReportTasks{Node: n.Number, Epoch: n.Epoch, Instance: n.Instance, Reports: []*logv1.TaskReport{
+					{JobId: g.job, Fence: g.fence, Event: &logv1.TaskReport_Progressed{Progressed: &logv1.Progressed{Step: uint64(r.ms)}}},
+				}})
+			}
+			r.ms += 60_000
+		}
+		if isSuspected() != (reporting == 2) {
+			t.Errorf("with %d groups that report, the silent one is %s", reporting, text(r.m.s.Step(g.job, 1, 2)))
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // JobStatus.intervention is the one place that says why a job waits for a person. Mail, events, metrics and commands all read it.
@@ -73,7 +74,16 @@ func (m *Machine) announceStoppedGroup(a *apiv1.Attempt, isHeld bool) {
 	job, group := m.s.Job(a.JobId), a.StoppedGroups[len(a.StoppedGroups)-1]
 	notify.GroupStopped(m.tx(), job, group)
 	if isHeld && job.Spec.Recovery.GetAutoResume() {
-		message := fmt.Sprintf("runs without replica group %d: %s; fix the cause, then run: muster release %d", group.Index, group.Message, job.Id)
+		var stopped []int
+		for _, g := range a.StoppedGroups {
+			stopped = append(stopped, int(g.Index))
+		}
+		slices.Sort(stopped)
+		which := fmt.Sprintf("group %d", group.Index)
+		if len(stopped) > 1 {
+			which = fmt.Sprintf("groups %s; %s", notation.FoldIndexes(stopped), which)
+		}
+		message := fmt.Sprintf("runs without replica %s: %s; fix the cause, then run: muster release %d", which, group.Message, job.Id)
 		m.changeJob(job, func(s *apiv1.JobStatus) {
 			s.Intervention = &apiv1.Intervention{Kind: interventionStoppedGroups, Message: message, Time: m.now()}
 		})

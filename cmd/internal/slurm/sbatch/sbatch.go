@@ -66,6 +66,8 @@ type batch struct {
 	spec    *apiv1.JobSpec
 	script  []byte
 	env     []byte
+	// stepAsksToResume is set if the job has --auto-resume only because an srun of its script has it.
+	stepAsksToResume bool
 }
 
 // prepare reads the script and merges all options.
@@ -104,8 +106,8 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 		return nil, err
 	}
 	stray, o = append(stray, others...), submit.Sbatch.GatherJobOptions(o, components)
-	if !o.Has("auto-resume") && o.Text("requeue") != "no" && !o.Has("no-kill") && autoResumedStep.Match(source.text) {
-		s.Line("the job gets --auto-resume, because an srun of its script asks for that")
+	stepAsksToResume := !o.Has("auto-resume") && o.Text("requeue") != "no" && !o.Has("no-kill") && autoResumedStep.Match(source.text)
+	if stepAsksToResume {
 		if err := o.Add(table, "auto-resume", "1"); err != nil {
 			return nil, err
 		}
@@ -141,7 +143,7 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	if err != nil {
 		return nil, err
 	}
-	return &batch{options: o, spec: spec, script: source.text, env: env}, nil
+	return &batch{options: o, spec: spec, script: source.text, env: env, stepAsksToResume: stepAsksToResume}, nil
 }
 
 // further merges the options of the components after the first. Stray are words of the script that are no options.
