@@ -10,6 +10,8 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/internal/hangs"
+	"github.com/muster-hpc/muster/fsm/internal/incidents"
 	"github.com/muster-hpc/muster/fsm/internal/outputs"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/totals"
@@ -120,6 +122,7 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 	}
 	m.clearLaunchFailures(records.NodesOf(a.Placement))
 	totals.CountRecovery(m.tx(), next)
+	incidents.RecordRestart(m.tx(), lastStartedBefore(&m.s.View, next), next)
 	m.touchPlacement(a.Placement)
 	return &logv1.Result{Attempt: a.Number}
 }
@@ -278,6 +281,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	if m.s.Level() >= level.Diagnoses {
 		ended = next
 		m.dropGroupDiagnoses(next)
+		next.Hang = hangs.Complete(&m.s.View, next.Hang)
 	}
 	f := m.decideFollowUp(job, ended, e)
 	reason := m.recordOutcome(job, a, next, e, f)
@@ -287,6 +291,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	m.s.PutAttempt(next)
 	if !diagnosis.IsOpen(f.diagnosis) {
 		totals.CountFailure(m.tx(), e.class)
+		incidents.RecordAttempt(m.tx(), next)
 	}
 	m.dropKept(next, func(l *apiv1.Leftover) bool {
 		return next.KeepUntil == nil || slices.Contains(NoticeOf(a).GetLeaving(), l.Node)
@@ -304,7 +309,8 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	if e.class == classLaunch && !e.usersFault && e.fault != 0 && !isUnprepared(a, e.fault) {
 		m.recordLaunchFailure(e.fault, e.sentence)
 	}
-	if forNode.class == classHardware && m.s.Level() >= level.Recovery && !isUnprepared(a, forNode.fault) {
+	isChargeable := a.StartTime != nil || m.s.Level() < level.Incidents
+	if forNode.class == classHardware && m.s.Level() >= level.Recovery && isChargeable && !isUnprepared(a, forNode.fault) {
 		m.recordHardwareFault(forNode.fault, a.JobId, e.sentence)
 	}
 	m.touchAttempt(next)

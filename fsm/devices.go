@@ -5,6 +5,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/incidents"
 	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -47,6 +48,8 @@ func (m *Machine) putNode(n *apiv1.Node) {
 	old := m.s.Node(n.Number)
 	m.s.PutNode(n)
 	notify.NodeChanged(m.tx(), old, n)
+	incidents.RecordNewFaults(m.tx(), old, n)
+	m.queueRepairReview(n)
 }
 
 // changeNode stores a changed node.

@@ -8,6 +8,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/internal/hangs"
+	"github.com/muster-hpc/muster/fsm/internal/incidents"
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/totals"
@@ -29,11 +31,15 @@ const maxAvoidedNodes = 256
 
 // diagnoseAttempt opens the diagnosis of an attempt that is ending, or makes it at once if no further evidence can change it.
 func (m *Machine) diagnoseAttempt(job *apiv1.Job, a *apiv1.Attempt, e ending) followUp {
-	d := diagnosis.With(&apiv1.Diagnosis{Symptom: cmp.Or(e.symptom, e.class)}, m.evidenceOfEnding(a, e))
+	d := diagnosis.With(&apiv1.Diagnosis{Symptom: cmp.Or(e.symptom, e.class)}, m.evidenceOfEnding(a, e), diagnosis.OfBadOutput(a))
+	if e.class == classHang {
+		d = diagnosis.With(d, hangs.Evidence(a.Hang, len(a.Placement.Epochs))...)
+	}
 	if a.StartTime == nil || !diagnosis.NeedsEvidence(job.Spec, m.s.Settings(), e.class) {
 		return m.followDiagnosis(a, diagnosis.Diagnose(diagnosis.OfAttempt(&m.s.View, a, d)))
 	}
-	d.Deadline = diagnosis.Deadline(&m.s.View)
+	d.IsThorough = diagnosis.CallsForThoroughChecks(&m.s.View, a)
+	d.Deadline = diagnosis.Deadline(&m.s.View, d.IsThorough)
 	m.dueForReview = append(m.dueForReview, state.PackAttempt(a.JobId, a.Number))
 	return followUp{requeues: true, diagnosis: d}
 }
@@ -113,6 +119,9 @@ func (m *Machine) reviewAttempt(c *logv1.ReviewAttempt) *logv1.Result {
 		return txn.Refused(txn.Refuse("ATTEMPT_ENDED", txn.JobSubject(c.JobId), "attempt %d of job %d has ended on all its nodes", c.Attempt, c.JobId))
 	}
 	m.diagnoseIfDue(a, true)
+	if a = m.s.Attempt(c.JobId, c.Attempt); hangs.IsOpen(a.Hang) && !records.Later(a.Hang.Deadline, m.now()) {
+		m.endHungTasks(a)
+	}
 	m.recordUnfencedNodes(m.s.Attempt(c.JobId, c.Attempt), c.Unfenced)
 	return &logv1.Result{Attempt: a.Number}
 }
@@ -145,9 +154,10 @@ func (m *Machine) isUnheard(a *apiv1.Attempt, node uint32) bool {
 // concludeDiagnosis makes an open diagnosis with the evidence at hand, and carries it out.
 func (m *Machine) concludeDiagnosis(a *apiv1.Attempt) {
 	more := []*apiv1.Evidence{diagnosis.OfFirstFailure(&m.s.View, diagnosis.FailedStep(&m.s.View, a))}
-	if a.Diagnosis.Symptom == classHang { // Its tasks were killed, and whichever failed of that shows nothing.
-		more = nil
+	if a.Diagnosis.Symptom == classHang || a.BadOutput != nil { // Its tasks were killed, and whichever failed of that shows nothing.
+		more = []*apiv1.Evidence{diagnosis.OfBadOutput(a)}
 	}
+	ledger.SkipAfterBadOutput(m.tx(), a)
 	for _, node := range a.Unaccounted {
 		if m.isUnheard(a, node) {
 			more = append(more, diagnosis.OfUnheard(m.s.Node(node)))
@@ -159,7 +169,9 @@ func (m *Machine) concludeDiagnosis(a *apiv1.Attempt) {
 	job := m.s.Job(a.JobId)
 	switch {
 	case d.Remedy == apiv1.Diagnosis_REMEDY_REPLACE_SUSPECT:
-		m.avoidSuspect(job, d)
+		for _, name := range d.BlamedNodes {
+			m.avoidSuspect(job.Id, m.s.NodeByName(name), d)
+		}
 	case d.Remedy == apiv1.Diagnosis_REMEDY_SKIP_CHECKPOINT:
 		ledger.SkipTo(m.tx(), job, c.Older)
 	case d.Action == actionHold:
@@ -203,6 +215,7 @@ func (m *Machine) closeDiagnosis(a *apiv1.Attempt, d *apiv1.Diagnosis) {
 	reason := m.recordOutcome(job, a, next, e, f)
 	m.s.PutAttempt(next)
 	totals.CountFailure(m.tx(), d.Failure)
+	incidents.RecordAttempt(m.tx(), next)
 	m.dropKept(next, func(l *apiv1.Leftover) bool { return next.KeepUntil == nil || isBlamed(next, m.s.Node(l.Node)) })
 	m.changeJob(job, func(s *apiv1.JobStatus) { m.showOutcome(s, next, e, f, reason) })
 }
@@ -222,9 +235,9 @@ func (m *Machine) chargeBlamedNodes(a *apiv1.Attempt, d *apiv1.Diagnosis) {
 	}
 }
 
-// avoidSuspect keeps a job away from the node that it has blamed without proof. The node's history shows that, and nothing drains it.
-func (m *Machine) avoidSuspect(job *apiv1.Job, d *apiv1.Diagnosis) {
-	n := m.s.NodeByName(d.BlamedNodes[0])
+// avoidSuspect keeps a job away from the node that it has blamed without proof. The node's history shows that.
+func (m *Machine) avoidSuspect(id uint32, n *apiv1.Node, d *apiv1.Diagnosis) {
+	job := m.s.Job(id)
 	if n == nil { // It was removed since.
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/internal/incidents"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -66,7 +67,7 @@ func (m *Machine) openGroupDiagnoses() {
 		if d.Symptom == classUserCode {
 			d = diagnosis.With(d, diagnosis.OfFirstFailure(&m.s.View, step))
 		}
-		d.Deadline = diagnosis.Deadline(&m.s.View)
+		d.Deadline = diagnosis.Deadline(&m.s.View, false)
 		m.storeGroupDiagnosis(step, d)
 		m.changeAttempt(a, func(a *apiv1.Attempt) { a.UndiagnosedSteps = append(slices.Clone(a.UndiagnosedSteps), step.Id) })
 		m.dueForReview = append(m.dueForReview, state.PackAttempt(a.JobId, a.Number))
@@ -119,6 +120,7 @@ func (m *Machine) concludeGroupDiagnosis(step *apiv1.Step) {
 		d.Action = actionInPlace
 	}
 	m.storeGroupDiagnosis(step, d)
+	incidents.RecordGroup(m.tx(), step, d)
 	m.changeAttempt(a, func(a *apiv1.Attempt) {
 		a.UndiagnosedSteps = withoutNode(a.UndiagnosedSteps, step.Id)
 		if d.Action != actionInPlace {
@@ -147,7 +149,7 @@ func (m *Machine) removeBlamedNode(a *apiv1.Attempt, node uint32, d *apiv1.Diagn
 		m.failNode(a, ending{class: classHardware, fault: node, sentence: d.CauseMessage})
 		return
 	}
-	m.avoidSuspect(m.s.Job(a.JobId), d)
+	m.avoidSuspect(a.JobId, m.s.Node(node), d)
 	switch {
 	case m.mayVacate(a, node):
 		m.vacate(a, node, &apiv1.NodeChange{Cause: causeReported, Message: d.ActionMessage})
@@ -197,7 +199,7 @@ func (m *Machine) noteGroupProgress(a *apiv1.Attempt, node uint32, trainingStep 
 		}
 		message := fmt.Sprintf("group %d showed no progress for %d s while group %d went on",
 			other.Spec.Group.Index, m.now().Seconds-since.GetSeconds(), next.Spec.Group.Index)
-		m.storeGroupDiagnosis(m.orderStepEnd(other, apiv1.StepState_STEP_STATE_FAILED, message), &apiv1.Diagnosis{Symptom: classHang})
+		m.inspectHang(m.s.Attempt(a.JobId, a.Number), other, message)
 	}
 }
 

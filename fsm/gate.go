@@ -63,9 +63,11 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 	m.releaseWaiting()
 	archive.RemoveStandIns(m.tx(), standIns)
 	m.releaseUnusableKept()
+	m.reviewRepairs()
 	m.resumeLenders()
 	m.releaseDueNodes()
 	m.issueReboots()
+	m.dueForRepair = nil // The next tick looks at what was queued since.
 	result.Revision = m.rev
 	if cmd.RequestId != "" && m.s.Bootstrapped() {
 		if err := m.requests.Remember(m.tx(), id, result); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/repair"
 	"github.com/muster-hpc/muster/fsm/internal/reservations"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
@@ -25,8 +26,6 @@ const (
 	conditionFailed = apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED
 	// maxConditions bounds the conditions of a node, as the protocol says.
 	maxConditions = 64
-	// healthDrainWindowS is the time in which only so many nodes may be drained by checks, in seconds of state time.
-	healthDrainWindowS = 3600
 	// restS is how long a node gets no work that would be drained for failures if the hour allowed it.
 	// The node then fails an occasional launch instead of every one, and returns by itself after a repair.
 	restS = 600
@@ -60,6 +59,9 @@ func (m *Machine) reportHealth(r *logv1.ReportHealth) *logv1.Result {
 		m.endByCondition(n, c, before)
 	}
 	m.takeBackLaunches(n)
+	if r.Repair != nil && !isOfController(m.s.Node(n.Number).Repair) {
+		m.takeRepairResult(m.s.Node(n.Number), r.Repair)
+	}
 	return &logv1.Result{NodeNumber: n.Number, NodeEpoch: n.Epoch}
 }
 
@@ -186,11 +188,11 @@ func (m *Machine) judged(n *apiv1.Node) *apiv1.Node {
 	case next.Drain: // by somebody else: it stays theirs
 		next.HealthDrainWithheld = false
 	case next.State != nodeUp: // nothing is placed there; it is judged again when it joins
-	case !m.mayDrainByHealth() && !hasUnusableDirectory(&m.s.View, next):
+	case !repair.MayDrain(&m.s.View) && !hasUnusableDirectory(&m.s.View, next):
 		next.HealthDrainWithheld = true
 	default:
 		if !hasUnusableDirectory(&m.s.View, next) {
-			m.s.SetHealthDrains(append(m.recentHealthDrains(), m.now()))
+			m.countAutomaticDrain()
 		}
 		next.Drain, next.DrainedByHealth, next.HealthDrainWithheld = true, true, false
 		next.Reason, next.ReasonBy, next.ReasonTime = conditionSentence(drains), "muster", m.now()
@@ -212,24 +214,16 @@ func (m *Machine) drainForFailures(n *apiv1.Node, reason string) {
 	n.Drain, n.Reason, n.ReasonBy, n.ReasonTime = true, reason, "muster", m.now()
 	switch {
 	case m.s.Level() < level.FailureDrainCap:
-	case m.mayDrainByHealth():
-		m.s.SetHealthDrains(append(m.recentHealthDrains(), m.now()))
+	case repair.MayDrain(&m.s.View):
+		m.countAutomaticDrain()
 	default:
 		n.ResumeTime = &timestamppb.Timestamp{Seconds: m.now().Seconds + restS, Nanos: m.now().Nanos}
 		n.Reason += fmt.Sprintf("; it is tried again after %s, because automatic drains stop at %d%% of the nodes an hour", txn.FormatDuration(restS), m.s.Settings().HealthDrainPercent)
 	}
 }
 
-// recentHealthDrains returns the automatic drains within the last hour of state time, in a new list.
-func (m *Machine) recentHealthDrains() []*timestamppb.Timestamp {
-	since := &timestamppb.Timestamp{Seconds: m.now().Seconds - healthDrainWindowS, Nanos: m.now().Nanos}
-	return slices.DeleteFunc(slices.Clone(m.s.HealthDrains()), func(t *timestamppb.Timestamp) bool { return !records.Later(t, since) })
-}
-
-// mayDrainByHealth reports whether checks may drain one more node within this hour: a check that goes mad must not empty the cluster.
-func (m *Machine) mayDrainByHealth() bool {
-	most := max(1, uint64(m.s.PoweredNodeCount())*uint64(m.s.Settings().HealthDrainPercent)/100)
-	return uint64(len(m.recentHealthDrains())) < most
+func (m *Machine) countAutomaticDrain() {
+	m.s.SetHealthDrains(append(repair.RecentDrains(&m.s.View), m.now()))
 }
 
 // endByCondition ends the work that a new condition is about. A condition that lasts ended it when it came; and what an operator lets run in
@@ -271,7 +265,7 @@ func waive(n *apiv1.Node) {
 // tick lets state time pass: conditions expire, reboots time out, and drains that were withheld happen when the hour allows.
 func (m *Machine) tick(t *logv1.Tick) *logv1.Result {
 	for _, n := range slices.Collect(m.s.AilingNodes()) {
-		m.judge(m.tickReboot(n))
+		m.queueRepairReview(m.judge(m.tickReboot(n)))
 	}
 	m.reservations.Advance(m.tx())
 	if t.GetCharge() {

@@ -3,6 +3,7 @@ package fsm
 import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 )
 
@@ -13,7 +14,7 @@ func acceptLocalResume(v *View, a *apiv1.Attempt, offered *apiv1.ResumePoint) *a
 	if offered == nil || last == nil || offered.SaveTime.CheckValid() != nil {
 		return nil
 	}
-	if last.Diagnosis.GetRemedy() == apiv1.Diagnosis_REMEDY_SKIP_CHECKPOINT {
+	if last.Diagnosis.GetRemedy() == apiv1.Diagnosis_REMEDY_SKIP_CHECKPOINT || ledger.MayBeSpoiled(last, offered) {
 		return nil
 	}
 	// Any other set is from a branch of the training that the last attempt has abandoned.

@@ -121,6 +121,8 @@ type Machine struct {
 	endedGroups  []*apiv1.Step
 	// dueForReboot has the nodes that it may have left idle while they wait for a reboot.
 	dueForReboot []uint32
+	// dueForRepair has the nodes whose repair it may have let begin or go on.
+	dueForRepair []uint32
 	// dueForRelease has the nodes that it may have left idle while they wait for their release.
 	dueForRelease []uint32
 	// lenders are attempts that may have all their CPUs back when the command is applied.

@@ -339,10 +339,12 @@ func (m *Machine) updateNodes(op *logv1.UpdateNodes) *logv1.Result {
 			}
 		}, true
 	}
-	if isBySiteScript(&m.s.View, m.cmd) {
+	if isBySiteScript(&m.s.View, m.cmd) && (r.GetDrain() || r.GetDown() || r.GetResume()) {
 		change = func(n *apiv1.Node) {
 			if r.GetDrain() {
 				m.drainBySiteScript(n, r.Reason)
+			} else if r.GetDown() {
+				m.downBySiteScript(n, r.Reason)
 			} else if refusal := m.resumeBySiteScript(n); refusal != nil {
 				result.Refusals = append(result.Refusals, refusal)
 			}

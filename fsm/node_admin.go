@@ -3,6 +3,7 @@ package fsm
 import (
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/internal/repair"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -19,6 +20,8 @@ func (m *Machine) administerNodes(c *logv1.AdministerNodes) *logv1.Result {
 		return m.cancelReboots(r.CancelReboot)
 	case *logv1.AdministerNodes_AcceptHardware:
 		return m.forEachNode(r.AcceptHardware.GetNames(), false, m.acceptHardware)
+	case *logv1.AdministerNodes_RecordRepair:
+		return m.recordRepairs(r.RecordRepair)
 	}
 	return txn.Refused(txn.Refuse("CHANGE_MISSING", "request", "the request specifies no change to the nodes"))
 }
@@ -65,14 +68,16 @@ func hasLastingDrain(n *apiv1.Node) bool {
 
 const noDrainCause = apiv1.DrainCause_DRAIN_CAUSE_UNSPECIFIED
 
-// applyDrainCause drains a node for a hardware shortfall or a reboot, and ends such a drain when its cause is gone. It changes n,
-// which must be a copy. A drain that only a resume ends is left alone.
+// applyDrainCause drains a node for a repair, a hardware shortfall or a reboot, and ends such a drain when its cause is gone. It
+// changes n, which must be a copy. A drain that only a resume ends is left alone.
 func (m *Machine) applyDrainCause(n *apiv1.Node) {
 	if hasLastingDrain(n) {
 		return
 	}
 	cause, reason, by := noDrainCause, "", "muster"
 	switch {
+	case repair.Drains(n.Repair):
+		cause, reason = apiv1.DrainCause_DRAIN_CAUSE_REPAIR, repair.Reason(n)
 	case n.Shortfall != nil:
 		cause, reason = apiv1.DrainCause_DRAIN_CAUSE_HARDWARE, shortfallReason(n)
 	case n.Reboot.GetAsap():
@@ -94,6 +99,10 @@ func (m *Machine) applyDrainCause(n *apiv1.Node) {
 func (m *Machine) resumeByOperator(n *apiv1.Node) *apiv1.ErrorDetail {
 	if n.Reboot != nil && n.Reboot.State != rebootIssued {
 		n = m.dropReboot(n)
+	}
+	if n.Repair != nil {
+		m.s.Touch(n.Number)
+		n = m.changeNode(n, abandonRepair)
 	}
 	m.resume(m.resumePoolNode(n))
 	n = m.s.Node(n.Number)

@@ -11,17 +11,26 @@ import (
 )
 
 // Health checks and epilogs drain their node with scontrol, as root. On a host that is not trusted root is no operator, but it could
-// keep work off the node anyway. So it may drain that node and end that drain, and nothing else.
+// keep work off the node anyway. So it may take that node out of service, and end only what it has begun itself.
 
 const siteScriptCause = apiv1.DrainCause_DRAIN_CAUSE_SITE_SCRIPT
 
-// isBySiteScript reports whether root on an untrusted host drains or resumes that host alone.
+// isBySiteScript reports whether root on an untrusted host changes that host alone, in a way that it may.
 func isBySiteScript(v *View, cmd *logv1.Command) bool {
-	p, r := cmd.Principal, cmd.GetUpdateNodes().GetRequest()
-	isUntrustedRoot := isByUser(cmd) && p.Uid == 0 && access.IsFromUntrustedHost(v, p)
-	isOwnNode := slices.Equal(r.GetNames(), []string{p.GetVouchedBy()})
-	drainsOrResumes := (r.GetDrain() || r.GetResume()) && r.EndWorkAfterS == 0
-	return v.Level() >= level.OwnDrains && isUntrustedRoot && isOwnNode && drainsOrResumes
+	p, update, reboot := cmd.Principal, cmd.GetUpdateNodes().GetRequest(), cmd.GetAdministerNodes().GetReboot()
+	if v.Level() < level.OwnDrains || !isByUser(cmd) || p.Uid != 0 || !access.IsFromUntrustedHost(v, p) {
+		return false
+	}
+	own := []string{p.GetVouchedBy()}
+	if reboot != nil {
+		n := v.NodeByName(own[0])
+		mayEndOthersDrain := reboot.NextState == apiv1.RebootNextState_REBOOT_NEXT_STATE_RESUME && n.GetDrain() && n.DrainCause != siteScriptCause
+		replacesOthersReboot := n.GetReboot() != nil
+		return v.Level() >= level.Repairs && slices.Equal(reboot.Names, own) && !reboot.All && !mayEndOthersDrain && !replacesOthersReboot
+	}
+	_, comments := update.GetChange().(*apiv1.UpdateNodesRequest_Comment)
+	isAllowed := update.GetDrain() || update.GetResume() || v.Level() >= level.Repairs && (update.GetDown() || comments)
+	return isAllowed && slices.Equal(update.Names, own) && update.EndWorkAfterS == 0
 }
 
 func checkNodeUpdateHost(v *View, cmd *logv1.Command) *apiv1.ErrorDetail {
@@ -37,6 +46,14 @@ func (m *Machine) drainBySiteScript(n *apiv1.Node, reason string) {
 		return
 	}
 	m.changeNode(m.drain(n, reason), func(n *apiv1.Node) { n.DrainCause = siteScriptCause })
+}
+
+// downBySiteScript ends the node's jobs, and leaves an operator's drain as it is.
+func (m *Machine) downBySiteScript(n *apiv1.Node, reason string) {
+	m.drainBySiteScript(n, reason)
+	if n = m.s.Node(n.Number); n.State == nodeUp {
+		m.endOnNode(m.markDown(n, reason, "muster", false), lostSentence(n, reason), 0)
+	}
 }
 
 // resumeBySiteScript ends the script's own drain. Unlike an operator's resume it waives no condition and forgets no failure.

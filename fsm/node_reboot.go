@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/pools"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -32,6 +33,9 @@ func (m *Machine) rebootNodes(r *apiv1.RebootNodesRequest) *logv1.Result {
 	if refusal := bounds.CheckText("reason", r.GetReason(), bounds.MaxNameBytes); refusal != nil {
 		return txn.Refused(refusal)
 	}
+	if r.GetEndWorkAfterS() > bounds.MaxLeadS {
+		return txn.Refused(txn.Refuse("NOTICE_INVALID", "end_work_after_s", "the deadline of a reboot is at most %d s", bounds.MaxLeadS))
+	}
 	return m.forEachNode(r.GetNames(), r.GetAll(), func(n *apiv1.Node) *apiv1.ErrorDetail {
 		if pools.IsOff(n) && r.All {
 			return nil
@@ -47,10 +51,13 @@ func (m *Machine) rebootNodes(r *apiv1.RebootNodesRequest) *logv1.Result {
 		}
 		m.judge(m.changeNode(n, func(n *apiv1.Node) {
 			n.Reboot = &apiv1.NodeReboot{
-				State: rebootRequested, Asap: r.Asap, NextState: r.NextState, Reason: r.Reason,
+				State: rebootRequested, Asap: r.Asap || r.EndWorkAfterS > 0, NextState: r.NextState, Reason: r.Reason,
 				RequestedBy: m.cmd.Principal.Name, RequestTime: m.now(),
 			}
 		}))
+		if r.EndWorkAfterS > 0 {
+			m.endWorkAfter(m.s.Node(n.Number), cmp.Or(r.Reason, "reboot"), r.EndWorkAfterS)
+		}
 		return nil
 	})
 }
@@ -78,7 +85,9 @@ func (m *Machine) cancelReboots(r *apiv1.CancelRebootRequest) *logv1.Result {
 		case n.Reboot.GetState() == rebootIssued:
 			return alreadyRebooting(n)
 		case n.Reboot != nil:
-			m.dropReboot(n)
+			if n = m.dropReboot(n); !n.Drain && m.s.Level() >= level.Repairs {
+				m.withdrawNotices(n)
+			}
 		case !r.All:
 			return txn.Refuse("NO_REBOOT_PENDING", "node "+n.Spec.Name, "node %s is not waiting for a reboot", n.Spec.Name)
 		}
@@ -219,7 +228,12 @@ func (m *Machine) completeReboot(n *apiv1.Node) *apiv1.Node {
 
 func (m *Machine) failReboot(n *apiv1.Node, why string) *apiv1.Node {
 	return m.judge(m.changeNode(n, func(n *apiv1.Node) {
-		m.drainAfterReboot(n, withProgress(n.Reboot, "reboot failed: "+why), "muster")
+		if isRebootOfRepair(n) {
+			n.Repair = proto.CloneOf(n.Repair)
+			n.Repair.FailureMessage = why
+		} else {
+			m.drainAfterReboot(n, withProgress(n.Reboot, "reboot failed: "+why), "muster")
+		}
 		n.Reboot = nil
 	}))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
@@ -112,6 +113,10 @@ func (m *Machine) hung(node uint32, line *logv1.TaskReport, h *logv1.Hung) *apiv
 	if sentence == "" || len(sentence) > bounds.MaxNameBytes {
 		sentence = fmt.Sprintf("no sign of progress for %d s", h.SilentS)
 	}
+	if m.s.Level() >= level.HangReports {
+		m.inspectHang(a, nil, sentence)
+		return nil
+	}
 	last := &timestamppb.Timestamp{Seconds: m.now().Seconds - int64(h.SilentS), Nanos: m.now().Nanos}
 	m.finishAttempt(a, ending{class: classHang, sentence: sentence, failed: last})
 	return nil
@@ -124,11 +129,16 @@ func (m *Machine) progressed(node uint32, line *logv1.TaskReport, p *logv1.Progr
 		return
 	}
 	m.noteGroupProgress(a, node, p.Step)
+	a = m.s.Attempt(a.JobId, a.Number)
 	progress := m.advanceProgress(a.Progress, p.Step)
-	if progress == a.Progress {
+	if progress == a.Progress && p.LossMicros == nil { // Only the first node reports a loss, once a minute.
 		return
 	}
-	m.changeAttempt(a, func(a *apiv1.Attempt) { a.Progress = progress })
+	m.changeAttempt(a, func(a *apiv1.Attempt) {
+		if a.Progress = progress; m.s.Level() >= level.OutputPatterns && (p.Step > 0 || p.LossMicros != nil) {
+			a.Samples = withSample(a.Samples, m.now(), p)
+		}
+	})
 	if m.s.Job(a.JobId).Spec.Recovery.GetHang() != nil { // Its first node judges whether the attempt hangs.
 		m.s.Touch(a.Placement.Groups[0].Nodes[0])
 	}

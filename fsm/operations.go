@@ -70,7 +70,8 @@ var operations = map[protoreflect.Name]operation{
 	"lose_node":        {apply: method((*Machine).loseNode), callers: controllers},
 	"fence_node":       {apply: method((*Machine).fenceNode), callers: operators},
 	"update_nodes":     {apply: method((*Machine).updateNodes), callers: operatorsAndOwnNode, host: checkNodeUpdateHost, forward: forUsersAndNodes},
-	"administer_nodes": {apply: method((*Machine).administerNodes), callers: operators, forward: forUsers},
+	"review_repair":    {apply: method((*Machine).reviewRepair), callers: controllers},
+	"administer_nodes": {apply: method((*Machine).administerNodes), callers: operators, host: checkNodeUpdateHost, forward: forUsers},
 	"change_power":     {apply: method((*Machine).changePower), callers: powerChangers, forward: forUsers},
 
 	// Configuration.

@@ -54,6 +54,10 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 			refusal = m.hung(n.Number, line, event.Hung)
 		case *logv1.TaskReport_Progressed:
 			m.progressed(n.Number, line, event.Progressed)
+		case *logv1.TaskReport_HangInspected:
+			m.takeHangInspection(n, line, event.HangInspected)
+		case *logv1.TaskReport_BadOutput:
+			m.takeBadOutput(n.Number, line, event.BadOutput)
 		case *logv1.TaskReport_ImageResolved:
 			refusal = m.pinImage(n.Number, line, event.ImageResolved)
 		case *logv1.TaskReport_InfrastructureFault:

@@ -171,6 +171,7 @@ type Agent struct {
 	supervisors *run.Pool
 	ledger      *ledger.Keeper
 	progress    *progress.Watch
+	observed    *jobObserver
 	localSets   *localsets.Manager
 
 	// images and imageHolds are nil if the node runs no containers. attachingHelper is held while a fetch gets its cgroup.
@@ -333,9 +334,14 @@ func (a *Agent) serve(ctx context.Context) error {
 	start(a.members.Run)
 	start(a.health.selfCheck.Run)
 	start(a.health.storage.Run)
+	start(a.health.links.Run)
+	if a.health.imitatedGPUs != nil {
+		start(a.health.imitatedGPUs.Run)
+	}
 	start(a.progress.Run)
 	if !a.isKeeper() {
 		start(a.health.site.Run)
+		start(a.health.repairs.Run)
 		start(a.expireNamedContainers)
 		start(a.sweepJobContainers)
 		start(a.localSets.Run)

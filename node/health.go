@@ -2,7 +2,9 @@ package node
 
 import (
 	"context"
+	"errors"
 	"log/slog"
+	"os"
 	"path/filepath"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -15,6 +17,8 @@ import (
 	"github.com/muster-hpc/muster/node/health"
 	"github.com/muster-hpc/muster/node/internal/conditions"
 	"github.com/muster-hpc/muster/node/internal/gpuwatch"
+	"github.com/muster-hpc/muster/node/internal/links"
+	"github.com/muster-hpc/muster/node/internal/repair"
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/ops/clustertime"
 )
@@ -24,14 +28,19 @@ const maxConditions = 64
 
 // nodeHealth combines everything that finds node conditions. Its fields never change, and each is safe for concurrent use.
 type nodeHealth struct {
-	// conditions collects what selfCheck, gpus and storage find.
+	// conditions collects what selfCheck, gpus, links and storage find.
 	conditions *conditions.Set
 	selfCheck  *conditions.SelfCheck
 	gpus       *gpuwatch.Watcher
+	links      *links.Monitor
 	storage    *storage.Monitor
+	// imitatedGPUs is nil unless the node belongs to a development cluster. detectsGPUs is set if it has a probe.
+	imitatedGPUs *gpuwatch.Imitation
+	detectsGPUs  bool
 	// site runs the site's checks, prolog and epilog, and keeps their conditions itself.
-	site   *health.Checks
-	retest *conditions.Retest
+	site    *health.Checks
+	retest  *conditions.Retest
+	repairs *repair.Runner
 	// required are the owners that must have reported before the list of conditions is complete.
 	required []string
 	log      *slog.Logger
@@ -40,7 +49,7 @@ type nodeHealth struct {
 // openHealth reads what earlier agents found. It starts nothing. changed is called when the controllers should be told.
 func openHealth(cfg *Config, bootID string, liveCookies func() []string, changed func(), log *slog.Logger) *nodeHealth {
 	spec, set := cfg.Spec, conditions.NewSet(changed, log)
-	h := &nodeHealth{conditions: set, retest: conditions.NewRetest(), required: []string{conditions.OwnerAgent}, log: log}
+	h := &nodeHealth{conditions: set, retest: conditions.NewRetest(), required: []string{conditions.OwnerAgent, links.Owner}, log: log}
 	h.storage = storage.New(func(outages []*apiv1.Condition) { set.Replace(storage.Owner, outages) })
 	h.selfCheck = conditions.NewSelfCheck(conditions.SelfCheckConfig{
 		Dir: cfg.Dir, LacksCgroups: cfg.Groups == nil && !spec.GetDeclared(), Set: set, Log: log,
@@ -53,7 +62,16 @@ func openHealth(cfg *Config, bootID string, liveCookies func() []string, changed
 		GPU:     func(uuid string) (uint32, bool) { return findGPU(spec, uuid) },
 		Visible: func(gpus []int) string { return environ.Visible(spec.GetGpus(), h.hasFailedGPU(), gpus) },
 	})
-	if cfg.Accelerators != nil {
+	linkRoot, imitated := links.SysfsRoot, filepath.Join(cfg.Dir, "imitated")
+	if _, err := os.Stat(imitated); err == nil {
+		linkRoot = filepath.Join(imitated, "infiniband")
+		if cfg.Accelerators == nil && cfg.Keeper == nil {
+			h.imitatedGPUs = &gpuwatch.Imitation{File: filepath.Join(imitated, "broken-gpus"), Conditions: set}
+		}
+	}
+	h.links = links.New(links.Config{Root: linkRoot, Memory: filepath.Join(cfg.Dir, "links"), Conditions: set, Log: log})
+	h.repairs = repair.New(repair.Config{Act: h.repair, Test: h.testAfterRepair, Finished: changed, Log: log})
+	if h.detectsGPUs = cfg.Accelerators != nil; h.detectsGPUs {
 		h.required = append(h.required, gpuwatch.Owner)
 	}
 	if cfg.Keeper != nil { // it reports that the agent is away, and does not probe the GPUs
@@ -67,7 +85,7 @@ func openHealth(cfg *Config, bootID string, liveCookies func() []string, changed
 
 // addTo puts the node's conditions into a Sync.
 func (h *nodeHealth) addTo(req *nodev1.SyncRequest) {
-	req.Tested = h.retest.Done() // before the conditions, which then include what the checks found
+	req.Tested, req.Repair = h.retest.Done(), h.repairs.Result() // before the conditions, which then include what the checks found
 	list, complete := h.conditions.List(h.required...)
 	list = append(list, h.site.Conditions()...)
 	req.Conditions, req.ConditionsKnown = list[:min(len(list), maxConditions)], complete
@@ -80,8 +98,44 @@ func (h *nodeHealth) checkAfterFailure(ctx context.Context) bool {
 		return false
 	}
 	h.selfCheck.Check()
-	h.gpus.ReadNow(ctx)
+	h.readDevicesAfterFailure(ctx)
 	return ctx.Err() == nil
+}
+
+func (h *nodeHealth) readDevicesAfterFailure(ctx context.Context) {
+	h.readGPUs(ctx)
+	h.links.ReadAfterFailure(ctx)
+}
+
+func (h *nodeHealth) readGPUs(ctx context.Context) {
+	if h.imitatedGPUs != nil {
+		h.imitatedGPUs.Read()
+	}
+	h.gpus.ReadNow(ctx)
+}
+
+// repair runs a repair's action. Only a node that detects its GPUs resets them by default: a declared one shares its machine.
+func (h *nodeHealth) repair(ctx context.Context, order *apiv1.NodeRepair) error {
+	command := order.Action.GetCommand()
+	switch {
+	case len(command) > 0:
+	case h.imitatedGPUs != nil:
+		return os.RemoveAll(h.imitatedGPUs.File)
+	case h.detectsGPUs:
+		command = []string{"/usr/bin/env", "nvidia-smi", "--gpu-reset"}
+	default:
+		return errors.New("the agent does not detect GPUs; give the action a command")
+	}
+	return h.gpus.Repair(func() error { return h.site.RunRepair(ctx, order, command) })
+}
+
+// testAfterRepair takes the ports that are down after a person's repair for unused ones.
+func (h *nodeHealth) testAfterRepair(ctx context.Context, order *apiv1.NodeRepair) error {
+	h.links.ReadAfterRepair(ctx, order.Fault == "")
+	err := h.site.AfterRepair(ctx)
+	h.selfCheck.Check()
+	h.readGPUs(ctx)
+	return err
 }
 
 // hasFailedGPU reports whether the driver may have lost a GPU, which shifts the numbers of the others.

@@ -103,7 +103,7 @@ func (a *Agent) afterJob(ctx context.Context, at *attempt, order *nodev1.Desired
 	}
 	over := a.health.site.AfterJob(ctx, order, failed)
 	if order.GetWantsEvidence() {
-		a.health.gpus.ReadNow(ctx)
+		a.health.readDevicesAfterFailure(ctx)
 	}
 	a.health.gpus.JobEnded()
 	return over && ctx.Err() == nil

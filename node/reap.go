@@ -37,6 +37,7 @@ func (a *Agent) reap(ctx context.Context, at *attempt, order *nodev1.DesiredAtte
 			}
 		}
 	}
+	a.observed.finish(ctx, attemptFile(at.record))
 	if !a.reapCgroups(ctx, at) || !a.lastLook(ctx, at, order) || !a.afterJob(ctx, at, order) {
 		return
 	}

@@ -43,6 +43,13 @@ func (a *Agent) openRecovery() {
 		})
 	}
 	a.progress = progress.New(progress.Config{Report: a.append, Remember: a.rememberProgress, Log: a.log})
+	a.observed = &jobObserver{
+		progress: a.progress, usage: a.Usage, userOf: a.userOf, spawn: a.wg.Go, log: a.log, attempts: map[string]*observedAttempt{},
+		report: func(ctx context.Context, report *logv1.TaskReport) {
+			a.append(ctx, report)
+			a.news.Notify()
+		},
+	}
 }
 
 // attend tells those that look after checkpoints and progress, and jobs that are about to be ended, what the controllers want. a.mu is held.
@@ -57,6 +64,7 @@ func (a *Agent) attend(ctx context.Context) {
 		a.giveNotice(at, order)
 		a.showMembers(at, order)
 		a.orderGrace(at, order.GetNotice())
+		a.observed.inspectHang(ctx, attemptFile(at.record), order, a.control.settings.GetStackProgram())
 		if order.GetNodeIndex() != 0 {
 			continue
 		}
@@ -68,8 +76,13 @@ func (a *Agent) attend(ctx context.Context) {
 				a.wg.Go(func() { a.unprepared(ctx, order, err) })
 			}
 		}
-		if order.GetJob().GetSpec().GetRecovery().GetHang() != nil && at.record.GetStartBootNs() != 0 {
+		if hang := order.GetJob().GetSpec().GetRecovery().GetHang(); hang != nil && at.record.GetStartBootNs() != 0 {
 			a.progress.Tend(a.heartbeats(at, order))
+			progressFile := hang.GetFile()
+			if progressFile != "" {
+				progressFile = a.paths.jobPath(order, progressFile)
+			}
+			a.observed.followOutput(ctx, at, order, progressFile)
 		}
 	}
 }
@@ -151,7 +164,9 @@ func (a *Agent) heartbeats(at *attempt, order *nodev1.DesiredAttempt) progress.A
 	if hang == nil || order.GetNodeIndex() != 0 {
 		return p
 	}
-	p.Rules = progress.Rules{Hang: hang, Several: environ.CountNodes(order.GetNodeList()) > 1, Suspended: suspension.Holds(order.GetSuspension())}
+	// A chosen pattern shows the progress of all nodes here, at once.
+	readsOutput := hang.GetProgressPattern() != "" && hang.GetProgressPattern() != "none"
+	p.Rules = progress.Rules{Hang: hang, Several: environ.CountNodes(order.GetNodeList()) > 1 && !readsOutput, Suspended: suspension.Holds(order.GetSuspension())}
 	p.IsSaving = func() bool { return notice.InGrace(order.GetNotice(), clustertime.Now()) }
 	if hang.GetFile() == "" {
 		return p

@@ -184,6 +184,7 @@ func (a *Agent) applyOrders(res *nodev1.SyncResponse) (changed bool) {
 	if !wasOvertaken(res) {
 		a.followRestore(res.GetRestore(), res.GetPosition())
 		a.health.retest.SetWanted(res.GetTestWanted())
+		a.health.repairs.Order(res.GetRepair())
 		c.level = res.GetFeatureLevel()
 		a.applyWitnesses(res)
 		if !a.isKeeper() { // the agent must see for itself that a drain has ended

@@ -49,7 +49,7 @@ var (
 	adminsAndMembers = Rule{Kinds: []apiv1.PrincipalKind{user, member}, Operator: true, Admin: true}
 
 	operatorsAndOwnNode = Rule{Kinds: []apiv1.PrincipalKind{user, node}, Operator: true,
-		Finer: "a node may only drain itself, with a deadline, and root on an untrusted one only drain it and end that drain: Apply"}
+		Finer: "a node may only drain itself, with a deadline, and root on an untrusted one only take it out of service and end its own drain: Apply"}
 )
 
 // HealthCheckProcedure is gRPC's own health check, which probes call without credentials.

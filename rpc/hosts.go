@@ -98,8 +98,9 @@ func (g *Guard) checkCredential(ctx context.Context, spec connect.Spec, stream c
 func (g *Guard) authorizeCaller(procedure string, principal *apiv1.Principal) (operator bool, err error) {
 	if g.Hosts != nil {
 		if untrusted := g.Hosts.CheckOperatorHost(principal); untrusted != nil {
-			if procedure == apiv1connect.ClusterServiceUpdateNodesProcedure && principal.Uid == 0 {
-				return false, authorize(procedure, principal, true, false) // Apply lets it drain and resume only its own node.
+			isAboutNodes := procedure == apiv1connect.ClusterServiceUpdateNodesProcedure || procedure == apiv1connect.NodeAdminServiceRebootNodesProcedure
+			if isAboutNodes && principal.Uid == 0 {
+				return false, authorize(procedure, principal, true, false) // Apply lets it change only its own node.
 			}
 			if table[procedure].Operator {
 				return false, untrusted

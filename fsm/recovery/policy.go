@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -74,6 +75,14 @@ func CheckSpec(spec *apiv1.JobSpec) *apiv1.ErrorDetail {
 		if h.LeastTimeoutS > maxHangS {
 			return bad("recovery.hang", "the least timeout is %d s; at most %d are possible", h.LeastTimeoutS, maxHangS)
 		}
+		for _, pattern := range []string{h.ProgressPattern, h.FailurePattern} {
+			if len(pattern) > maxPatternBytes {
+				return bad("recovery.hang", "a pattern has %d bytes; at most %d are possible", len(pattern), maxPatternBytes)
+			}
+			if _, err := regexp.Compile(pattern); err != nil {
+				return bad("recovery.hang", "a pattern is no regular expression in RE2's syntax: %v", err)
+			}
+		}
 		if h.File != "" {
 			if wrong := checkPath(h.File); wrong != "" {
 				return bad("recovery.hang", "the file whose changes are progress %s", wrong)
@@ -88,6 +97,9 @@ func CheckSpec(spec *apiv1.JobSpec) *apiv1.ErrorDetail {
 	}
 	return checkCheckpoint(spec.GetCheckpoint(), allocation)
 }
+
+// maxPatternBytes bounds the cost of matching each line of a job's output.
+const maxPatternBytes = 1024
 
 // checkElastic says why a job cannot change its size; "" if it can, or does not ask to.
 func checkElastic(spec *apiv1.JobSpec) string {

@@ -42,6 +42,7 @@ const (
 	EntryPool
 	EntryUserGroups
 	EntryReservationUsage
+	EntryIncident
 	entryKinds
 )
 
@@ -57,6 +58,7 @@ var entryNames = [entryKinds]string{
 	"mailqueue", "mail", "arraymail", "mailtimer",
 	"pool",
 	"groups", "reservationusage",
+	"incident",
 }
 
 // String returns the kind as it is written in keys.
@@ -94,6 +96,12 @@ func (v *View) Entries(kind EntryKind) iter.Seq[*logv1.Entry] {
 	}
 }
 
+// MaxIncidents bounds the recorded incidents to a few megabytes. That is two years of a cluster with 2,000 nodes.
+const MaxIncidents = 20_000
+
+// IncidentCount returns the number of entries of the kind EntryIncident.
+func (v *View) IncidentCount() int { return v.incidents }
+
 // EntriesChanged returns when an entry of a kind was put or removed last. After a restore it is when it was restored: nothing less is known.
 func (v *View) EntriesChanged(kind EntryKind) Rev { return v.entriesAt[kind] }
 
@@ -102,6 +110,9 @@ func (s *State) PutEntry(e *logv1.Entry) {
 	old := s.Entry(e.Key)
 	s.tally.Charged(old.GetUsage(), e.GetUsage())
 	s.keys.replace(old, e)
+	if old == nil && e.GetIncident() != nil {
+		s.incidents++
+	}
 	s.entries.Put(e.Key, e)
 	s.entryChanged(e.Key)
 }
@@ -111,6 +122,9 @@ func (s *State) RemoveEntry(key string) {
 	if old := s.Entry(key); old != nil {
 		s.tally.Charged(old.GetUsage(), nil)
 		s.keys.replace(old, nil)
+		if old.GetIncident() != nil {
+			s.incidents--
+		}
 		s.entries.Delete(key)
 		s.entryChanged(key)
 	}
@@ -191,6 +205,8 @@ func itemKind(e *logv1.Entry) EntryKind {
 		return EntryUserGroups
 	case *logv1.Entry_ReservationUsage:
 		return EntryReservationUsage
+	case *logv1.Entry_Incident:
+		return EntryIncident
 	default:
 		return entryKinds
 	}

@@ -20,7 +20,7 @@ func (v *View) PreviewWithNodes(c *apiv1.Configuration, put []*logv1.Entry, remo
 	s.touched, s.touchedAt, s.changes = empty.touched, empty.touchedAt, empty.changes
 	if len(nodes) > 0 {
 		s.nodes, s.nodeNames, s.features, s.poolNodes, s.ailing = empty.nodes, empty.nodeNames, empty.features, empty.poolNodes, empty.ailing
-		s.partitions, s.removedNodes, s.switchedOff = nil, 0, 0
+		s.partitions, s.removedNodes, s.switchedOff, s.faulty = nil, 0, 0, FaultyNodes{}
 		for n := range v.nodeRecords() {
 			s.PutNode(n)
 		}

@@ -181,9 +181,9 @@ func (s *State) PutStep(step *apiv1.Step) {
 	s.changed(ChangeStep, key.attempt, key.order, old.GetRevision(), step.Revision)
 }
 
-// Ailing reports whether checks found something on a node or drained it, or it has a reboot.
+// Ailing reports whether checks found something on a node or drained it, or it has a reboot or a repair.
 func Ailing(n *apiv1.Node) bool {
-	return len(n.Conditions) > 0 || n.DrainedByHealth || n.HealthDrainWithheld || n.ResumeTime != nil || n.Reboot != nil
+	return len(n.Conditions) > 0 || n.DrainedByHealth || n.HealthDrainWithheld || n.ResumeTime != nil || n.Reboot != nil || n.Repair != nil
 }
 
 // PutNode stores a node. Its revision must be set. It does not touch the node: see Touch.
@@ -199,6 +199,8 @@ func (s *State) PutNode(n *apiv1.Node) {
 		s.indexFeatures(n, old.Spec.Features)
 	}
 	s.indexPower(old, n)
+	s.faulty.add(old, -1)
+	s.faulty.add(n, 1)
 	if Removed(old) {
 		s.removedNodes--
 	}

@@ -28,6 +28,8 @@ type View struct {
 	nextNode      uint32
 	removedNodes  int // records in nodes that are of removed nodes
 	switchedOff   int // nodes of pools that are not up
+	faulty        FaultyNodes
+	incidents     int // entries of the kind EntryIncident
 	now           *timestamppb.Timestamp
 	revision      *apiv1.Revision
 	healthDrains  []*timestamppb.Timestamp // oldest first; replaced, never changed in place
@@ -360,7 +362,7 @@ func (v *View) Nodes() iter.Seq[*apiv1.Node] {
 	}
 }
 
-// AilingNodes yields the nodes that checks found something on, that are drained because of that, or that have a reboot, by number.
+// AilingNodes yields the nodes that checks found something on, that are drained because of that, or that have a reboot or a repair, by number.
 func (v *View) AilingNodes() iter.Seq[*apiv1.Node] {
 	return func(yield func(*apiv1.Node) bool) {
 		for number := range v.ailing.All() {

@@ -56,6 +56,7 @@ type Config struct {
 type Monitor struct {
 	cfg      Config
 	children *children
+	pauses   pauses
 
 	mu     sync.Mutex
 	facts  Facts
@@ -100,9 +101,14 @@ func (m *Monitor) Run(ctx context.Context) {
 	defer m.write()
 	pause := retryMin
 	for ctx.Err() == nil {
-		answered, unknown := m.watch(ctx)
-		if ctx.Err() != nil {
+		watching, done := m.pauses.admit(ctx)
+		if watching == nil {
 			return
+		}
+		answered, unknown := m.watch(watching)
+		wasInterrupted := watching.Err() != nil
+		if done(); wasInterrupted {
+			continue
 		}
 		m.cfg.Log.Warn("the GPU probe is not responding; restarting it", "reason", unknown.Sentence, "again_in", pause)
 		m.unknown(unknown)
@@ -413,6 +419,9 @@ func (m *Monitor) Refresh(ctx context.Context) {
 
 // ask runs a probe for one answer.
 func (m *Monitor) ask(ctx context.Context, verb string, answer proto.Message) error {
+	if m.pauses.isPaused() {
+		return errors.New("the GPU probe is paused")
+	}
 	p, err := m.children.start(append([]string{verb, "--attached"}, m.cfg.Args...)...)
 	if err != nil {
 		return err

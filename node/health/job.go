@@ -170,7 +170,11 @@ func (c *Checks) AfterJob(ctx context.Context, order *nodev1.DesiredAttempt, fai
 	program, timeout := c.settings.Epilog, c.prologTimeout()
 	checks := c.checksAt(apiv1.CheckTime_CHECK_TIME_AFTER_JOB)
 	if failed {
-		for _, h := range c.checksAt(apiv1.CheckTime_CHECK_TIME_ON_FAILURE) {
+		more := c.checksAt(apiv1.CheckTime_CHECK_TIME_ON_FAILURE)
+		if order.GetWantsThoroughEvidence() {
+			more = append(more, c.checksAt(apiv1.CheckTime_CHECK_TIME_ON_REPEATED_FAILURE)...)
+		}
+		for _, h := range more {
 			if !slices.Contains(checks, h) {
 				checks = append(checks, h)
 			}

@@ -47,8 +47,11 @@ type beats struct {
 	// known is the last progress that the controllers told; met: they have been asked.
 	known *apiv1.Progress
 	met   bool
-	ranks map[uint32]*beat
-	lap   lap
+	// heardAt is the time of the last sign on this node; 0 if there was none. lossMicros is the last loss in the output; it may be nil.
+	heardAt    time.Duration
+	lossMicros *int64
+	ranks      map[uint32]*beat
+	lap        lap
 }
 
 // beat is the last sign of a rank.
@@ -77,7 +80,7 @@ func (b *beats) pass(now time.Duration) {
 // hear takes a sign in. A rank that is not known apart speaks for all.
 func (b *beats) hear(now time.Duration, rank *uint32, step uint64) (straggler *Straggler) {
 	b.sign(now)
-	b.untold = true
+	b.untold, b.heardAt = true, max(now, 1)
 	b.memory.Step = max(b.memory.Step, step)
 	if rank == nil {
 		return nil
@@ -150,7 +153,7 @@ func (b *beats) due(now time.Duration, r Rules) (*logv1.Progressed, *logv1.Hung)
 	var progressed *logv1.Progressed
 	if b.untold && (b.toldAt == 0 || now-b.toldAt >= tellEvery) {
 		b.untold, b.toldAt = false, max(now, 1)
-		progressed = &logv1.Progressed{Step: b.memory.Step}
+		progressed = &logv1.Progressed{Step: b.memory.Step, LossMicros: b.lossMicros}
 	}
 	limit := b.limit(r)
 	if limit == 0 || b.quiet < limit || b.hung {

@@ -1,15 +1,19 @@
 package progress
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -123,6 +127,38 @@ func (w *Watch) Hear(name string, rank *uint32, step uint64) bool {
 		w.wake.Notify()
 	}
 	return true
+}
+
+// HearOutput takes in a sign of progress in an attempt's output. lossMicros may be nil.
+func (w *Watch) HearOutput(name string, step uint64, lossMicros *int64) {
+	w.mu.Lock()
+	if a := w.attempts[name]; a != nil {
+		a.lossMicros = lossMicros
+	}
+	w.mu.Unlock()
+	w.Hear(name, nil, step)
+}
+
+// DescribeRanks returns how far an attempt's ranks on this node have come, and when.
+func (w *Watch) DescribeRanks(name string) *logv1.HangInspected {
+	const maxListed = 16 // as the protocol says
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	part, a := &logv1.HangInspected{}, w.attempts[name]
+	if a == nil || a.heardAt == 0 {
+		return part
+	}
+	zero := clustertime.Now().Add(-w.now())
+	part.LastTime = timestamppb.New(zero.Add(a.heardAt))
+	for rank, last := range a.ranks {
+		part.HighestStep = max(part.HighestStep, last.step)
+		part.Ranks = append(part.Ranks, &apiv1.RankProgress{Rank: rank, Step: last.step, Time: timestamppb.New(zero.Add(last.at))})
+	}
+	slices.SortFunc(part.Ranks, func(x, y *apiv1.RankProgress) int {
+		return cmp.Or(cmp.Compare(x.Step, y.Step), cmp.Compare(x.Rank, y.Rank))
+	})
+	part.Ranks = part.Ranks[:min(len(part.Ranks), maxListed)]
+	return part
 }
 
 // Run reports until the context ends.

@@ -114,6 +114,12 @@ func Recovery(sp *apiv1.JobSpec, formatTime func(uint32) string) string {
 	} else if h != nil {
 		text += "; hang timeout: auto"
 	}
+	if pattern := p.GetHang().GetProgressPattern(); pattern != "" {
+		text += fmt.Sprintf("; progress pattern: %#q", pattern)
+	}
+	if pattern := p.GetHang().GetFailurePattern(); pattern != "" {
+		text += fmt.Sprintf("; failure pattern: %#q", pattern)
+	}
 	return text
 }
 

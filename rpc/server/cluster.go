@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -70,7 +71,9 @@ func (s clusterService) ListNodes(ctx context.Context, request *apiv1.ListNodesR
 // UpdateNodes drains, resumes or declares nodes dead.
 func (s clusterService) UpdateNodes(ctx context.Context, request *apiv1.UpdateNodesRequest) (*apiv1.UpdateNodesResponse, error) {
 	untrusted := fsm.CheckOperatorHost(s.core.Replica.View(), rpc.PrincipalOf(ctx))
-	if mayBeOwnDrain := len(request.Names) == 1 && (request.GetDrain() || request.GetResume()); untrusted != nil && !mayBeOwnDrain {
+	_, comments := request.Change.(*apiv1.UpdateNodesRequest_Comment)
+	mayBeOwn := request.GetDrain() || request.GetResume() || s.core.Replica.View().Level() >= level.Repairs && (request.GetDown() || comments)
+	if untrusted != nil && (len(request.Names) != 1 || !mayBeOwn) {
 		return nil, rpc.FromDetail(untrusted)
 	}
 	if err := intake.CheckCount("node names", len(request.Names), intake.MaxNames); err != nil {

@@ -64,6 +64,16 @@ func (s nodeAdminService) AcceptHardware(ctx context.Context, request *apiv1.Acc
 	return &apiv1.AcceptHardwareResponse{Refusals: result.Refusals, Revision: result.Revision}, nil
 }
 
+// RecordRepair is apiv1connect.RepairServiceHandler.
+func (s nodeAdminService) RecordRepair(ctx context.Context, request *apiv1.RecordRepairRequest) (*apiv1.RecordRepairResponse, error) {
+	op := &logv1.AdministerNodes{Request: &logv1.AdministerNodes_RecordRepair{RecordRepair: intake.WithoutRequestID(request)}}
+	result, err := s.administer(ctx, request, false, op)
+	if err != nil {
+		return nil, err
+	}
+	return &apiv1.RecordRepairResponse{Refusals: result.Refusals, Revision: result.Revision}, nil
+}
+
 // nodeRequest is what the requests of NodeAdminService have in common.
 type nodeRequest interface {
 	proto.Message

@@ -27,6 +27,7 @@ import (
 	"github.com/muster-hpc/muster/rpc/server/internal/agents"
 	"github.com/muster-hpc/muster/rpc/server/internal/callcount"
 	"github.com/muster-hpc/muster/rpc/server/internal/core"
+	"github.com/muster-hpc/muster/rpc/server/internal/failures"
 	"github.com/muster-hpc/muster/rpc/server/internal/hub"
 	"github.com/muster-hpc/muster/rpc/server/internal/identity"
 	"github.com/muster-hpc/muster/rpc/server/internal/jobarchive"
@@ -146,6 +147,8 @@ func (s *Server) registerServices(announcer Announcer) *connect.Server {
 	apiv1connect.RegisterAccountServiceHandler(services, accountService{s})
 	apiv1connect.RegisterReservationServiceHandler(services, reservationService{s})
 	apiv1connect.RegisterNodeAdminServiceHandler(services, nodeAdminService{s})
+	apiv1connect.RegisterRepairServiceHandler(services, nodeAdminService{s})
+	apiv1connect.RegisterFailureServiceHandler(services, failures.Service{Core: s.core})
 	apiv1connect.RegisterPoolServiceHandler(services, poolService{s})
 	apiv1connect.RegisterBackupServiceHandler(services, newBackupService(s))
 	apiv1connect.RegisterAuditServiceHandler(services, auditService{s})

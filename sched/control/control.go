@@ -221,6 +221,7 @@ func (c *Control) runLoops(ctx context.Context, term uint64, surveyPause time.Du
 		{"commit", r.commit},
 		{"liveness", r.watchNodes},
 		{"power", r.power},
+		{"repairs", r.runRepairs},
 		{"expiry", r.afterRestore(r.expire)},
 		{"limits", r.afterRestore(r.limits)},
 		{"activity", r.afterRestore(r.watchActivity)},

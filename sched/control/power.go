@@ -154,9 +154,13 @@ func (r *leaderTerm) switchOff(ctx context.Context, v *fsm.View, program string,
 	return nil
 }
 
-// runPowerFence runs the site's program with the name of a node. When ctx ends, the program is killed with its children.
 func runPowerFence(ctx context.Context, program, node string) error {
-	cmd := subprocess.Command(ctx, program, node)
+	return runSiteProgram(ctx, program, node)
+}
+
+// runSiteProgram returns an error with the program's last line. When ctx ends, the program is killed with its children.
+func runSiteProgram(ctx context.Context, program string, arguments ...string) error {
+	cmd := subprocess.Command(ctx, program, arguments...)
 	output := subprocess.Tail{Limit: powerOutput}
 	cmd.Stdout, cmd.Stderr = &output, &output
 	err := subprocess.RunForStatus(cmd)

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	"github.com/muster-hpc/muster/fsm/internal/containers"
 	"github.com/muster-hpc/muster/fsm/internal/notify"
+	"github.com/muster-hpc/muster/fsm/internal/repair"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/recovery"
@@ -196,7 +197,10 @@ func checkSiteSettings(s *apiv1.Settings) *apiv1.ErrorDetail {
 		}
 		seen[c.Name] = true
 	}
-	return nil
+	if p := s.GetStackProgram(); len(p) > 0 && (!strings.HasPrefix(p[0], "/") || bounds.CheckArgs(p) != nil) {
+		return bad("stack_program", "stack_program must begin with an absolute path, such as [/usr/bin/eu-stack, -p]")
+	}
+	return repair.Check(s)
 }
 
 // maxLicenses bounds the licences that a cluster counts, which are searched linearly.

@@ -37,23 +37,43 @@ func NeedsEvidence(spec *apiv1.JobSpec, settings *apiv1.Settings, class apiv1.Fa
 func IsOpen(d *apiv1.Diagnosis) bool { return d.GetDeadline() != nil }
 
 // Deadline returns when every sound node has answered a diagnosis that is opened now.
-func Deadline(v *state.View) *timestamppb.Timestamp {
+func Deadline(v *state.View, isThorough bool) *timestamppb.Timestamp {
 	settings := v.Settings()
 	seconds := int64(settings.RecoveryGraceS) + answerS
 	if settings.Epilog != "" {
 		seconds += int64(cmp.Or(settings.PrologTimeoutS, defaultEpilogTimeoutS))
 	}
 	for _, check := range settings.HealthChecks {
-		if slices.Contains(check.Times, apiv1.CheckTime_CHECK_TIME_ON_FAILURE) || slices.Contains(check.Times, apiv1.CheckTime_CHECK_TIME_AFTER_JOB) {
+		runsAt := func(at apiv1.CheckTime) bool { return slices.Contains(check.Times, at) }
+		if runsAt(apiv1.CheckTime_CHECK_TIME_ON_FAILURE) || runsAt(apiv1.CheckTime_CHECK_TIME_AFTER_JOB) || isThorough && runsAt(onRepeatedFailure) {
 			seconds += int64(cmp.Or(check.TimeoutS, defaultCheckTimeoutS))
 		}
 	}
 	return &timestamppb.Timestamp{Seconds: v.Now().Seconds + seconds, Nanos: v.Now().Nanos}
 }
 
+const onRepeatedFailure = apiv1.CheckTime_CHECK_TIME_ON_REPEATED_FAILURE
+
+// CallsForThoroughChecks reports whether the failure of an attempt is the third in a row without progress, or the last before a hold if
+// that comes sooner, on a cluster that has checks for that. They take long, so they run once in a streak.
+func CallsForThoroughChecks(v *state.View, a *apiv1.Attempt) bool {
+	job := v.Job(a.JobId)
+	tries := cmp.Or(job.Spec.GetRecovery().GetStalledTries(), v.Settings().StalledTries)
+	return job.Status.StalledRestarts == min(2, tries) && progressOfAttempt(v, job, a) == NoProgress &&
+		slices.ContainsFunc(v.Settings().HealthChecks, func(c *apiv1.HealthCheck) bool { return slices.Contains(c.Times, onRepeatedFailure) })
+}
+
+// OfBadOutput is the evidence that an attempt's output has shown a failure; nil if it has not.
+func OfBadOutput(a *apiv1.Attempt) *apiv1.Evidence {
+	if a.BadOutput == nil {
+		return nil
+	}
+	return &apiv1.Evidence{Kind: apiv1.Evidence_KIND_BAD_OUTPUT, Message: a.BadOutput.Message}
+}
+
 // With returns a copy of an open diagnosis with more evidence. It keeps one entry of a kind for each node, and ignores nil.
 func With(d *apiv1.Diagnosis, more ...*apiv1.Evidence) *apiv1.Diagnosis {
-	next := &apiv1.Diagnosis{Symptom: d.Symptom, Deadline: d.Deadline, Evidence: slices.Clone(d.Evidence)}
+	next := &apiv1.Diagnosis{Symptom: d.Symptom, Deadline: d.Deadline, IsThorough: d.IsThorough, Evidence: slices.Clone(d.Evidence)}
 	for _, e := range more {
 		if e == nil || len(next.Evidence) == maxEvidence {
 			continue

@@ -140,7 +140,8 @@ func (q *inquiry) wasEndedOnPurpose() bool {
 func (q *inquiry) acceptSymptom() {
 	q.Failure = q.Case.Symptom
 	q.CauseMessage = cmp.Or(q.Message, "it ended because of "+ClassNames[q.Failure])
-	if first := q.evidenceOf(apiv1.Evidence_KIND_FAILED_FIRST); len(first) > 0 && q.Failure == userCode {
+	first := append(q.evidenceOf(apiv1.Evidence_KIND_BAD_OUTPUT), q.evidenceOf(apiv1.Evidence_KIND_FAILED_FIRST)...)
+	if len(first) > 0 && q.Failure == userCode {
 		q.CauseMessage = first[0].Message
 	}
 }
@@ -281,24 +282,30 @@ func (q *inquiry) stopUnsaved() {
 	q.giveUp(fmt.Sprintf("%d restarts in a row that saved no known checkpoint (see --checkpoint-dir)", maxUnsavedRuns))
 }
 
-// suspect returns the node that has failed first now and before, if the job can do without it; else "".
-func (q *inquiry) suspect() string {
-	for _, e := range q.evidenceOf(apiv1.Evidence_KIND_FAILED_FIRST) {
-		if q.FailedFirst[e.Node] && !slices.Contains(q.Spec.GetResources().GetNodeList(), e.Node) {
-			return e.Node
+// suspects returns the nodes that have stalled first, or failed first now and before, if the job can do without them. A hang takes too
+// long to be met twice.
+func (q *inquiry) suspects() (names []string) {
+	for _, e := range q.Case.Evidence {
+		isSuspect := e.Kind == apiv1.Evidence_KIND_STALLED_FIRST || e.Kind == apiv1.Evidence_KIND_FAILED_FIRST && q.FailedFirst[e.Node]
+		if isSuspect && !slices.Contains(q.Spec.GetResources().GetNodeList(), e.Node) {
+			names = append(names, e.Node)
 		}
 	}
-	return ""
+	return names
 }
 
 func (q *inquiry) hasSuspect() bool {
-	return q.isUnexplained() && q.suspect() != "" && q.streak().ReplacedSuspects < maxReplacedSuspects
+	return q.isUnexplained() && len(q.suspects()) > 0 && q.streak().ReplacedSuspects < maxReplacedSuspects
 }
 
 func (q *inquiry) replaceSuspect() {
-	q.streak().ReplacedSuspects++
-	q.BlamedNodes, q.Remedy = []string{q.suspect()}, apiv1.Diagnosis_REMEDY_REPLACE_SUSPECT
-	q.ActionMessage = fmt.Sprintf("node %s has failed first twice, so another node takes its place", q.suspect())
+	q.BlamedNodes, q.Remedy = q.suspects(), apiv1.Diagnosis_REMEDY_REPLACE_SUSPECT
+	q.streak().ReplacedSuspects += uint32(len(q.BlamedNodes))
+	how := "has failed first twice"
+	if q.Failure == hang {
+		how = "has stalled first"
+	}
+	q.ActionMessage = fmt.Sprintf("node %s %s, so another node takes its place", foldNames(q.BlamedNodes), how)
 }
 
 func (q *inquiry) cannotResume() bool {

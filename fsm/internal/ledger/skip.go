@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -19,6 +20,26 @@ func SkipTo(tx txn.Tx, job *apiv1.Job, target *apiv1.Checkpoint) {
 // Unskip takes back the skipping of a step, because that has not helped.
 func Unskip(tx txn.Tx, job *apiv1.Job, step uint64) {
 	setSkipped(tx, job, false, func(c *apiv1.Checkpoint) bool { return c.Skipped && c.Step == step })
+}
+
+// SkipAfterBadOutput skips the checkpoints of an attempt that may hold what its output has shown, if it has shown a failure.
+func SkipAfterBadOutput(tx txn.Tx, a *apiv1.Attempt) {
+	if a.BadOutput != nil {
+		setSkipped(tx, tx.State.Job(a.JobId), true, func(c *apiv1.Checkpoint) bool { return MayBeSpoiled(a, checkpoint.Point(c)) })
+	}
+}
+
+// MayBeSpoiled reports whether an attempt has saved a checkpoint too close to the failure in its output. That includes the last good
+// step: its loss was computed before its update. Without step numbers the times decide.
+func MayBeSpoiled(a *apiv1.Attempt, saved *apiv1.ResumePoint) bool {
+	bad := a.BadOutput
+	switch {
+	case bad == nil || saved.Attempt != a.Number:
+		return false
+	case bad.GoodStep > 0 && saved.Step > 0:
+		return saved.Step >= bad.GoodStep
+	}
+	return saved.SaveTime == nil || !records.Later(bad.GoodTime, saved.SaveTime)
 }
 
 func setSkipped(tx txn.Tx, job *apiv1.Job, skipped bool, which func(*apiv1.Checkpoint) bool) {

@@ -45,6 +45,7 @@ const (
 	eventNodeDrained     = "node.drained"
 	eventNodeResumed     = "node.resumed"
 	eventNodeRemoved     = "node.removed"
+	eventNodeNeedsPerson = "node.needs_intervention"
 	// eventOverflow goes to a webhook whatever types it has selected.
 	eventOverflow = "webhook.overflow"
 )
@@ -66,7 +67,7 @@ func checkEventTypes(w *apiv1.Webhook, at uint32) *apiv1.ErrorDetail {
 		known = slices.Concat(eventTypes, laterEventTypes)
 	}
 	if at >= level.Interventions {
-		known = append(known, eventJobNeedsPerson, eventJobGroupStopped)
+		known = append(known, eventJobNeedsPerson, eventJobGroupStopped, eventNodeNeedsPerson)
 	}
 	for _, selector := range w.EventTypes {
 		if !slices.ContainsFunc(known, func(eventType string) bool { return selectsEvent(selector, eventType) }) {
@@ -295,6 +296,9 @@ func NodeChanged(tx txn.Tx, old, n *apiv1.Node) {
 		emit(eventNodeDrained)
 	case !n.Drain && old.GetDrain():
 		emit(eventNodeResumed)
+	}
+	if phase := n.Repair.GetState(); phase == apiv1.NodeRepair_STATE_NEEDS_PERSON && phase != old.GetRepair().GetState() {
+		emit(eventNodeNeedsPerson)
 	}
 }
 

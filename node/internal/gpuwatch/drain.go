@@ -64,3 +64,9 @@ func (d *drainState) lastResume() time.Time {
 	defer d.mu.Unlock()
 	return d.resumedAt
 }
+
+func (d *drainState) isDrained() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.drained
+}

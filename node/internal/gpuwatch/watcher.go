@@ -83,6 +83,8 @@ type Watcher struct {
 	mismatchSince time.Time
 	// clearedUntil is the last resume for which errors were cleared.
 	clearedUntil time.Time
+	// resumeProbe is set while the probe is paused for a drain.
+	resumeProbe func()
 }
 
 // New reads the drain state that an earlier agent left. It starts nothing.
@@ -95,7 +97,7 @@ func New(cfg Config) *Watcher {
 
 // ObserveDrain takes from a response whether an operator has the node drained, and how often it was resumed.
 func (w *Watcher) ObserveDrain(drained bool, resumes uint32) {
-	if w.drain.observe(drained, resumes) {
+	if isNewDrain := drained && !w.drain.isDrained(); w.drain.observe(drained, resumes) || isNewDrain {
 		w.resumed.Notify()
 	}
 }
@@ -128,9 +130,15 @@ func (w *Watcher) ReadNow(ctx context.Context) {
 func (w *Watcher) Run(ctx context.Context) (inventoryChanged bool) {
 	w.started = time.Now()
 	w.nextScan = w.started.Add(firstScanDelay)
+	defer func() {
+		if w.resumeProbe != nil {
+			w.resumeProbe()
+		}
+	}()
 	for {
 		changed := w.cfg.Monitor.Changed()
 		now := time.Now()
+		w.followDrain()
 		w.clearErrorsAfterResume()
 		if w.hasInventoryChanged(now) {
 			return true
@@ -145,6 +153,8 @@ func (w *Watcher) Run(ctx context.Context) (inventoryChanged bool) {
 		case <-changed:
 		case <-w.resumed:
 		case done := <-w.readRequests:
+			w.followDrain()
+			w.clearErrorsAfterResume()
 			w.cfg.Monitor.(refresher).Refresh(ctx)
 			w.publishConditions(time.Now())
 			close(done)

@@ -61,12 +61,23 @@ func withoutVariables(args []string) []string {
 	return rest
 }
 
-// Attempt returns an attempt of a job with only the step and time of its checkpoint, unless the caller may list the job's checkpoints.
+// Attempt returns an attempt of a job without its stacks and losses, and with only the step and time of its checkpoint, unless the caller
+// may read the job's data.
 func Attempt(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job, attempt *apiv1.Attempt) *apiv1.Attempt {
-	if attempt.Resume == nil || mayReadJobData(view, caller, job) {
+	hasJobData := attempt.Resume != nil || attempt.Hang != nil || len(attempt.Samples) > 0
+	if !hasJobData || mayReadJobData(view, caller, job) {
 		return attempt
 	}
 	shown := state.CopyAttempt(attempt)
-	shown.Resume = &apiv1.ResumePoint{Step: attempt.Resume.Step, Attempt: attempt.Resume.Attempt, SaveTime: attempt.Resume.SaveTime}
+	if resume := attempt.Resume; resume != nil {
+		shown.Resume = &apiv1.ResumePoint{Step: resume.Step, Attempt: resume.Attempt, SaveTime: resume.SaveTime}
+	}
+	shown.Hang, shown.Samples = proto.CloneOf(attempt.Hang), nil
+	for _, group := range shown.Hang.GetGroups() {
+		group.Stacks = nil
+	}
+	for _, sample := range attempt.Samples {
+		shown.Samples = append(shown.Samples, &apiv1.ProgressSample{Time: sample.Time, Step: sample.Step})
+	}
 	return shown
 }

@@ -68,6 +68,15 @@ func (v *Viewer) Node(node *apiv1.Node) *apiv1.Node {
 		shown.Power = proto.CloneOf(node.Power)
 		shown.Power.JobId = v.id(node.Power.JobId)
 	}
+	if shown.Repair = proto.CloneOf(node.Repair); shown.Repair != nil {
+		shown.Repair.FaultMessage, shown.Repair.FailureMessage = v.Text(node.Repair.FaultMessage), v.Text(node.Repair.FailureMessage)
+	}
+	shown.Repairs = nil
+	for _, record := range node.Repairs {
+		record = proto.CloneOf(record)
+		record.FailureMessage = v.Text(record.FailureMessage)
+		shown.Repairs = append(shown.Repairs, record)
+	}
 	shown.Owners, shown.Faults, shown.Conditions = nil, nil, nil
 	for _, owner := range node.Owners {
 		if v.hidesID(uint32(owner >> 32)) {
@@ -86,6 +95,17 @@ func (v *Viewer) Node(node *apiv1.Node) *apiv1.Node {
 		shown.Conditions = append(shown.Conditions, condition)
 	}
 	return shown
+}
+
+// RedactIncident takes the ids of hidden jobs out of an incident, in place.
+func (v *Viewer) RedactIncident(incident *apiv1.Incident) {
+	if v == nil {
+		return
+	}
+	incident.Message = v.Text(incident.Message)
+	for i, id := range incident.JobIds {
+		incident.JobIds[i] = v.id(id)
+	}
 }
 
 // PoolStatus returns a pool's status without the ids of hidden jobs.

@@ -1,5 +1,9 @@
 package recovery
 
+import (
+	"strings"
+)
+
 // Option is an option that takes a value.
 type Option struct {
 	// Name is the long name without dashes.
@@ -53,4 +57,8 @@ var Options = []Option{
 		Help: "end the attempt after this long without progress; auto adapts to the job's progress interval"},
 	{Name: "progress-file", Meta: "FILE", read: (*reader).progressFile,
 		Help: "file whose changes count as progress, in addition to muster heartbeat"},
+	{Name: "progress-pattern", Meta: "NAME|REGEX", read: (*reader).progressPattern,
+		Help: "read progress and the loss from the job's output: " + strings.Join(patternNames, ", ") + ", or a regular expression with the groups step and loss (default: auto with --auto-resume)"},
+	{Name: "failure-pattern", Meta: "REGEX", read: (*reader).failurePattern,
+		Help: "fail the attempt when a line of its output matches, and resume from a checkpoint before that"},
 }

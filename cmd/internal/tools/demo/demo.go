@@ -36,8 +36,8 @@ type Options struct {
 }
 
 const (
-	limit     = 110 * time.Second // for the whole demo
-	tasks     = 8                 // 4 nodes, 2 tasks each
+	limit     = 3 * time.Minute // for the whole demo
+	tasks     = 8               // 4 nodes, 2 tasks each
 	steps     = 1500
 	pace      = 22 * time.Millisecond // a step takes at least this long: about 33 s in all
 	rate      = "0.003"               // learning rate: slow enough to see the loss fall all the way
@@ -82,6 +82,13 @@ func Run(ctx context.Context, o Options) (err error) {
 	defer cancel()
 	s := &show{Options: o}
 	began := time.Now()
+	if s.Bin == "" {
+		self, err := os.Executable()
+		if err != nil {
+			return fmt.Errorf("find this program's directory: %w", err)
+		}
+		s.Bin = filepath.Dir(self)
+	}
 	if s.Dir == "" {
 		if s.Dir, err = os.MkdirTemp("", "muster-demo-"); err != nil {
 			return fmt.Errorf("make a directory for the demo: %w", err)
@@ -99,13 +106,16 @@ func Run(ctx context.Context, o Options) (err error) {
 		return err
 	}
 	defer s.client.Close()
-	if err := s.submit(ctx); err != nil {
+	if err := s.submit(ctx, steps); err != nil {
 		return err
 	}
 	if err := s.disturb(ctx); err != nil {
 		return err
 	}
 	if err := s.finish(ctx); err != nil {
+		return err
+	}
+	if err := s.breakLink(ctx); err != nil {
 		return err
 	}
 	s.say("\nEverything above was measured in this run, which took %.0f s.\n", time.Since(began).Seconds())
@@ -117,8 +127,8 @@ func (s *show) say(format string, args ...any) { fmt.Fprintf(s.Out, format, args
 // up starts the cluster.
 func (s *show) up(ctx context.Context) (err error) {
 	began := time.Now()
-	s.say("A cluster on this machine: 3 controllers, 5 nodes of 8 declared GPUs\n")
-	s.cluster, _, err = dev.Up(ctx, dev.Options{Dir: s.Dir, Bin: s.Bin, Controllers: 3, Nodes: 5, GPUs: 8, CPUs: 64, Memory: "512G"})
+	s.say("A cluster on this machine: 3 controllers, 5 nodes of 8 declared GPUs and 2 declared InfiniBand links\n")
+	s.cluster, _, err = dev.Up(ctx, dev.Options{Dir: s.Dir, Bin: s.Bin, Controllers: 3, Nodes: 5, GPUs: 8, Links: 2, CPUs: 64, Memory: "512G"})
 	if err != nil {
 		return err
 	}
@@ -150,21 +160,13 @@ func (s *show) down() error {
 var submitted = regexp.MustCompile(`^Submitted batch job (\d+)\n$`)
 
 // submit hands the script to sbatch and waits until the model trains.
-func (s *show) submit(ctx context.Context) error {
-	bin := s.Bin
-	if bin == "" {
-		self, err := os.Executable()
-		if err != nil {
-			return fmt.Errorf("find this program's directory: %w", err)
-		}
-		bin = filepath.Dir(self)
-	}
-	shown := s.Script
+func (s *show) submit(ctx context.Context, steps int) error {
+	bin, shown, script := s.Bin, s.Script, s.Script
 	if s.Script == "" {
 		shown = filepath.Join("examples", "train", "train.sbatch")
-		s.Script = filepath.Join(bin, "..", shown)
+		script = filepath.Join(bin, "..", shown)
 	}
-	script, err := filepath.Abs(s.Script)
+	script, err := filepath.Abs(script)
 	if err != nil {
 		return fmt.Errorf("batch script: %w", err)
 	}

@@ -129,6 +129,11 @@ func (c *Cluster) plan(o Options) (*localcluster.State, error) {
 	if err := os.MkdirAll(filepath.Join(c.dir, "logs"), 0o755); err != nil {
 		return nil, fmt.Errorf("create the log directory: %w", err)
 	}
+	for i := range o.Nodes {
+		if err := c.declareDevices("n"+strconv.Itoa(i+1), o.Links); err != nil {
+			return nil, err
+		}
+	}
 	c.progress(fmt.Sprintf("certificates for %d controllers and %d nodes", o.Controllers, o.Nodes))
 	return s, c.certify(s, o.hasPools())
 }

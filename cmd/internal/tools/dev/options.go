@@ -39,6 +39,8 @@ type Options struct {
 	Memory string
 	// GPUs of each node; -1 means the default 8.
 	GPUs int
+	// Links is the number of InfiniBand ports of each fixed node.
+	Links int
 	// GPUType in lower case; default h100.
 	GPUType string
 	// ImageCacheSize of each node, written like Memory; empty means the agent's default.
@@ -126,6 +128,9 @@ func (o *Options) complete() error {
 	}
 	if o.GPUs < 0 || o.GPUs > mostGPUs {
 		return fmt.Errorf("--gpus is %d; it must be between 0 and %d", o.GPUs, mostGPUs)
+	}
+	if o.Links < 0 || o.Links > mostLinks {
+		return fmt.Errorf("--links is %d; it must be between 0 and %d", o.Links, mostLinks)
 	}
 	o.Memory = cmp.Or(o.Memory, defaultMemory)
 	if _, err := config.ParseMemory(o.Memory); err != nil {

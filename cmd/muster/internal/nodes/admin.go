@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -49,13 +50,39 @@ func acceptHardwareCommand(a *cli.App) *cobra.Command {
 	}
 }
 
+func repairedNodesCommand(a *cli.App) *cobra.Command {
+	var reason string
+	c := &cobra.Command{
+		Use: "repaired NODE…", Short: "Record a repair: forget the nodes' failures, test them, and return them to service", Args: cli.AtLeastOne("node names"),
+		Example: "  muster nodes repaired n7 --reason 'replaced the cable of port 2'",
+		RunE: cli.OnHosts(func(ctx context.Context, names []string) error {
+			if reason == "" {
+				return cli.Usagef("nodes repaired needs --reason, which `muster failures` shows")
+			}
+			return a.WithClient(ctx, func(api *client.Client) error {
+				answer, err := api.Repairs().RecordRepair(ctx, &apiv1.RecordRepairRequest{RequestId: client.NewRequestID(), Names: names, Reason: reason})
+				if err != nil {
+					return err
+				}
+				return a.ReportChange(answer, answer.Refusals, func() {
+					if changed := describeChangedNodes(names, answer.Refusals); changed != "" {
+						fmt.Fprintf(a.Out, "Recorded the repair of %s; a drained node returns when its checks have passed\n", changed)
+					}
+				})
+			})
+		}),
+	}
+	c.Flags().StringVarP(&reason, "reason", "r", "", "`text` that says what was done")
+	return c
+}
+
 func rebootNodesCommand(a *cli.App) *cobra.Command {
 	request := &apiv1.RebootNodesRequest{}
-	var nextState string
+	var nextState, within string
 	var cancel bool
 	c := &cobra.Command{
 		Use: "reboot {NODE… | --all}", Short: "Reboot nodes once they are idle",
-		Example: "  muster nodes reboot n[1-8] --asap --reason 'kernel update'\n  muster nodes reboot n3 --cancel",
+		Example: "  muster nodes reboot n[1-8] --asap --reason 'kernel update'\n  muster nodes reboot --all --within 15m --reason 'new driver'\n  muster nodes reboot n3 --cancel",
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			if request.Names, err = cli.ParseHostLists(args); err != nil {
 				return err
@@ -66,11 +93,16 @@ func rebootNodesCommand(a *cli.App) *cobra.Command {
 			if request.NextState, err = parseNextState(nextState); err != nil {
 				return err
 			}
+			if within != "" {
+				if request.EndWorkAfterS, err = recovery.Seconds(within); err != nil {
+					return cli.Usagef("--within=%s: %v", within, err)
+				}
+			}
 			if !cancel {
 				return rebootNodes(c.Context(), a, request)
 			}
-			if request.Asap || request.Reason != "" || nextState != "" {
-				return cli.Usagef("--cancel cannot be combined with --asap, --next-state or --reason")
+			if request.Asap || request.Reason != "" || nextState != "" || within != "" {
+				return cli.Usagef("--cancel cannot be combined with --asap, --within, --next-state or --reason")
 			}
 			return cancelReboot(c.Context(), a, &apiv1.CancelRebootRequest{Names: request.Names, All: request.All})
 		},
@@ -78,6 +110,7 @@ func rebootNodesCommand(a *cli.App) *cobra.Command {
 	flags := c.Flags()
 	flags.BoolVar(&request.All, "all", false, "reboot every node")
 	flags.BoolVar(&request.Asap, "asap", false, "drain the nodes until they are rebooted; otherwise they keep getting jobs")
+	flags.StringVar(&within, "within", "", "stop running jobs after this `TIME` (10m); they are notified at once, and restart on rebooted nodes; implies --asap")
 	flags.StringVar(&nextState, "next-state", "", "`state` after the reboot: resume (also ends an earlier drain) or down (stay drained)")
 	flags.StringVarP(&request.Reason, "reason", "r", "", "`reason` to show in node listings")
 	flags.BoolVar(&cancel, "cancel", false, "cancel reboots that have not been issued")

@@ -59,7 +59,7 @@ func Command(a *cli.App) *cobra.Command {
 	drain.Example = "  muster nodes drain n7 --reason 'fan is loud'\n  muster nodes drain n[1-8] --within 10m --reason 'maintenance'"
 	c.AddCommand(
 		drain,
-		rebootNodesCommand(a), acceptHardwareCommand(a), removeNodesCommand(a),
+		rebootNodesCommand(a), repairedNodesCommand(a), acceptHardwareCommand(a), removeNodesCommand(a),
 		&cobra.Command{
 			Use: "show NODE", Short: "Show a node with its devices and health conditions", Args: cli.ExactlyOne("a node name"),
 			RunE: a.Connected(func(ctx context.Context, api *client.Client, args []string) error {

@@ -3,9 +3,11 @@ package nodes
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/config"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -72,11 +74,34 @@ func PrintNode(ctx context.Context, a *cli.App, c *client.Client, name string) e
 	if n.HealthDrainWithheld {
 		f.Add("Drain", "withheld: the hourly cap on automatic drains is reached (setting health_drain_percent)")
 	}
+	if n.Repair.GetState() == apiv1.NodeRepair_STATE_QUEUED {
+		f.Add("Repair", "begins if %s lasts, and the cap on automatic drains allows it", n.Repair.Fault)
+	}
 	f.Write(a.Out)
 	writeDevices(a, n)
 	writeFaults(a, n)
+	writeRepairs(a, n)
 	writeConditions(a.Out, n)
 	return nil
+}
+
+// writeRepairs writes the node's recent automatic repairs, the newest first.
+func writeRepairs(a *cli.App, n *apiv1.Node) {
+	if len(n.Repairs) == 0 {
+		return
+	}
+	t := cli.Table{Header: []string{"REPAIR BEGAN", "FAULT", "ACTION", "RESULT"}}
+	for i, r := range slices.Backward(n.Repairs) {
+		result, phase := "returned to service", n.Repair.GetState()
+		if r.FailureMessage != "" {
+			result = "failed: " + value.Safe(r.FailureMessage)
+		} else if i == len(n.Repairs)-1 && (phase == apiv1.NodeRepair_STATE_ACTING || phase == apiv1.NodeRepair_STATE_TESTING) {
+			result = "not finished"
+		}
+		t.Add(describe.Timestamp(r.Time), r.Fault, strings.ToLower(strings.TrimPrefix(r.Kind.String(), "KIND_")), result)
+	}
+	fmt.Fprintln(a.Out)
+	t.Write(a.Out, a.Colour)
 }
 
 // PrintPartition prints a partition.

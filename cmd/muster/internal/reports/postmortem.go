@@ -150,6 +150,8 @@ type failure struct {
 	ActionReason string   `json:"actionReason,omitempty"`
 	// GroupFailures are the diagnoses of its replica groups.
 	GroupFailures []string `json:"groupFailures,omitempty"`
+	// Hang is what the nodes showed when it, or one of its replica groups, last hung.
+	Hang *hang `json:"hang,omitempty"`
 	// Hidden names the members that the caller may not see, which are empty or 0.
 	Hidden []string `json:"hidden,omitempty"`
 
@@ -190,6 +192,7 @@ func (q *inquest) examine(i int) *failure {
 		Warnings: jobreport.Warnings(at), outcome: jobreport.Outcome(at), GroupFailures: q.groupFailures(at),
 		Evidence: jobreport.Evidence(at.Diagnosis), BlamedNodes: slices.Clone(at.Diagnosis.GetBlamedNodes()), ActionReason: at.Diagnosis.GetActionMessage(),
 	}
+	f.Hang = describeHang(at.Hang)
 	notation.Sort(f.BlamedNodes)
 	for _, change := range at.Membership.GetChanges() {
 		f.NodeChanges = append(f.NodeChanges, describe.Timestamp(change.Time)+": "+jobreport.NodeChange(change))
@@ -320,6 +323,9 @@ func (f *failure) print(a *cli.App, q *inquest) {
 		}
 		p.Add("  First failed task", "rank %d of step %s on %s: %s", t.Rank, t.Step, t.Node, how)
 	}
+	if f.Hang != nil {
+		f.Hang.addFields(p)
+	}
 	if f.Ended != nil {
 		p.Add("  Ended", "%s", describe.DateTime(*f.Ended))
 		if f.Failed != nil && f.Ended.After(*f.Failed) {
@@ -340,6 +346,9 @@ func (f *failure) print(a *cli.App, q *inquest) {
 		p.Add("  Last output", notShown)
 	}
 	p.Write(a.Out)
+	if f.Hang != nil {
+		f.Hang.printStacks(a.Out)
+	}
 	if f.Task != nil && f.Task.LastLines != "" {
 		fmt.Fprintf(a.Out, "  Last output:\n")
 		for line := range strings.Lines(f.Task.LastLines) {

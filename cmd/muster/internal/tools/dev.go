@@ -33,7 +33,7 @@ on loopback addresses; only the nodes' hardware is declared instead of detected.
 	c.AddCommand(devUp(a, &dir), devStatus(a, &dir), devKill(a, &dir),
 		devSignal(a, &dir, "pause", "Pause a process (SIGSTOP)", "paused", (*dev.Cluster).Pause),
 		devSignal(a, &dir, "resume", "Resume a paused process (SIGCONT)", "resumed", (*dev.Cluster).Resume),
-		devStart(a, &dir), devStop(a, &dir), devRejoin(a, &dir), devEnv(a, &dir), devLogs(a, &dir), devDown(a, &dir), demoCommand(a))
+		devStart(a, &dir), devStop(a, &dir), devRejoin(a, &dir), devBreak(a, &dir), devMend(a, &dir), devEnv(a, &dir), devLogs(a, &dir), devDown(a, &dir), demoCommand(a))
 	return c
 }
 
@@ -125,6 +125,7 @@ If the directory already holds a cluster, its stopped processes are started; its
 	f.IntVar(&o.Threads, "threads-per-core", 0, "hardware threads per core (default 1)")
 	f.StringVar(&o.Memory, "memory", "512G", "memory per node")
 	f.IntVar(&o.GPUs, "gpus", 8, "GPUs per node")
+	f.IntVar(&o.Links, "links", 0, "InfiniBand ports per node")
 	f.StringVar(&o.GPUType, "gpu-type", "h100", "GPU type")
 	f.StringVar(&o.ImageCacheSize, "image-cache-size", "", "`size` of each node's cache of container images (default 100G)")
 	f.StringVar(&o.Topology, "topology", "", "`BLOCKxSWITCH`: nodes per block and blocks per switch, such as 4x2; block and switch names become node features")
@@ -405,6 +406,7 @@ func demoCommand(a *cli.App) *cobra.Command {
 		Use: "demo", Short: "Demonstrate a training job that survives controller and node failures", Args: cli.NoArguments,
 		Long: `Start a cluster of 3 controllers and 5 nodes and submit a training job with sbatch. While the job runs, kill the leader twice
 and an agent once, which the job does not notice. Then kill one of its nodes: the job resumes from its newest checkpoint on a replacement.
+Last, break a network link under a second job: its crash is traced to the link, and the node is repaired.
 Takes under two minutes, cleans up afterwards, and fails if a check fails.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			o.Out = a.Out

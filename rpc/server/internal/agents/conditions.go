@@ -20,11 +20,16 @@ import (
 // never more than a delay: a check that talks nonsense must not cost a node its lease.
 func (h *hold) findings(ctx context.Context, view *fsm.View) *fsm.View {
 	tested := h.request.Tested && view.Node(h.request.Node).GetUntested()
-	if !h.request.ConditionsKnown || !tested && sameConditions(view, h.request.Node, h.request.Conditions) {
+	repaired := h.request.Repair
+	if order := repairOrder(view.Node(h.request.Node)); order == nil || order.Serial != repaired.GetSerial() {
+		repaired = nil
+	}
+	if !h.request.ConditionsKnown || !tested && repaired == nil && sameConditions(view, h.request.Node, h.request.Conditions) {
 		return view
 	}
 	command := &logv1.ReportHealth{
 		Node: h.request.Node, Epoch: h.request.Epoch, Instance: h.request.Instance, Conditions: h.request.Conditions, Tested: tested,
+		Repair: repaired,
 	}
 	principal := rpc.PrincipalOf(ctx)
 	encoded, err := intake.Encode(command)
@@ -84,4 +89,15 @@ func sameConditions(view *fsm.View, number uint32, said []*apiv1.Condition) bool
 
 func compareConditions(a, b *apiv1.Condition) int {
 	return cmp.Or(cmp.Compare(a.Owner, b.Owner), cmp.Compare(a.Code, b.Code))
+}
+
+// repairOrder returns a node's repair if its agent has a part in the present phase; else nil.
+func repairOrder(n *apiv1.Node) *apiv1.NodeRepair {
+	r := n.GetRepair()
+	kind := r.GetAction().GetKind()
+	isAgentsAction := kind == apiv1.RepairAction_KIND_GPU_RESET || kind == apiv1.RepairAction_KIND_PROGRAM
+	if r.GetState() == apiv1.NodeRepair_STATE_TESTING || r.GetState() == apiv1.NodeRepair_STATE_ACTING && isAgentsAction {
+		return r
+	}
+	return nil
 }

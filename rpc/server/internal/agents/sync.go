@@ -304,7 +304,7 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 	if mayLackWitnesses(view, node, h.request) {
 		response.Witnesses = WitnessesFor(view, h.request.Node, h.request.Witnesses)
 	}
-	response.TestWanted = node.GetUntested()
+	response.TestWanted, response.Repair = node.GetUntested(), repairOrder(node)
 	response.Questions = h.service.neighbours.questionsFor(view, h.request.Node)
 	h.session.unasked(named(response.Questions), true)
 	if sequence := h.session.deliver(h.request.LastGrant); sequence > 0 {

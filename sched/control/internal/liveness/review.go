@@ -45,7 +45,8 @@ func (p *pass) hasOverdueDiagnosis(a *apiv1.Attempt) bool {
 	if p.tracker.IsMassOutage() && !p.tracker.hasOutlastedPause(p.timing, p.at) {
 		return false
 	}
-	return isOverdue(a.Diagnosis) ||
+	hasOverdueHang := a.Hang.GetDeadline() != nil && p.at.After(clustertime.ToLocal(a.Hang.Deadline.AsTime()))
+	return hasOverdueHang || isOverdue(a.Diagnosis) ||
 		slices.ContainsFunc(a.UndiagnosedSteps, func(id uint32) bool { return isOverdue(p.view.Step(a.JobId, a.Number, id).GetDiagnosis()) })
 }
 
@@ -70,7 +71,7 @@ func (p *pass) findUnfencedNodes(a *apiv1.Attempt, known []uint32) (unfenced []u
 		return nil
 	}
 	waited, patience := p.at.Sub(clustertime.ToLocal(a.EndTime.AsTime())), p.patienceWithSilence(a)
-	isStuck := waited >= stuckCleanupAfter+2*time.Duration(p.view.Settings().GetPrologTimeoutS())*time.Second
+	isStuck := a.Diagnosis.GetDeadline() == nil && waited >= stuckCleanupAfter+2*time.Duration(p.view.Settings().GetPrologTimeoutS())*time.Second
 	for _, number := range a.Unaccounted {
 		isSilent := waited >= patience && p.tracker.SilenceOf(p.view.Node(number), p.at) >= patience
 		if isStuck || isSilent || slices.Contains(known, number) {

@@ -1,0 +1,48 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// patternNames are those of HangDetection.progress_pattern.
+var patternNames = []string{"megatron", "torchtitan", "hf", "olmo", "auto", "none"}
+
+func (r *reader) progressPattern(text string) error {
+	if name := strings.ToLower(text); slices.Contains(patternNames, name) {
+		r.hang().ProgressPattern = name
+		return nil
+	}
+	expression, err := compilePattern(text)
+	if err != nil {
+		return err
+	}
+	if isWord := strings.Trim(strings.ToLower(text), "abcdefghijklmnopqrstuvwxyz-_") == ""; isWord { // It is probably a misspelt name.
+		return fmt.Errorf(`use one of %s, or an expression such as 'step (?P<step>\d+) loss (?P<loss>\S+)'`, strings.Join(patternNames, ", "))
+	}
+	if groups := expression.SubexpNames(); slices.ContainsFunc(groups, func(g string) bool { return g != "" && g != "step" && g != "loss" }) {
+		return errors.New("only the groups step and loss are read: rename or remove the others")
+	}
+	r.hang().ProgressPattern = text
+	return nil
+}
+
+func (r *reader) failurePattern(text string) error {
+	_, err := compilePattern(text)
+	r.hang().FailurePattern = text
+	return err
+}
+
+func compilePattern(text string) (*regexp.Regexp, error) {
+	expression, err := regexp.Compile(text)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%w; use RE2's syntax, which has neither lookaround nor backreferences", err)
+	case expression.MatchString(""):
+		return nil, errors.New("it matches every line: name something that only the wanted lines have")
+	}
+	return expression, nil
+}

@@ -1,0 +1,130 @@
+package reports
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+var failureTables = map[string]func(*apiv1.ListFailuresResponse) cli.Table{"incident": incidentTable, "node": nodeTable, "cause": causeTable}
+
+// FailuresCommand is `muster failures`.
+func FailuresCommand(a *cli.App) *cobra.Command {
+	var from, to, by string
+	c := &cobra.Command{
+		Use: "failures [NODE…]", Short: "Report failures and repairs by incident, node or cause, with the GPU-hours lost",
+		Long: `Report the failures and repairs of a period. With --by node, the nodes to send back come first.
+
+A time is 12h (that long ago), 2026-03-01 or 2026-03-01T08:00 (local time), or RFC 3339 with an offset.`,
+		Example: "  muster failures --from 12h\n  muster failures --from 2026-03 --by node",
+		RunE: cli.OnHosts(func(ctx context.Context, names []string) (err error) {
+			table, request := failureTables[by], &apiv1.ListFailuresRequest{Nodes: names}
+			if table == nil {
+				return cli.Usagef("--by=%s: use incident, node or cause", by)
+			}
+			if request.StartTime, err = parseTimeOrAge("--from", from); err != nil {
+				return err
+			}
+			if request.EndTime, err = parseTimeOrAge("--to", to); err != nil {
+				return err
+			}
+			return a.WithClient(ctx, func(api *client.Client) error {
+				report, err := api.Failures().ListFailures(ctx, request)
+				switch {
+				case err != nil:
+					return err
+				case a.JSON:
+					return a.PrintJSON(report)
+				case len(report.Incidents) > 0:
+					rows := table(report)
+					rows.Write(a.Out, a.Colour)
+					fmt.Fprintln(a.Out)
+				}
+				fmt.Fprintf(a.Out, "From %s to %s: failures %d, interrupted jobs %d, GPU-hours lost %s, automatic repairs %d\n",
+					describe.Timestamp(report.StartTime), describe.Timestamp(report.EndTime), report.Total.Failures, report.Total.Jobs,
+					gpuHours(report.Total.LostGpuS), report.Total.Repairs)
+				return nil
+			})
+		}),
+	}
+	c.Flags().StringVar(&from, "from", "", "start `time`, inclusive (default: 7 days before the end)")
+	c.Flags().StringVar(&to, "to", "", "end `time`, exclusive (default: now)")
+	c.Flags().StringVar(&by, "by", "incident", "`rows`: incident, node or cause")
+	return c
+}
+
+// parseTimeOrAge returns nil for no text.
+func parseTimeOrAge(flag, text string) (*timestamppb.Timestamp, error) {
+	if text == "" {
+		return nil, nil
+	}
+	if days, isDays := strings.CutSuffix(text, "d"); isDays {
+		if age, err := time.ParseDuration(days + "h"); err == nil {
+			return timestamppb.New(time.Now().Add(-24 * age)), nil
+		}
+	}
+	if age, err := time.ParseDuration(text); err == nil {
+		return timestamppb.New(time.Now().Add(-age)), nil
+	}
+	return parseUsageTime(flag, text, time.Local)
+}
+
+func gpuHours(seconds uint64) string { return fmt.Sprintf("%.1f", float64(seconds)/3600) }
+
+var incidentWords = map[apiv1.Incident_Kind]string{
+	apiv1.Incident_KIND_FAILURE: "failure", apiv1.Incident_KIND_REPAIRED: "repaired", apiv1.Incident_KIND_NEEDS_PERSON: "needs a person",
+	apiv1.Incident_KIND_REPAIRED_BY_PERSON: "repaired by hand",
+}
+
+func incidentTable(report *apiv1.ListFailuresResponse) cli.Table {
+	t := cli.Table{Header: []string{"TIME", "EVENT", "NODES", "CAUSE", "JOBS", "GPU-HOURS", "DETAILS"}, Right: map[int]bool{5: true}}
+	for _, i := range report.Incidents {
+		var jobs []string
+		for _, id := range i.JobIds {
+			if jobs = append(jobs, fmt.Sprint(id)); id == 0 {
+				jobs[len(jobs)-1] = "private"
+			}
+		}
+		lost := ""
+		if len(jobs) > 0 {
+			lost = gpuHours(i.LostGpuS)
+		}
+		notation.Sort(i.Nodes)
+		t.Add(describe.Timestamp(i.Time), incidentWords[i.Kind], notation.Fold(i.Nodes), i.Cause, strings.Join(jobs, ","), lost, value.Safe(i.Message))
+	}
+	return t
+}
+
+func sumTable(sums []*apiv1.FailureSum, name, related string) cli.Table {
+	t := cli.Table{
+		Header: []string{name, "FAILURES", "JOBS", "GPU-HOURS", "REPAIRS", "LAST FAILURE", related},
+		Right:  map[int]bool{1: true, 2: true, 3: true, 4: true},
+	}
+	for _, s := range sums {
+		about := strings.Join(s.Related, ", ")
+		if s.NeedsPerson {
+			about += " (needs a person)"
+		}
+		t.Add(s.Name, fmt.Sprint(s.Failures), fmt.Sprint(s.Jobs), gpuHours(s.LostGpuS), fmt.Sprint(s.Repairs), describe.Timestamp(s.LastTime), about)
+	}
+	return t
+}
+
+func nodeTable(report *apiv1.ListFailuresResponse) cli.Table {
+	return sumTable(report.Nodes, "NODE", "CAUSES")
+}
+
+func causeTable(report *apiv1.ListFailuresResponse) cli.Table {
+	return sumTable(report.Causes, "CAUSE", "NODES")
+}

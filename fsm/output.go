@@ -1,0 +1,45 @@
+package fsm
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+// This file takes in what an attempt's first node has read in the job's output.
+
+// maxSamples is enough to draw a curve, and small beside the rest of an attempt.
+const maxSamples = 32
+
+// withSample returns a curve that ends at a new sample, and whose others stay evenly spaced.
+func withSample(old []*apiv1.ProgressSample, now *timestamppb.Timestamp, p *logv1.Progressed) []*apiv1.ProgressSample {
+	samples, n := slices.Clone(old), len(old)
+	if n == maxSamples {
+		for i := range n / 2 {
+			samples[i] = samples[2*i]
+		}
+		samples = samples[:n/2]
+	} else if n >= 2 && samples[n-1].Time.Seconds-samples[n-2].Time.Seconds < (now.Seconds-samples[0].Time.Seconds)/maxSamples {
+		samples = samples[:n-1]
+	}
+	return append(samples, &apiv1.ProgressSample{Time: now, Step: p.Step, LossMicros: p.LossMicros})
+}
+
+// takeBadOutput ends an attempt whose output shows a failure. If the program has crashed of it already, the diagnosis takes it into account.
+func (m *Machine) takeBadOutput(node uint32, line *logv1.TaskReport, bad *apiv1.BadOutput) {
+	a := m.attemptOf(line.JobId, line.Fence)
+	if a == nil || a.BadOutput != nil || !slices.Contains(a.Unaccounted, node) || a.State != attemptRunning && !diagnosis.IsOpen(a.Diagnosis) {
+		return
+	}
+	if len(bad.Message) > bounds.MaxNameBytes || bad.GoodTime != nil && bad.GoodTime.CheckValid() != nil {
+		bad = &apiv1.BadOutput{GoodStep: bad.GoodStep, Message: "its output shows a failure"}
+	}
+	if a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.BadOutput = bad }); a.State == attemptRunning {
+		m.finishAttempt(a, ending{class: classUserCode, sentence: bad.Message, exit: exit{code: 1}})
+	}
+}

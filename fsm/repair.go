@@ -1,0 +1,150 @@
+package fsm
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/incidents"
+	"github.com/muster-hpc/muster/fsm/internal/repair"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+// This file stores what package repair decides. Below level.Repairs there are no rules, and so no repairs.
+
+func (m *Machine) queueRepairReview(n *apiv1.Node) {
+	mayHaveFault := len(n.Conditions)+len(n.Faults) > 0 || n.State != nodeUp
+	if n.Repair != nil || mayHaveFault && len(m.s.Settings().Repairs) > 0 {
+		m.dueForRepair = append(m.dueForRepair, n.Number)
+	}
+}
+
+// reviewRepairs runs at the end of a command. A step queues its node again, so each repair goes as far as it can.
+func (m *Machine) reviewRepairs() {
+	for len(m.dueForRepair) > 0 {
+		due := m.dueForRepair
+		m.dueForRepair = nil
+		for _, number := range due {
+			m.advanceRepair(m.s.Node(number), nil)
+		}
+		m.releaseUnusableKept() // That may leave a drained node idle.
+	}
+}
+
+func (m *Machine) repairStep(n *apiv1.Node, result *apiv1.RepairResult) *repair.Step {
+	return &repair.Step{
+		View: &m.s.View, Node: state.CopyNode(n), Result: result, IsLeftToPerson: hasLastingDrain(n),
+		Serial: m.rev.Index << 8, RebootTimeoutS: m.rebootTimeoutS(), // One entry does not take a repair through 256 phases.
+	}
+}
+
+func (m *Machine) advanceRepair(n *apiv1.Node, result *apiv1.RepairResult) {
+	step := m.repairStep(n, result)
+	outcome := step.Take()
+	switch outcome {
+	case repair.Unchanged:
+		return
+	case repair.Drained:
+		m.countAutomaticDrain()
+	case repair.Repaired:
+		message := "passed its test after " + repair.ActionName(n.Repair.Action.Kind)
+		if n.Repair.Fault != "" {
+			incidents.RecordOfNode(m.tx(), apiv1.Incident_KIND_REPAIRED, n, repair.Fault{Name: n.Repair.Fault, Message: message})
+		}
+	case repair.GaveUp:
+		incidents.RecordOfNode(m.tx(), apiv1.Incident_KIND_NEEDS_PERSON, n, repair.Fault{Name: n.Repair.Fault, Message: repair.Reason(step.Node)})
+	case repair.Advanced:
+	}
+	m.storeRepairStep(n, step.Node)
+}
+
+func (m *Machine) storeRepairStep(n, next *apiv1.Node) {
+	m.s.Touch(n.Number)
+	m.judge(m.changeNode(n, func(n *apiv1.Node) {
+		n.Repair, n.Repairs, n.Reboot = next.Repair, next.Repairs, next.Reboot
+		n.Resumes, n.LaunchFailures, n.Untested = next.Resumes, next.LaunchFailures, next.Untested
+		m.applyDrainCause(n)
+	}))
+}
+
+// reviewRepair takes the result of the leader's program.
+func (m *Machine) reviewRepair(c *logv1.ReviewRepair) *logv1.Result {
+	if n := m.s.Node(c.Node); n != nil {
+		m.takeRepairResult(n, c.Result)
+	}
+	return &logv1.Result{}
+}
+
+func (m *Machine) takeRepairResult(n *apiv1.Node, result *apiv1.RepairResult) {
+	if n.Repair == nil {
+		return
+	}
+	if bounds.CheckText("result", result.GetMessage(), bounds.MaxNameBytes) != nil {
+		result.Message = "" // The entry was decoded a moment ago: its messages belong to nobody else.
+	}
+	m.advanceRepair(n, result)
+}
+
+// recordRepairs starts the count of failures again. A drained node returns when it has passed its test.
+func (m *Machine) recordRepairs(r *apiv1.RecordRepairRequest) *logv1.Result {
+	if r.GetReason() == "" {
+		return txn.Refused(txn.Refuse("REASON_MISSING", "reason", "say what was repaired: the report of failures shows it"))
+	}
+	if refusal := bounds.CheckText("reason", r.Reason, bounds.MaxNameBytes); refusal != nil {
+		return txn.Refused(refusal)
+	}
+	return m.forEachNode(r.Names, false, func(n *apiv1.Node) *apiv1.ErrorDetail {
+		if n.Reboot != nil {
+			return txn.Refuse("NODE_REBOOTING", nodeSubject(n), "node %s has a reboot that is not complete; wait for it, or cancel it", n.Spec.Name)
+		}
+		done := repair.Fault{Name: n.Repair.GetFault(), Message: m.cmd.Principal.Name + ": " + r.Reason}
+		incidents.RecordOfNode(m.tx(), apiv1.Incident_KIND_REPAIRED_BY_PERSON, n, done)
+		needsTest := n.Drain && len(n.Owners) == 0 && n.Power == nil
+		m.withdrawNotices(n)
+		n = m.changeNode(n, func(n *apiv1.Node) {
+			n.Faults, n.Repairs, n.Repair, n.LaunchFailures = nil, nil, nil, 0
+			n.Resumes++ // The agent forgets the errors of its devices.
+			if !needsTest || hasLastingDrain(n) {
+				undrain(n)
+			}
+		})
+		step := m.repairStep(n, nil)
+		if needsTest {
+			step.TestAfterPerson()
+		}
+		m.storeRepairStep(n, step.Node)
+		return nil
+	})
+}
+
+// abandonRepair is for a copy of a node that an operator resumes as it is. Its present faults start no further repair.
+func abandonRepair(n *apiv1.Node) {
+	if n.Repair == nil {
+		return
+	}
+	n.Repair = nil
+	n.Resumes++
+	n.Faults, n.Conditions = slices.Clone(n.Faults), slices.Clone(n.Conditions)
+	for i, f := range n.Faults {
+		n.Faults[i] = proto.CloneOf(f)
+		n.Faults[i].Suspected = false
+	}
+	for i, c := range n.Conditions {
+		n.Conditions[i] = proto.CloneOf(c)
+		n.Conditions[i].Waived = c.Severity == conditionFailed
+	}
+}
+
+// isRebootOfRepair reports whether a node's reboot is the action of its repair.
+func isRebootOfRepair(n *apiv1.Node) bool {
+	return n.Repair.GetState() == apiv1.NodeRepair_STATE_ACTING && n.Repair.Action.GetKind() == apiv1.RepairAction_KIND_REBOOT
+}
+
+// isOfController reports whether the leader, and not the node, reports the end of a repair's present phase.
+func isOfController(r *apiv1.NodeRepair) bool {
+	return r.GetState() == apiv1.NodeRepair_STATE_ACTING && r.Action.Kind == apiv1.RepairAction_KIND_CONTROLLER_PROGRAM
+}

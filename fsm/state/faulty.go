@@ -1,0 +1,32 @@
+package state
+
+import apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+
+// FaultyNodes counts the nodes that Muster has taken out of service, or would.
+type FaultyNodes struct {
+	// Drained are drained by a check, a repair or repeated failures. Withheld would be, or are about to be.
+	Drained, Withheld int
+	// InRepair run a repair's action or its test.
+	InRepair int
+}
+
+// FaultyNodes returns the counts.
+func (v *View) FaultyNodes() FaultyNodes { return v.faulty }
+
+// add counts a node, or with -1 takes it out. n may be nil.
+func (f *FaultyNodes) add(n *apiv1.Node, sign int) {
+	if n == nil || Removed(n) {
+		return
+	}
+	phase := n.Repair.GetState()
+	isForFailures := n.ReasonBy == "muster" && n.DrainCause == apiv1.DrainCause_DRAIN_CAUSE_UNSPECIFIED && n.ResumeTime == nil
+	switch {
+	case n.Drain && (isForFailures || phase > apiv1.NodeRepair_STATE_QUEUED):
+		f.Drained += sign
+	case n.HealthDrainWithheld || n.ResumeTime != nil || n.Repair != nil:
+		f.Withheld += sign
+	}
+	if phase == apiv1.NodeRepair_STATE_ACTING || phase == apiv1.NodeRepair_STATE_TESTING {
+		f.InRepair += sign
+	}
+}

@@ -1,0 +1,54 @@
+package health
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// defaultRepairTimeout is the default of RepairAction.timeout_s.
+const defaultRepairTimeout = 10 * time.Minute
+
+// RunRepair runs a command for a repair's action, in the environment of a check.
+func (c *Checks) RunRepair(ctx context.Context, repair *apiv1.NodeRepair, command []string) error {
+	c.alone(ctx)
+	timeout := cmp.Or(time.Duration(repair.Action.GetTimeoutS())*time.Second, defaultRepairTimeout)
+	r, name := c.run.run(ctx, "repair action", command, append(c.environment(), "MUSTER_FAULT="+repair.Fault), timeout), filepath.Base(command[0])
+	switch output := strings.TrimSpace(string(r.output)); {
+	case r.why != nil:
+		return fmt.Errorf("%s: %w", name, r.why)
+	case r.code != 0:
+		return fmt.Errorf("%s exited with code %d: %s", name, r.code, output[strings.LastIndexByte(output, '\n')+1:])
+	}
+	return nil
+}
+
+// AfterRepair runs the checks for that time, the periodic ones, those that follow a failure, and any whose last run has found something.
+// It fails if a check for that time gives no verdict; what the checks find is in Conditions.
+func (c *Checks) AfterRepair(ctx context.Context) error {
+	c.alone(ctx)
+	c.mu.Lock()
+	checks := slices.DeleteFunc(slices.Clone(c.settings.HealthChecks), func(h *apiv1.HealthCheck) bool {
+		return len(c.found[h.Name]) == 0 && !slices.ContainsFunc(h.Times, func(at apiv1.CheckTime) bool {
+			return at == apiv1.CheckTime_CHECK_TIME_AFTER_REPAIR || at == apiv1.CheckTime_CHECK_TIME_PERIODIC || at == apiv1.CheckTime_CHECK_TIME_ON_FAILURE
+		})
+	})
+	c.mu.Unlock()
+	for _, h := range checks {
+		if c.check(ctx, h, "after_repair", nil) {
+			return ctx.Err()
+		}
+		for _, f := range c.Conditions() {
+			if f.Owner == h.Name && f.Code == codeUnknown && slices.Contains(h.Times, apiv1.CheckTime_CHECK_TIME_AFTER_REPAIR) {
+				return fmt.Errorf("the check %s gave no result: %s", h.Name, f.Reason)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,125 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+
+	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/joblog"
+	"github.com/muster-hpc/muster/node/internal/stacks"
+	"github.com/muster-hpc/muster/node/progress"
+	"github.com/muster-hpc/muster/node/rights"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+)
+
+// outputPatternsLevel is the feature level from which controllers accept what is read from a job's output.
+const outputPatternsLevel = 10
+
+// jobObserver looks into running attempts: at their output, and at their stacks when they hang. It is safe for concurrent use.
+type jobObserver struct {
+	// These do not change. usage and userOf are never called under Agent.mu.
+	progress *progress.Watch
+	usage    func(job uint32, step *uint32) ([]*nodev1.TaskUsage, bool)
+	userOf   func(*apiv1.JobOwner) (rights.User, error)
+	report   func(context.Context, *logv1.TaskReport)
+	spawn    func(func())
+	log      *slog.Logger
+
+	mu       sync.Mutex
+	attempts map[string]*observedAttempt
+}
+
+type observedAttempt struct {
+	// hang is the number of the last hang that was inspected.
+	hang uint32
+	// output is nil if nothing is read. hasOutput is set once that is decided.
+	output    *joblog.Follower
+	hasOutput bool
+}
+
+// find returns the attempt with a name. o.mu is held.
+func (o *jobObserver) find(name string) *observedAttempt {
+	if o.attempts[name] == nil {
+		o.attempts[name] = &observedAttempt{}
+	}
+	return o.attempts[name]
+}
+
+// inspectHang reports the ranks' progress and stacks, if an order asks for that anew.
+func (o *jobObserver) inspectHang(ctx context.Context, name string, order *nodev1.DesiredAttempt, program []string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if order.GetInspectsHang() == 0 || order.InspectsHang == o.find(name).hang {
+		return
+	}
+	o.find(name).hang = order.InspectsHang
+	o.spawn(func() {
+		job, part := order.GetJob(), o.progress.DescribeRanks(name)
+		part.Number, part.NoStacksMessage = order.InspectsHang, "the job's user is unknown"
+		tasks, _ := o.usage(job.GetId(), nil)
+		isScript := func(t *nodev1.TaskUsage) bool { return t.StepId == environ.BatchStep }
+		if others := slices.DeleteFunc(slices.Clone(tasks), isScript); len(others) > 0 {
+			tasks = others
+		}
+		if user, err := o.userOf(job.GetOwner()); err == nil {
+			part.Stacks, part.NoStacksMessage = stacks.Collect(ctx, stacks.Request{Tasks: tasks, User: user, Program: program})
+		}
+		o.report(ctx, &logv1.TaskReport{JobId: job.GetId(), Fence: order.GetFence(), Event: &logv1.TaskReport_HangInspected{HangInspected: part}})
+	})
+}
+
+// followOutput has the files read that an attempt's steps write on this node, and the further one, which may be empty.
+func (o *jobObserver) followOutput(ctx context.Context, at *attempt, order *nodev1.DesiredAttempt, further string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	observed := o.find(attemptFile(at.record))
+	if !observed.hasOutput && order.GetFeatureLevel() >= outputPatternsLevel {
+		observed.hasOutput, observed.output = true, o.startFollower(ctx, attemptFile(at.record), order)
+	}
+	if observed.output == nil {
+		return
+	}
+	for _, want := range order.GetSteps() {
+		if s := at.steps[want.GetStep().GetId()]; s != nil && !s.phase.over() {
+			for _, files := range s.record.GetFiles() {
+				observed.output.Add(files.GetStdoutPath())
+				observed.output.Add(files.GetStderrPath())
+			}
+		}
+	}
+	observed.output.Add(further)
+}
+
+func (o *jobObserver) startFollower(ctx context.Context, name string, order *nodev1.DesiredAttempt) *joblog.Follower {
+	job := order.GetJob()
+	follower, err := joblog.New(joblog.Config{
+		Policy:     job.GetSpec().GetRecovery(),
+		User:       func() (rights.User, error) { return o.userOf(job.GetOwner()) },
+		Progressed: func(step uint64, lossMicros *int64) { o.progress.HearOutput(name, step, lossMicros) },
+		Failed: func(ctx context.Context, bad *apiv1.BadOutput) {
+			o.report(ctx, &logv1.TaskReport{JobId: job.GetId(), Fence: order.GetFence(), Event: &logv1.TaskReport_BadOutput{BadOutput: bad}})
+		},
+	})
+	if err != nil {
+		o.log.Warn("a job's output is not read", "job", job.GetId(), "err", err)
+	}
+	if follower != nil {
+		o.spawn(func() { follower.Run(ctx) })
+	}
+	return follower
+}
+
+// finish reads the rest of an ended attempt's output, and forgets the attempt.
+func (o *jobObserver) finish(ctx context.Context, name string) {
+	o.mu.Lock()
+	follower := o.find(name).output
+	delete(o.attempts, name)
+	o.mu.Unlock()
+	if follower != nil {
+		follower.Finish(ctx)
+	}
+}
