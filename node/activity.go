@@ -5,27 +5,36 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// activityLevel is the feature level from which controllers accept SyncRequest.activities.
-const activityLevel = 9
+// The feature levels from which controllers accept SyncRequest.activities and AttemptReaped.gpu_usage.
+const activityLevel, gpuUsageLevel = 9, 10
 
 // activities samples the GPUs, and returns how busy the running attempts are. a.mu is held.
 func (a *Agent) activities() (all []*nodev1.Activity) {
 	now, policy := a.boot(), a.control.settings.GetIdleGpus()
 	var loads []*nodev1.GpuLoad
 	var reading *nodev1.GpuHealth
-	if policy != nil && a.cfg.Accelerators != nil {
+	if a.cfg.Accelerators != nil {
 		reading, loads = a.cfg.Accelerators.Readings(), a.GPULoad()
 	}
 	for _, order := range a.control.desired {
 		at := a.attempts[keyOf(order.GetJob().GetId(), order.GetFence())]
+		if at != nil && at.countsGPUUsage(order) && at.gpuMeter.Sample(at.record, now, reading, loads, order.GetGpuMask()) {
+			a.records.saveAttempt(at)
+		}
 		if at == nil || order.GetWant() != nodev1.WorkState_WORK_STATE_RUNNING || order.GetFeatureLevel() < activityLevel {
 			continue
 		}
-		at.meter.NoteGPUs(now, reading, activity.AreIdle(order.GetGpuMask(), loads, policy.GetMaxUtilizationPercent()))
+		at.meter.NoteGPUs(now, reading, policy != nil && activity.AreIdle(order.GetGpuMask(), loads, policy.GetMaxUtilizationPercent()))
 		if report := at.meter.Report(now); report != nil {
 			report.JobId, report.Attempt = order.GetJob().GetId(), order.GetFence().GetAttempt()
 			all = append(all, report)
 		}
 	}
 	return all
+}
+
+// countsGPUUsage holds from the order to run until the cleanup begins, so it includes the grace time.
+func (at *attempt) countsGPUUsage(order *nodev1.DesiredAttempt) bool {
+	hasStarted := order.GetWant() == nodev1.WorkState_WORK_STATE_RUNNING || at.record.GetGpuUsage() != nil
+	return order.GetFeatureLevel() >= gpuUsageLevel && hasStarted && !at.reaping && !at.record.GetReaped()
 }

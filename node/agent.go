@@ -19,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/contact"
 	"github.com/muster-hpc/muster/node/internal/extension"
 	"github.com/muster-hpc/muster/node/internal/flock"
+	"github.com/muster-hpc/muster/node/internal/gpuusage"
 	"github.com/muster-hpc/muster/node/internal/handover"
 	"github.com/muster-hpc/muster/node/internal/imagecache"
 	"github.com/muster-hpc/muster/node/internal/imageholds"
@@ -265,6 +266,7 @@ type attempt struct {
 	// shownGeneration is that of the members file; nil before this agent has written it.
 	shownGeneration *uint32
 	meter           activity.Meter
+	gpuMeter        gpuusage.Meter
 }
 
 // Run serves until ctx ends, which returns nil and leaves all work running, or until the agent cannot be admitted.

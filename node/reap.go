@@ -41,7 +41,7 @@ func (a *Agent) reap(ctx context.Context, at *attempt, order *nodev1.DesiredAtte
 		return
 	}
 	a.fault("reaped")
-	a.reportReaped(ctx, at)
+	a.reportReaped(ctx, at, order)
 }
 
 // unknownCookies are those of steps that the order names and of which the node has no directory.
@@ -61,13 +61,19 @@ func (a *Agent) unknownCookies(at *attempt, order *nodev1.DesiredAttempt) []stri
 }
 
 // reportReaped puts the report into the journal and remembers that nothing is left.
-func (a *Agent) reportReaped(ctx context.Context, at *attempt) {
+func (a *Agent) reportReaped(ctx context.Context, at *attempt, order *nodev1.DesiredAttempt) {
 	if ctx.Err() != nil {
 		return
 	}
+	reaped := &logv1.AttemptReaped{}
+	if order.GetFeatureLevel() >= gpuUsageLevel {
+		a.mu.Lock()
+		reaped.GpuUsage = proto.CloneOf(at.record.GetGpuUsage())
+		a.mu.Unlock()
+	}
 	id, ok := a.append(ctx, &logv1.TaskReport{
 		JobId: at.record.GetJobId(), Fence: at.record.GetFence(),
-		Event: &logv1.TaskReport_AttemptReaped{AttemptReaped: &logv1.AttemptReaped{}},
+		Event: &logv1.TaskReport_AttemptReaped{AttemptReaped: reaped},
 	})
 	if !ok {
 		return

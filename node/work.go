@@ -151,7 +151,7 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 		})
 	case ActionReportReaped:
 		at.settled = a.boot()
-		a.wg.Go(func() { a.reportReaped(ctx, at) })
+		a.wg.Go(func() { a.reportReaped(ctx, at, action.Order) })
 	case ActionReportEnded:
 		s := at.steps[action.Step]
 		s.settled = a.boot()
