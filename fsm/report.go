@@ -70,6 +70,7 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 
 // attemptReaped accounts for an attempt on a node.
 func (m *Machine) attemptReaped(node uint32, line *logv1.TaskReport) {
+	m.addGPUUsage(node, line)
 	a := m.attemptOf(line.JobId, line.Fence)
 	if a == nil {
 		m.leftoverReaped(node, line)
