@@ -74,6 +74,9 @@ func componentLines(part *record.Row, lines []*line, componentOf map[string]uint
 		row, copied := *part, *l
 		row.Step = l.Step
 		copied.Row = &row
+		if part.Offset > 0 {
+			copied.gpuUsage = nil // The first component has that of the whole job.
+		}
 		own = append(own, &copied)
 		if l.Step != nil {
 			steps = append(steps, l.Step)

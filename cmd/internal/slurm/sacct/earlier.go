@@ -51,6 +51,7 @@ func (q *query) earlier(r *record.Row, detail *apiv1.GetJobResponse) []*line {
 		was.Status.Restarts = restarts
 		was.Status.ExitCode, was.Status.ExitSignal = pastExit(attempt, detail.GetSteps())
 		l := &line{Row: &record.Row{Job: was, View: r.View}, attempt: attempt, used: together(detail.GetSteps(), attempt.GetNumber())}
+		l.gpuUsage = attempt.GetGpuUsage()
 		if q.earlierInState(l) && (duplicates || len(lines) == 0) {
 			lines = append(lines, l)
 		}

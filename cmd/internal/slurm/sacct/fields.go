@@ -19,6 +19,7 @@ type line struct {
 	from, to  time.Time        // times are cut to these (--truncate); zero if not
 	units     byte             // unit of sizes; 0 chooses the one that fits
 	used      *apiv1.StepUsage // what the step, or the steps together, used; nil if nobody counted
+	gpuUsage  *apiv1.GpuUsage  // the attempt's, for its allocation and its first step; nil if not measured
 	noconvert bool
 	// isResizing marks the record of a size that the attempt has left.
 	isResizing bool
@@ -239,7 +240,7 @@ var fields = []field{
 	{"AveRSS", 10, endedStep((*line).averageRSS, "0")}, {"AveVMSize", 10, endedStep(empty, "0")}, {"BlockID", 16, empty},
 	{"Cluster", 10, func(l *line) string { return l.View.Cluster }},
 	{"Comment", 14, jobOnly(spec((*apiv1.JobSpec).GetComment))},
-	{"Constraints", 19, jobOnly(func(l *line) string { return l.Features() })}, {"ConsumedEnergy", 14, constant("0")}, {"ConsumedEnergyRaw", 17, constant("0")},
+	{"Constraints", 19, jobOnly(func(l *line) string { return l.Features() })}, {"ConsumedEnergy", 14, (*line).energy}, {"ConsumedEnergyRaw", 17, (*line).rawEnergy},
 	{"Container", 20, func(l *line) string { return l.ContainerImages() }},
 	{"CPUTime", 10, func(l *line) string { return value.Padded(l.elapsed() * int64(l.cpus())) }},
 	{"CPUTimeRAW", 10, func(l *line) string { return strconv.FormatInt(l.elapsed()*int64(l.cpus()), 10) }},
@@ -326,9 +327,10 @@ var fields = []field{
 		return l.TimeLimit(func(s int64) string { return strconv.FormatInt(s/60, 10) })
 	})},
 	{"TotalCPU", 10, cpuTime(func(u *apiv1.StepUsage) uint64 { return u.GetUserMs() + u.GetSystemMs() })},
-	{"TRESUsageInAve", 14, (*line).averageUsage}, {"TRESUsageInMax", 14, (*line).maxUsage}, {"TRESUsageInMaxNode", 18, ofMemory((*line).maxRSSNode)}, {"TRESUsageInMaxTask", 18, ofMemory((*line).maxRSSTask)},
-	{"TRESUsageInMin", 14, ofOnlyTask((*line).totalUsage)}, {"TRESUsageInMinNode", 18, ofOnlyTask(ofMemory((*line).maxRSSNode))},
-	{"TRESUsageInMinTask", 18, ofOnlyTask(ofMemory((*line).maxRSSTask))}, {"TRESUsageInTot", 14, (*line).totalUsage},
+	{"TRESUsageInAve", 14, withGPUs(averageOfTasks, (*line).averageUsage)}, {"TRESUsageInMax", 14, withGPUs(maxOfTasks, (*line).maxUsage)},
+	{"TRESUsageInMaxNode", 18, ofMemory((*line).maxRSSNode)}, {"TRESUsageInMaxTask", 18, ofMemory((*line).maxRSSTask)},
+	{"TRESUsageInMin", 14, ofOnlyTask(withGPUs(sumOfTasks, (*line).totalUsage))}, {"TRESUsageInMinNode", 18, ofOnlyTask(ofMemory((*line).maxRSSNode))},
+	{"TRESUsageInMinTask", 18, ofOnlyTask(ofMemory((*line).maxRSSTask))}, {"TRESUsageInTot", 14, withGPUs(sumOfTasks, (*line).totalUsage)},
 	{"TRESUsageOutAve", 15, empty}, {"TRESUsageOutMax", 15, empty}, {"TRESUsageOutMaxNode", 19, empty}, {"TRESUsageOutMaxTask", 19, empty},
 	{"TRESUsageOutMin", 15, empty}, {"TRESUsageOutMinNode", 19, empty}, {"TRESUsageOutMinTask", 19, empty}, {"TRESUsageOutTot", 15, empty},
 	{"UID", 6, jobOnly(func(l *line) string { return number(l.Job.GetOwner().GetUid()) })},

@@ -62,7 +62,11 @@ func (q *query) lines(ctx context.Context, s *session.Session, cluster session.C
 	for i, r := range rows {
 		details[i] = steps[r.Job.GetId()]
 	}
-	if err := q.details(ctx, cluster, rows, details, func(r *record.Row) bool { return each || isHeterogeneous(r) }); err != nil {
+	showsGPUs := slices.ContainsFunc(strings.Split(q.options.Text("format"), ","), showsGPUUsage)
+	needsAttempts := func(r *record.Row) bool {
+		return each || isHeterogeneous(r) || showsGPUs && r.Job.GetStatus().GetNumGpus() > 0
+	}
+	if err := q.details(ctx, cluster, rows, details, needsAttempts); err != nil {
 		return nil, nil, err
 	}
 	if each {
@@ -141,10 +145,15 @@ func (q *query) expand(r *record.Row, detail *apiv1.GetJobResponse) []*line {
 		}
 		own := slices.Clone(detail.GetSteps())
 		slices.SortStableFunc(own, func(a, b *apiv1.Step) int { return int(stepOrder(a) - stepOrder(b)) })
+		gpuUsage := gpuUsageOf(detail.GetAttempts(), attempt)
 		for _, step := range own {
-			if step.GetAttempt() == attempt && (only == nil || slices.Contains(only, step.GetId())) {
-				add(&line{Row: &record.Row{Job: job, Step: step, View: r.View}, used: step.GetUsage()})
+			if step.GetAttempt() != attempt {
+				continue
 			}
+			if only == nil || slices.Contains(only, step.GetId()) {
+				add(&line{Row: &record.Row{Job: job, Step: step, View: r.View}, used: step.GetUsage(), gpuUsage: gpuUsage})
+			}
+			gpuUsage = nil
 		}
 	}
 	if only == nil {
@@ -165,7 +174,7 @@ func (q *query) expand(r *record.Row, detail *apiv1.GetJobResponse) []*line {
 			rows = r.Each()
 		}
 		for _, r := range rows {
-			add(&line{Row: r, used: together(detail.GetSteps(), last)})
+			add(&line{Row: r, used: together(detail.GetSteps(), last), gpuUsage: gpuUsageOf(detail.GetAttempts(), last)})
 		}
 	}
 	if !r.Pending() {

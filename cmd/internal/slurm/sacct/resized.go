@@ -29,7 +29,7 @@ func splitAtResizes(last *line, attempts []*apiv1.Attempt) []*line {
 		if names, err := notation.Expand(s.NodeList + "," + change.Node); err == nil {
 			s.NodeList = notation.Fold(names)
 		}
-		before.used, before.isResizing = nil, true
+		before.used, before.gpuUsage, before.isResizing = nil, nil, true
 		lines = slices.Replace(lines, 0, 1, before, after)
 	}
 	return lines

@@ -239,3 +239,23 @@ func TestAnEarlierAttemptShowsTheExitCodeOfItsScript(t *testing.T) {
 		t.Errorf("got %q", got.Stdout)
 	}
 }
+
+func TestGPUUsageIsShownWithTheAllocationAndItsFirstStep(t *testing.T) {
+	for words, want := range map[string]string{
+		"-o jobid,consumedenergy,consumedenergyraw": "1|1.23M|1234567\n1.batch|1.23M|1234567\n1.0|0|0\n",
+		"-X --noconvert -o consumedenergy":          "1234567\n",
+		"-o tresusageintot":                         "\nenergy=1234567,gres/gpuutil=300\n\n",
+		"-o tresusageinmax%80":                      "\nenergy=1234567,gres/gpumem=70G,gres/gpuutil=300\n\n",
+	} {
+		c := accounted(t)
+		c.JobList[slices.IndexFunc(c.JobList, func(j *apiv1.Job) bool { return j.Id == 1 })].Status.NumGpus = 4
+		usage := &apiv1.GpuUsage{SampledMs: 4000, BusyMs: 3000, MaxMemoryMb: 70 << 10, EnergyJ: 1_234_567}
+		c.Attempts = map[uint32][]*apiv1.Attempt{1: {{Number: 1, GpuUsage: usage}}}
+		if got := c.Run(t, Run, strings.Fields("sacct -nP -j 1 "+words)...); got.Stdout != want {
+			t.Errorf("%s: %q, want %q %s", words, got.Stdout, want, got.Stderr)
+		}
+		if c.Asked = nil; c.Run(t, Run, "sacct", "-j", "1").Code != 0 || len(c.Asked) > 0 {
+			t.Errorf("the usual layout asked for jobs %v", c.Asked)
+		}
+	}
+}
