@@ -34,13 +34,14 @@ type Job struct {
 	ID, UID       uint32
 	Account, User string
 	Spans         []checkpoint.Span
+	gpuRuns       []gpuRun
 }
 
 // JobOf returns the usage of a job until its end, or until now.
 func JobOf(job *apiv1.Job, attempts []*apiv1.Attempt, ledger []*apiv1.Checkpoint, now time.Time) Job {
 	return Job{
 		ID: job.GetId(), UID: job.GetOwner().GetUid(), Account: job.GetSpec().GetAccount(), User: job.GetOwner().GetUser(),
-		Spans: checkpoint.Spans(job, attempts, ledger, now),
+		Spans: checkpoint.Spans(job, attempts, ledger, now), gpuRuns: gpuRunsOf(attempts, now),
 	}
 }
 
@@ -65,6 +66,7 @@ type sums struct {
 	gpu, usefulGPU, lostGPU uint64
 	cpu, usefulCPU          uint64
 	jobs                    uint32
+	measured                gpuSums
 	// lastJob is Report.added of the last job that was counted in jobs.
 	lastJob uint64
 }
@@ -111,7 +113,22 @@ func (r *Report) Add(job Job) error {
 			start = cut
 		}
 	}
+	for _, run := range job.gpuRuns {
+		r.addGPURun(key, run)
+	}
 	return nil
+}
+
+// addGPURun cuts a run at the edges of the periods.
+func (r *Report) addGPURun(key rowKey, run gpuRun) {
+	start, end := max(run.start, r.edges[0]), min(run.end, r.edges[len(r.edges)-1])
+	for start < end {
+		key.period = r.periodAt(start)
+		cut := min(end, r.edges[key.period+1])
+		r.rowFor(key).measured.add(run, start, cut)
+		r.total.measured.add(run, start, cut)
+		start = cut
+	}
 }
 
 func (r *Report) periodAt(ms int64) int {
@@ -173,6 +190,7 @@ func (s *sums) toRow(start, end int64) *apiv1.UsageRow {
 		StartTime: timestamppb.New(time.UnixMilli(start)), EndTime: timestamppb.New(time.UnixMilli(end)), Jobs: s.jobs,
 		GpuHours: hours(s.gpu), UsefulGpuHours: hours(s.usefulGPU), LostGpuHours: hours(s.lostGPU), CpuHours: hours(s.cpu),
 	}
+	s.measured.fillRow(row)
 	if allocated := s.gpu + s.cpu; allocated > 0 {
 		row.Goodput = float64(s.usefulGPU+s.usefulCPU) / float64(allocated)
 	}

@@ -115,3 +115,24 @@ func BenchmarkUsageReport(b *testing.B) {
 		return s.ScanJobs(b.Context(), Query{}, func(r *logv1.ArchivedJob) bool { return add(usage.JobOf(r.Job, r.Attempts, r.Checkpoints, layout.End)) })
 	})
 }
+
+func TestTheGPUReadingsOfAnArchivedJobAreSpreadOverItsDays(t *testing.T) {
+	s, measured := openNew(t), gpuJob(1, 0)
+	attempt := measured.Attempts[0]
+	midnight := attempt.StartTime.AsTime().Truncate(24*time.Hour).AddDate(0, 0, 2)
+	attempt.StartTime, attempt.EndTime = timestamppb.New(midnight.Add(-time.Hour)), timestamppb.New(midnight.Add(3*time.Hour))
+	attempt.GpuUsage = &apiv1.GpuUsage{SampledMs: 4000, BusyMs: 3000, MaxMemoryMb: 900, EnergyJ: 8 * 3.6e6}
+	measured.Job.Status.EndTime = attempt.EndTime
+	must(t, s.Append(t.Context(), Batch{Name: 1, Jobs: []*logv1.ArchivedJob{measured, gpuJob(2, 10)}}))
+	start, end := midnight.AddDate(0, 0, -2), midnight.AddDate(0, 0, 1)
+	report, err := usage.NewReport(usage.Layout{Start: start, End: end, Period: apiv1.UsagePeriod_USAGE_PERIOD_DAY, Zone: time.UTC})
+	must(t, err)
+	must(t, s.ScanUsage(t.Context(), start, end, func(job usage.Job) bool { return report.Add(job) == nil }))
+	var got []string
+	for _, row := range append(report.Rows(), report.Total()) {
+		got = append(got, fmt.Sprint(row.GpuUtilization != nil, row.GetGpuUtilization(), row.MaxGpuMemoryMb, row.GpuEnergyKwh))
+	}
+	if want := []string{"false 0 0 0", "true 0.75 900 2", "true 0.75 900 6", "true 0.75 900 8"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -162,7 +162,7 @@ func (p usagePrinter) groupCells(account, user string) []string {
 // writeCSV writes no total, so that a spreadsheet can add up the columns.
 func (p usagePrinter) writeCSV(w io.Writer) error {
 	rows := [][]string{slices.Concat([]string{"start", "end"}, p.groupCells("account", "user"),
-		[]string{"jobs", "gpu_hours", "useful_gpu_hours", "lost_gpu_hours", "cpu_hours", "goodput"})}
+		[]string{"jobs", "gpu_hours", "useful_gpu_hours", "lost_gpu_hours", "cpu_hours", "goodput", "gpu_utilization", "max_gpu_memory_mb", "gpu_energy_kwh"})}
 	for _, r := range p.answer.Rows {
 		cells := []string{p.formatTime(r.StartTime, time.RFC3339), p.formatTime(r.EndTime, time.RFC3339)}
 		cells = append(cells, p.groupCells(r.Account, r.User)...)
@@ -170,7 +170,14 @@ func (p usagePrinter) writeCSV(w io.Writer) error {
 		for _, number := range []float64{r.GpuHours, r.UsefulGpuHours, r.LostGpuHours, r.CpuHours, r.Goodput} {
 			cells = append(cells, fmt.Sprintf("%.6f", number))
 		}
-		rows = append(rows, cells)
+		measured := make([]string, 3)
+		if r.GpuUtilization != nil {
+			measured[0] = fmt.Sprintf("%.6f", *r.GpuUtilization)
+		}
+		if hasGPUReadings(r) {
+			measured[1], measured[2] = fmt.Sprint(r.MaxGpuMemoryMb), fmt.Sprintf("%.6f", r.GpuEnergyKwh)
+		}
+		rows = append(rows, append(cells, measured...))
 	}
 	return spreadsheet.WriteCSV(w, rows)
 }
@@ -182,16 +189,19 @@ func (p usagePrinter) writeTable(w io.Writer, colour bool) {
 
 	labels := p.labelCells("PERIOD", "ACCOUNT", "USER")
 	t := cli.Table{Header: slices.Concat(labels, []string{"JOBS", "GPU HOURS", "USEFUL", "LOST", "CPU HOURS", "GOODPUT"}), Right: map[int]bool{}}
+	if hasGPUReadings(total) {
+		t.Header = append(t.Header, "GPU UTIL", "PEAK GIB", "GPU KWH")
+	}
 	for column := len(labels); column < len(t.Header); column++ {
 		t.Right[column] = true
 	}
 	for _, r := range p.answer.Rows {
-		t.Add(append(p.labelCells(p.periodName(r), cmp.Or(r.Account, "(none)"), r.User), usageFigures(r)...)...)
+		t.Add(append(p.labelCells(p.periodName(r), cmp.Or(r.Account, "(none)"), r.User), p.figureCells(r)...)...)
 	}
 	if len(labels) > 0 {
 		totalLabels := make([]string, len(labels))
 		totalLabels[0] = "TOTAL"
-		t.Add(append(totalLabels, usageFigures(total)...)...)
+		t.Add(append(totalLabels, p.figureCells(total)...)...)
 	}
 	t.Write(w, colour)
 }
@@ -211,10 +221,26 @@ func (p usagePrinter) periodName(r *apiv1.UsageRow) string {
 	return p.formatTime(r.StartTime, time.DateOnly)
 }
 
-func usageFigures(r *apiv1.UsageRow) []string {
+func hasGPUReadings(r *apiv1.UsageRow) bool {
+	return r != nil && (r.GpuUtilization != nil || r.MaxGpuMemoryMb > 0 || r.GpuEnergyKwh > 0)
+}
+
+// figureCells has the GPUs' readings only if some row of the report has any.
+func (p usagePrinter) figureCells(r *apiv1.UsageRow) []string {
 	cells := []string{fmt.Sprint(r.GetJobs())}
 	for _, hours := range []float64{r.GetGpuHours(), r.GetUsefulGpuHours(), r.GetLostGpuHours(), r.GetCpuHours()} {
 		cells = append(cells, fmt.Sprintf("%.1f", hours))
 	}
-	return append(cells, fmt.Sprintf("%.1f %%", 100*r.GetGoodput()))
+	cells = append(cells, fmt.Sprintf("%.1f %%", 100*r.GetGoodput()))
+	if !hasGPUReadings(p.answer.Total) {
+		return cells
+	}
+	measured := []string{"-", "-", "-"}
+	if r.GpuUtilization != nil {
+		measured[0] = fmt.Sprintf("%.1f %%", 100*r.GetGpuUtilization())
+	}
+	if hasGPUReadings(r) {
+		measured[1], measured[2] = fmt.Sprintf("%.1f", float64(r.MaxGpuMemoryMb)/1024), fmt.Sprintf("%.1f", r.GpuEnergyKwh)
+	}
+	return append(cells, measured...)
 }

@@ -30,10 +30,22 @@ func TestUsageIsPrintedInTheTimeZoneOfTheReport(t *testing.T) {
 PERIOD      ACCOUNT  USER  JOBS  GPU HOURS  USEFUL  LOST  CPU HOURS  GOODPUT
 2026-03-01  =1+1     ann      2       80.0    64.0  15.5        0.0   80.0 %
 TOTAL                         2       80.0    64.0  15.5        0.0   80.0 %
-start,end,account,user,jobs,gpu_hours,useful_gpu_hours,lost_gpu_hours,cpu_hours,goodput
-2026-03-01T00:00:00+02:00,2026-03-02T00:00:00+02:00,'=1+1,ann,2,80.000000,64.000000,15.500000,0.000000,0.800000
+start,end,account,user,jobs,gpu_hours,useful_gpu_hours,lost_gpu_hours,cpu_hours,goodput,gpu_utilization,max_gpu_memory_mb,gpu_energy_kwh
+2026-03-01T00:00:00+02:00,2026-03-02T00:00:00+02:00,'=1+1,ann,2,80.000000,64.000000,15.500000,0.000000,0.800000,,,
 `
 	if out.String() != want {
 		t.Errorf("got:\n%swant:\n%s", out.String(), want)
+	}
+
+	utilization := 0.925
+	row.GpuUtilization, row.MaxGpuMemoryMb, row.GpuEnergyKwh = &utilization, 70<<10, 41.5
+	printer.writeTable(&out, false)
+	if err := printer.writeCSV(&out); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"GOODPUT  GPU UTIL  PEAK GIB  GPU KWH\n", "80.0 %    92.5 %      70.0     41.5\n", "0.800000,0.925000,71680,41.500000\n"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("%q is missing:\n%s", want, out.String())
+		}
 	}
 }
