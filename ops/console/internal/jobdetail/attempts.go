@@ -91,7 +91,7 @@ func (v *view) attemptRow(i int, faultyNode *apiv1.Node) g.Node {
 	return h.Tr(h.ID("attempt-"+number), h.Td(ui.Link(v.link(zoomParameter, number, attemptParameter, number, stepParameter, "", rankParameter, ""), number)),
 		h.Td(outcomeBadge(attempt)), ui.TextCell(ui.Number(len(attempt.Placement.GetEpochs()))),
 		h.Td(v.clock.Time(attempt.StartTime)), ui.TextCell(ui.Duration(v.runTime(attempt))), ui.TextCell(resumed),
-		ui.TextCell(v.workLost(i)), h.Td(h.Class("job-cause"), v.cause(attempt, faultyNode)))
+		ui.TextCell(v.workLost(i)), h.Td(h.Class("job-cause"), v.cause(attempt, faultyNode), v.hang(attempt)))
 }
 
 func outcomeBadge(attempt *apiv1.Attempt) g.Node {

@@ -301,3 +301,75 @@ func TestChangesOfNodesAndSizeAndStragglersAreShownAsText(t *testing.T) {
 	mustContain(t, c.console(t).Get("/jobs/12").Body, ">Resize<", "n3 (rank 17) by 12 %", "GPUs have been idle since",
 		"&lt;b&gt;slow; replaced by n9, and its group restarted after 5m0s")
 }
+
+// addSamples gives each attempt 32 samples, from its checkpoint on.
+func (c *fakeAPI) addSamples(withLoss bool) {
+	for _, attempt := range c.job.Attempts {
+		start, end := attempt.StartTime.AsTime(), time.Now().Add(-time.Minute)
+		if attempt.EndTime != nil {
+			end = attempt.EndTime.AsTime()
+		}
+		attempt.Samples = nil
+		for i := range time.Duration(32) {
+			ran := end.Sub(start) * (i + 1) / 32
+			sample := &apiv1.ProgressSample{Time: timestamppb.New(start.Add(ran)), Step: attempt.Resume.GetStep() + uint64(ran/(18*time.Second))}
+			if withLoss {
+				sample.LossMicros = proto.Int64(int64(1.8e6 + 9e6/(1+float64(sample.Step)/2000)))
+			}
+			attempt.Samples = append(attempt.Samples, sample)
+		}
+	}
+}
+
+func TestProgressIsPlottedOnlyFromSamplesAndStaysBounded(t *testing.T) {
+	c := longRun()
+	console := c.console(t)
+	if strings.Contains(console.Get("/jobs/12").Body, `id="progress"`) {
+		t.Error("a job without samples has a plot")
+	}
+	c.addSamples(false)
+	if body := console.Get("/jobs/12").Body; !strings.Contains(body, "Step over time") || strings.Contains(body, "Loss over time") {
+		t.Error("without a loss, only the steps must be plotted")
+	}
+	c.addSamples(true)
+	mustContain(t, console.Get("/jobs/12?zoom=20").Body, "Step over time", "Loss over time", "Attempt 20 started at")
+	console.Screenshot("job-progress", "/jobs/12")
+
+	first := c.job.Attempts[0]
+	c.job.Attempts = nil
+	for number := range uint32(900) {
+		attempt, start := proto.CloneOf(first), first.StartTime.AsTime().Add(time.Duration(number)*30*time.Minute)
+		attempt.Number, attempt.StartTime, attempt.EndTime = number+1, timestamppb.New(start), timestamppb.New(start.Add(25*time.Minute))
+		c.job.Attempts = append(c.job.Attempts, attempt)
+	}
+	c.addSamples(true)
+	_, section, _ := strings.Cut(console.Get("/jobs/12").Body, `id="progress"`)
+	if section, _, _ = strings.Cut(section, "</section>"); len(section) < 1000 || len(section) > 60_000 {
+		t.Errorf("the plots of 900 attempts have %d bytes", len(section))
+	}
+}
+
+func TestAHangShowsRanksBehindAndOddStacksFirstAsText(t *testing.T) {
+	c := longRun()
+	at := c.job.Attempts[38].FaultTime
+	report := &apiv1.HangReport{
+		Message: "no progress for 10m", LastTime: at, HighestStep: 1201, Behind: []*apiv1.RankProgress{{Rank: 50, Node: "n7", Step: 1200, Time: at}},
+		Groups: []*apiv1.StackGroup{
+			{NodeList: "n[1-6,8]", Stacks: []*apiv1.Stack{{Frames: "all_reduce (c10d.py:2050)\nmain (train.py:88)", Processes: 56, Ranks: []uint32{0, 1}}}},
+			{NodeList: "n7", IsOdd: true, Stacks: []*apiv1.Stack{{Frames: "read (data.py:7)\n<module> (train.py:1)", Processes: 1}}},
+		},
+	}
+	c.job.Attempts[38].Hang, c.job.Attempts[2].Hang = report, report
+	console := c.console(t)
+	body := console.Get("/jobs/12").Body
+	mustContain(t, body, "Rank 50 on", "at step 1,200 since", "&lt;module&gt;", "ranks: 0 1", "#hang-3")
+	if strings.Count(body, "all_reduce") != 1 || strings.Index(body, "data.py") > strings.Index(body, "all_reduce") {
+		t.Error("the odd stack is not first, or an old attempt has stacks")
+	}
+	mustContain(t, console.Get("/jobs/12?attempt=3").Body, `id="hang-3"`)
+	console.Screenshot("job-hang", "/jobs/12#hang-39")
+	for _, group := range report.Groups {
+		group.Stacks = nil
+	}
+	mustContain(t, console.Get("/jobs/12").Body, "n[1-6,8]", "Differs")
+}

@@ -44,6 +44,7 @@ func showNode(r *page.Request) (page.Response, error) {
 		ui.Heading("Node "+name, renderStatus(status), renderActions(r, name, isResumable)),
 		renderReason(r, node, status),
 		renderConditions(r, node),
+		renderRepairs(r, node),
 		ui.Columns(renderResources(node, listed.Loads), renderMachine(r, node, summary)),
 		renderFaults(r, node),
 		renderGPUs(node),
@@ -170,7 +171,7 @@ func renderJobs(r *page.Request, node *apiv1.Node) g.Node {
 	}
 	var current g.Group
 	for _, owner := range node.Owners {
-		current = append(current, g.If(len(current) > 0, g.Text(",")), g.Text(" job "), renderJobID(uint32(owner>>32)))
+		current = append(current, g.If(len(current) > 0, g.Text(",")), g.Text(" job "), ui.JobLinkOrPrivate(uint32(owner>>32)))
 	}
 	var rows []g.Node
 	for _, job := range found.Rows {
@@ -185,21 +186,13 @@ func renderJobs(r *page.Request, node *apiv1.Node) g.Node {
 		ui.Link(ui.WithQuery(ui.JobsPath, nil, "node", node.Spec.Name, "state", "all"), "All jobs of this node"))
 }
 
-// renderJobID links a job. The API gives 0 for a job that is hidden from the viewer.
-func renderJobID(id uint32) g.Node {
-	if id == 0 {
-		return ui.Muted("(private)")
-	}
-	return ui.JobLink(id)
-}
-
 func renderFaults(r *page.Request, node *apiv1.Node) g.Node {
 	if len(node.Faults) == 0 {
 		return ui.Section("Failure history", ui.Muted("No hardware failure has been attributed to this node."))
 	}
 	var rows []g.Node
 	for _, fault := range slices.Backward(node.Faults) {
-		rows = append(rows, h.Tr(h.Td(r.Clock.Time(fault.Time)), h.Td(renderJobID(fault.JobId)), ui.TextCell(fault.Sentence)))
+		rows = append(rows, h.Tr(h.Td(r.Clock.Time(fault.Time)), h.Td(ui.JobLinkOrPrivate(fault.JobId)), ui.TextCell(fault.Sentence)))
 	}
 	return ui.Section("Failure history", ui.Table([]ui.Column{{Label: "Time"}, {Label: "Job"}, {Label: "Cause"}}, rows))
 }

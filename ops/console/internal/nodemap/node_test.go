@@ -35,6 +35,8 @@ func TestANodeShowsItsFindingsFailuresAndGPUsEvenIfTheJobSearchFails(t *testing.
 			GpuMask: []uint64{0b0100}, Reason: "<b>fell off the bus", Clears: "reboot the node", Since: anHourAgo}},
 		Faults: []*apiv1.NodeFault{{Time: anHourAgo, JobId: 41, Sentence: "uncorrectable ECC error"}, {Time: anHourAgo, Sentence: "node lost"}},
 	}
+	node.Repair = &apiv1.NodeRepair{State: apiv1.NodeRepair_STATE_TESTING, Fault: "gpu/XID_79", Time: anHourAgo}
+	node.Repairs = []*apiv1.RepairRecord{{Kind: apiv1.RepairAction_KIND_GPU_RESET, FailureMessage: "<i>busy"}, {Kind: apiv1.RepairAction_KIND_REBOOT}}
 	for i := range uint32(4) {
 		node.Spec.Gpus = append(node.Spec.Gpus, &apiv1.Gpu{Index: i, Type: "h100", MemoryMb: 81920, Pci: fmt.Sprintf("0000:1%d:00.0", i), Uuid: fmt.Sprint("GPU-", i)})
 	}
@@ -48,7 +50,8 @@ func TestANodeShowsItsFindingsFailuresAndGPUsEvenIfTheJobSearchFails(t *testing.
 	}
 	rest := result.Body
 	for _, want := range []string{
-		"Health findings", "GPU 2", "&lt;b&gt;fell off the bus", "reboot the node", "2 of 4 allocated",
+		"Health findings", "GPU 2", "&lt;b&gt;fell off the bus", "reboot the node",
+		"Automatic repairs", "Testing", "gpu/XID_79", "Reboot", "In progress", "GPU reset", "Failed: &lt;i&gt;busy", "2 of 4 allocated",
 		"Failure history", "(private)", "node lost", "/jobs/41", "uncorrectable ECC error",
 		"Allocated", "GPU-0", "Allocated", "GPU-1", "Unusable", "GPU-2", "Idle", "GPU-3",
 	} {

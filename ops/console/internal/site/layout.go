@@ -23,6 +23,7 @@ var navigation = []struct{ label, path string }{
 	{"Nodes", ui.NodesPath},
 	{"Reservations", ui.ReservationsPath},
 	{"Usage", ui.UsagePath},
+	{"Failures", ui.FailuresPath},
 }
 
 // frame is what surrounds a page.

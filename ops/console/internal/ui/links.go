@@ -16,6 +16,7 @@ const (
 	NodesPath        = "/nodes"
 	ReservationsPath = "/reservations"
 	UsagePath        = "/usage"
+	FailuresPath     = "/failures"
 )
 
 // JobURL returns the path of a job's page.
@@ -29,6 +30,14 @@ func Link(href, text string) g.Node { return h.A(h.Href(href), g.Text(text)) }
 
 // JobLink links a job's id to its page.
 func JobLink(id uint32) g.Node { return Link(JobURL(id), strconv.FormatUint(uint64(id), 10)) }
+
+// JobLinkOrPrivate is JobLink for answers in which 0 stands for a job that is hidden from the viewer.
+func JobLinkOrPrivate(id uint32) g.Node {
+	if id == 0 {
+		return Muted("(private)")
+	}
+	return JobLink(id)
+}
 
 // NodeLink links a node's name to its page.
 func NodeLink(name string) g.Node { return Link(NodeURL(name), name) }

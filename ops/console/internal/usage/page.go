@@ -18,9 +18,10 @@ import (
 //go:embed usage.css
 var stylesheet string
 
-// Area returns the page.
+// Area returns the pages.
 func Area() page.Area {
-	return page.Area{Routes: []page.Route{{Pattern: "GET " + ui.UsagePath, Serve: showUsage}}, Stylesheet: stylesheet}
+	routes := []page.Route{{Pattern: "GET " + ui.UsagePath, Serve: showUsage}, {Pattern: "GET " + ui.FailuresPath, Serve: showFailures}}
+	return page.Area{Routes: routes, Stylesheet: stylesheet}
 }
 
 func showUsage(r *page.Request) (page.Response, error) {
@@ -49,7 +50,7 @@ func showUsage(r *page.Request) (page.Response, error) {
 	}
 	body := g.Group{
 		ui.Heading("Usage"),
-		renderControls(p, query),
+		renderControls(ui.UsagePath, p, query, ui.TextField("Account", "account", query.Get("account")), ui.TextField("User", "user", query.Get("user"))),
 		g.If(byOwner.Restricted, ui.Notice(ui.Neutral, g.Text("Jobs are private on this cluster. The hours cover only the jobs that you may see."))),
 		renderReports(p, byOwner, byDay, query),
 		ui.Section("Fair share", h.ID("shares"), renderShares(tree.Shares, r.Viewer.Name, query)),

@@ -66,24 +66,23 @@ func parseDates(query url.Values, clock ui.Clock) (period, error) {
 	case last.Before(first):
 		return period{}, page.BadRequest("the last day is before the first: swap them")
 	case !last.Before(first.AddDate(0, 0, maxDays)):
-		return period{}, page.BadRequest("the period is longer than a year: shorten it, or use the command muster usage")
+		return period{}, page.BadRequest("the period is longer than a year: shorten it, or use the command line")
 	}
 	return period{start: first, end: last.AddDate(0, 0, 1)}, nil
 }
 
-func renderControls(p period, query url.Values) g.Node {
+func renderControls(path string, p period, query url.Values, filters ...g.Node) g.Node {
 	var tabs []ui.Tab
 	for _, preset := range presets {
-		href := ui.WithQuery(ui.UsagePath, query, "period", preset.Value, "from", "", "to", "")
+		href := ui.WithQuery(path, query, "period", preset.Value, "from", "", "to", "")
 		tabs = append(tabs, ui.Tab{Label: preset.Label, Href: href, Current: preset.Value == p.preset})
 	}
 	return g.Group{
 		ui.Tabs("Period", tabs...),
-		ui.Filters(ui.UsagePath,
+		ui.Filters(path,
 			dateField("First day", "from", p.start),
 			dateField("Last day", "to", p.end.AddDate(0, 0, -1)),
-			ui.TextField("Account", "account", query.Get("account")),
-			ui.TextField("User", "user", query.Get("user"))),
+			g.Group(filters)),
 	}
 }
 
