@@ -33,3 +33,32 @@ func TestAfterARebootPeriodicChecksRunAtOnceAndBeforeAnyJob(t *testing.T) {
 		t.Error("the check is due twice on one boot")
 	}
 }
+
+func TestACheckThatHasNeverRunPrecedesTheNextJob(t *testing.T) {
+	p := newPlace(t)
+	c := p.open()
+	configure := func(program string) *apiv1.HealthCheck {
+		h := &apiv1.HealthCheck{Name: "disk", Command: []string{program}, IntervalS: 86_400, Times: []apiv1.CheckTime{apiv1.CheckTime_CHECK_TIME_PERIODIC}}
+		c.Configure(&apiv1.Settings{HealthChecks: []*apiv1.HealthCheck{h}}, "x")
+		if due, _, _ := c.next(time.Now()); due != h {
+			t.Errorf("%s is not due at once", program)
+		}
+		return h
+	}
+	if err := c.BeforeJob(t.Context(), order(1)); err != nil || p.read("health/"+checkedFile) != "" {
+		t.Fatalf("without checks: %v", err)
+	}
+	bad := p.program("bad", "exit 1")
+	configure(bad)
+	if err := c.BeforeJob(t.Context(), order(1)); err != nil {
+		t.Errorf("a step of a running job: %v", err)
+	}
+	if !errors.Is(c.BeforeJob(t.Context(), order(2)), ErrRefused) {
+		t.Error("a job ran before a new check")
+	}
+	c.interval(t.Context(), configure(p.program("good", "true")), false)
+	c.interval(t.Context(), configure(bad), false)
+	if !errors.Is(c.BeforeJob(t.Context(), order(3)), ErrRefused) {
+		t.Error("a job ran that was placed before the controllers knew of the failure")
+	}
+}

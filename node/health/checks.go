@@ -8,6 +8,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -26,7 +27,7 @@ type Config struct {
 	Dir string
 	// Node is the node's name; BootID its boot.
 	Node, BootID string
-	// Commands is a directory that programs find at the end of their PATH; empty means none.
+	// Commands is a directory that programs find at the start of their PATH; empty means none.
 	Commands string
 	// Changed is called when Conditions changed. It must not block, nor call Checks.
 	Changed func()
@@ -57,9 +58,10 @@ type Checks struct {
 	endIdle  context.CancelFunc
 	idleOver chan struct{}
 	prologs  map[attemptKey]*prolog
-	// checkedBoot is the last boot on which all periodic checks have run; empty if none ever has. checked are those that have run since New.
-	checkedBoot string
-	checked     map[string]bool
+	// checked has the end of each check's first run on this boot, by identify; the zero time if that was before New.
+	checked map[string]time.Time
+	// silentRuns counts the runs in a row without a result, by name.
+	silentRuns map[string]uint32
 }
 
 // New returns the programs of a node, with what they found before. It starts nothing: that is Run's matter.
@@ -67,11 +69,12 @@ func New(cfg Config) *Checks {
 	c := &Checks{
 		cfg: cfg, wake: wake.NewSignal(), settings: &apiv1.Settings{}, found: map[string][]*apiv1.Condition{},
 		due: map[string]time.Time{}, told: map[string]time.Time{}, quiet: time.Now(), prologs: map[attemptKey]*prolog{},
+		silentRuns: map[string]uint32{},
 	}
 	if err := c.load(); err != nil {
 		cfg.Log.Warn("earlier health check results are lost", "error", err)
 	}
-	c.loadCheckedBoot()
+	c.loadChecked()
 	c.tidy()
 	return c
 }
@@ -88,10 +91,12 @@ func (c *Checks) Configure(settings *apiv1.Settings, cluster string) {
 	for owner := range c.found {
 		if !c.has(owner) {
 			delete(c.found, owner)
+			delete(c.silentRuns, owner)
 			gone = true
 		}
 	}
 	maps.DeleteFunc(c.due, func(name string, _ time.Time) bool { return !c.has(name) })
+	c.forgetRemovedChecks()
 	if gone {
 		c.save()
 		c.cfg.Changed()
@@ -238,7 +243,7 @@ func (c *Checks) interval(ctx context.Context, h *apiv1.HealthCheck, idle bool) 
 	defer c.mu.Unlock()
 	next := time.Now()
 	if c.due[h.Name].After(next) {
-		return // It ran early after a boot. Nodes that booted together keep their different times.
+		return // It ran early because it was stale. Nodes that did so together keep their different times.
 	}
 	if !cut { // what had to make room for work is still due
 		next = next.Add(interval(h))
@@ -271,9 +276,9 @@ func (c *Checks) check(ctx context.Context, h *apiv1.HealthCheck, word string, m
 	if r.cut {
 		return true
 	}
-	defer c.noteChecked(h.Name)
+	defer c.noteChecked(h)
 	if r.why != nil {
-		c.unknown(h.Name, r.why)
+		c.unknown(h, r)
 		return false
 	}
 	severity := cmp.Or(h.Severity, apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED)
@@ -290,6 +295,7 @@ func (c *Checks) say(name string, found []*apiv1.Condition, took time.Duration) 
 	c.mu.Lock()
 	known := c.found[name]
 	delete(c.told, name)
+	delete(c.silentRuns, name)
 	c.mu.Unlock()
 	if equal(known, found) {
 		c.cfg.Log.Debug("a check has run", "check", name, "took", took, "findings", len(found))
@@ -307,9 +313,11 @@ const (
 	codeUnknown = "CHECK_UNKNOWN"
 )
 
-// unknown notes that a check gave no verdict: what it found before stays, and nobody is kept from the node by that.
-func (c *Checks) unknown(name string, why error) {
+// unknown notes that a check gave no verdict: what it found before stays.
+func (c *Checks) unknown(h *apiv1.HealthCheck, r run) {
+	name, why := h.Name, r.why
 	c.mu.Lock()
+	severity := c.countSilentRun(h, r)
 	now := time.Now()
 	tell := now.Sub(c.told[name]) >= tellAgain
 	if tell {
@@ -321,9 +329,32 @@ func (c *Checks) unknown(name string, why error) {
 		c.cfg.Log.Warn("a health check was inconclusive; its previous result is kept", "check", name, "error", why)
 	}
 	c.replaceFound(name, append(kept, &apiv1.Condition{
-		Owner: name, Code: codeUnknown, Severity: apiv1.ConditionSeverity_CONDITION_SEVERITY_INFO, Reason: Line(why.Error()),
+		Owner: name, Code: codeUnknown, Severity: severity,
+		Reason: Line("the check gives no result: " + strings.TrimPrefix(why.Error(), ErrUnknown.Error()+": ")),
 		Clears: "the next conclusive run of the check", Since: timestamppb.New(clustertime.Now()),
 	}))
+}
+
+// countSilentRun counts a run without a result, and returns the severity of that. One such run may be chance, unless the program cannot
+// even be started. Silence is never worse than the check's failure. c.mu is held.
+func (c *Checks) countSilentRun(h *apiv1.HealthCheck, r run) apiv1.ConditionSeverity {
+	runs := c.silentRuns[h.Name] + 1
+	for _, f := range c.found[h.Name] { // An earlier agent has counted too.
+		if f.Code == codeUnknown && isFailure(f) {
+			runs = max(runs, h.FailAfterUnknown)
+		} else if f.Code == codeUnknown {
+			runs = max(runs, 2)
+		}
+	}
+	c.silentRuns[h.Name] = runs
+	ofFailure := cmp.Or(h.Severity, apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED)
+	switch hasStarted := r.took > 0; {
+	case h.FailAfterUnknown > 0 && runs >= h.FailAfterUnknown:
+		return ofFailure
+	case runs > 1 || !hasStarted:
+		return min(ofFailure, apiv1.ConditionSeverity_CONDITION_SEVERITY_DEGRADED)
+	}
+	return apiv1.ConditionSeverity_CONDITION_SEVERITY_INFO
 }
 
 // environment is what every program gets: nothing of the agent's own.
@@ -332,7 +363,7 @@ func (c *Checks) environment() []string {
 	defer c.mu.Unlock()
 	path := subprocess.SystemPath
 	if c.cfg.Commands != "" {
-		path += ":" + c.cfg.Commands
+		path = c.cfg.Commands + ":" + path // before those of a Slurm that is still installed
 	}
 	return []string{
 		"PATH=" + path, "HOME=/root", "SHELL=/bin/sh", "USER=root", "LOGNAME=root", "LANG=C.UTF-8", "HOSTNAME=" + c.cfg.Node,

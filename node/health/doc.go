@@ -2,8 +2,8 @@
 // (Settings.health_checks), and prolog and epilog. What they may print is described in docs/operator/health.md; Parse reads it, and is pure.
 //
 // Invariants:
-//   - A program that takes too long, can't be started or was ended from outside means unknown. Unknown never fails a node and never
-//     clears what was found before.
+//   - A program that takes too long, can't be started or was ended from outside means unknown. Unknown never clears what was found
+//     before and never ends work. It fails a node only after HealthCheck.fail_after_unknown runs in a row.
 //   - A program has a process group of its own, which is killed with it. What can't be killed is left alone, and is not started again
 //     before it is gone.
 //   - Output is bounded, and everything that is told of it is one printable line.

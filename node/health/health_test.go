@@ -374,3 +374,42 @@ func TestANoteDoesNotWidenAFailure(t *testing.T) {
 		t.Errorf("behind many notes: %v", found)
 	}
 }
+
+func TestACheckThatKeepsGivingNoResultDegradesAndThenFailsTheNode(t *testing.T) {
+	p := newPlace(t)
+	c := p.open()
+	h := &apiv1.HealthCheck{Name: "gpu", FailAfterUnknown: 3, EndsWork: true}
+	silent, good := p.program("silent", "kill -9 $$"), p.program("good", "true")
+	expect := func(program, want string) {
+		t.Helper()
+		h.Command = []string{program}
+		c.check(t.Context(), h, "periodic", nil)
+		got := ""
+		for _, f := range c.Conditions() {
+			got += fmt.Sprint(strings.TrimPrefix(f.Severity.String(), "CONDITION_SEVERITY_"), " ", f.EndsWork)
+		}
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	expect(silent, "INFO false")
+	expect(silent, "DEGRADED false")
+	expect(silent, "FAILED false")
+	c = p.open()
+	expect(silent, "FAILED false")
+	expect(good, "")
+	expect(silent, "INFO false")
+	expect(good, "")
+	h.FailAfterUnknown = 0
+	for range 4 {
+		expect("/no/such", "DEGRADED false")
+	}
+}
+
+func TestTheClustersCommandsComeFirstInThePath(t *testing.T) {
+	c := newPlace(t).open()
+	c.cfg.Commands = "/opt/muster"
+	if path := c.environment()[0]; !strings.HasPrefix(path, "PATH=/opt/muster:/") {
+		t.Error(path)
+	}
+}

@@ -42,6 +42,13 @@ type prolog struct {
 	err  error
 }
 
+// noProlog is the prolog of an attempt for which there was nothing to run.
+var noProlog = func() *prolog {
+	over := make(chan struct{})
+	close(over)
+	return &prolog{over: over}
+}()
+
 // ErrRefused is wrapped by the errors of BeforeJob when a program said that the node is not fit for the job.
 var ErrRefused = errors.New("the node is not ready for the job")
 
@@ -54,6 +61,7 @@ func (c *Checks) BeforeJob(ctx context.Context, order *nodev1.DesiredAttempt) er
 	p := c.prologs[key]
 	if p == nil {
 		if c.settings.Prolog == "" && c.settings.Epilog == "" && len(c.checksBeforeJob()) == 0 && c.endIdle == nil {
+			c.prologs[key] = noProlog // A check that is added later must not refuse a step of the running job.
 			c.mu.Unlock()
 			return nil
 		}

@@ -21,6 +21,8 @@ const (
 	leaveAfter = 5 * time.Second
 	// tellAgain is the pause before the log says again that a check is not run.
 	tellAgain = 10 * time.Minute
+	// reportDelay is how long jobs may still arrive that were placed before the controllers learnt of a finding.
+	reportDelay = 2 * time.Second
 	// idleQuiet is how long a node must have been without work before a check for idle nodes starts: jobs come in bursts.
 	idleQuiet = 5 * time.Second
 )
