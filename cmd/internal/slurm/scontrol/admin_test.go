@@ -126,3 +126,29 @@ func TestReconfigureSucceedsAndSaysThatNothingIsRead(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+func TestNodesJoinAndLeaveAReservation(t *testing.T) {
+	for words, want := range map[string]string{
+		"update res=m nodes-=n3":                 "n[1-2]",
+		"update res=m Nodes=-n[1,3]":             "n2",
+		"update res=m nodes+=n3,n4":              "n[1-4]",
+		"update res=m nodes=+n4,-n1 flags=+flex": "n[2-4]",
+		"update res=m nodes-=n[1-3]":             "no node left",
+		"update res=m nodes=+":                   "Invalid nodes",
+		"delete res=m":                           "m",
+	} {
+		cluster := slurmtest.Recorded(t)
+		cluster.Reserved = []*apiv1.Reservation{{Name: "m", NodeList: "n[1-3]", Nodes: []uint32{1, 2, 3}, NodeCount: 3, Maintenance: true}}
+		s, _, stderr := cluster.Session(t, strings.Fields("scontrol "+words)...)
+		if Run(t.Context(), s) != 0 {
+			if !strings.Contains(want, " ") || !strings.Contains(stderr.String(), want) {
+				t.Errorf("%s: %s", words, stderr)
+			}
+			continue
+		}
+		change := cluster.Changes[0]
+		if r := change.GetUpdate(); r.GetNodeList()+change.GetRemove() != want || r != nil && (r.NodeCount > 0 || !r.Maintenance) {
+			t.Errorf("%s: %v", words, change)
+		}
+	}
+}

@@ -79,9 +79,7 @@ func (c *call) ofReservation(verb string) ([]assignment, error) {
 	words := c.words
 	if len(words) > 0 && len(words[0]) > 2 && !strings.Contains(words[0], "=") && strings.HasPrefix("reservation", strings.ToLower(words[0])) {
 		words = words[1:]
-	} else if !slices.ContainsFunc(words, func(w string) bool {
-		return strings.HasPrefix(strings.ToLower(w), "reservation")
-	}) {
+	} else if !slices.ContainsFunc(words, namesReservation) {
 		return nil, fmt.Errorf("say what to %s: PartitionName=NAME or ReservationName=NAME", verb)
 	}
 	return assignments(words)
@@ -99,6 +97,25 @@ func spellOutReservationKey(word string) string {
 		return reservationKeys[i]
 	}
 	return word
+}
+
+// spellOutAssignments completes the keys, and reads "Nodes=+a,-b" as "Nodes+=a Nodes-=b". Before the name of a user or an account,
+// a minus sign denies access, so it stays.
+func spellOutAssignments(list []assignment) (spelt []assignment) {
+	for _, a := range list {
+		a.key = spellOutReservationKey(a.key)
+		takesBothSigns := a.key == "nodes" || a.key == "flags"
+		takesPlus := takesBothSigns || slices.Contains([]string{"users", "accounts", "groups"}, a.key)
+		isSigned := takesPlus && strings.HasPrefix(a.text, "+") || takesBothSigns && strings.HasPrefix(a.text, "-")
+		if a.sign != 0 || !isSigned {
+			spelt = append(spelt, a)
+			continue
+		}
+		for part := range strings.FieldsSeq(strings.NewReplacer(",+", " +", ",-", " -").Replace(a.text)) {
+			spelt = append(spelt, assignment{key: a.key, sign: part[0], text: part[1:]})
+		}
+	}
+	return spelt
 }
 
 func (c *call) warn(warnings []string) {
@@ -132,10 +149,9 @@ func freeName(ctx context.Context, cluster session.Cluster, r *apiv1.Reservation
 func assign(r *apiv1.Reservation, list []assignment, now time.Time) error {
 	var length time.Duration
 	nodes, floatS, perNode := false, r.FloatS, ""
-	for _, a := range list {
-		a.key = spellOutReservationKey(a.key)
+	for _, a := range spellOutAssignments(list) {
 		wrong := func() error { return fmt.Errorf("Invalid %s value: %s", a.key, a.text) }
-		if a.sign != 0 && !slices.Contains([]string{"flags", "users", "accounts", "groups", "duration"}, a.key) {
+		if a.sign != 0 && !slices.Contains([]string{"nodes", "flags", "users", "accounts", "groups", "duration"}, a.key) {
 			return fmt.Errorf("%s%c= is not supported", a.key, a.sign)
 		}
 		switch a.key {
@@ -171,6 +187,16 @@ func assign(r *apiv1.Reservation, list []assignment, now time.Time) error {
 				return wrong()
 			}
 		case "nodes":
+			if a.sign != 0 {
+				edited, err := editNodeList(r.NodeList, a)
+				if err != nil || a.text == "" {
+					return wrong()
+				}
+				if edited == "" {
+					return errors.New("the reservation would have no node left; remove it with scontrol delete ReservationName=NAME")
+				}
+				a.text, r.PartitionNodes = edited, false
+			}
 			r.NodeList, r.Nodes, r.NodeCount, nodes = a.text, nil, 0, true
 			if strings.EqualFold(a.text, "all") {
 				r.NodeList = "ALL"
