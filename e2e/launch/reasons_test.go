@@ -28,7 +28,7 @@ func TestPendingReasonsNameTheLimitOrTheNodes(t *testing.T) {
 	expectReason("-w n1", "ReqNodeNotAvail, UnavailableNodes:n1")
 
 	c.Must(c.Dir, "scontrol", "create", "reservation", "ReservationName=m", "StartTime=now+1day", "Duration=60", "Flags=MAINT", "Nodes=n2", "Users=root")
-	expectReason("-p one", "ReqNodeNotAvail, May be reserved for other job")
+	expectReason("-p one", "ReqNodeNotAvail, Reserved for maintenance")
 }
 
 func TestAnEndedHeterogeneousJobKeepsARecordForEachComponent(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -178,6 +179,35 @@ func TestPendingReasonsFollowTheStoredCodesWhateverTheMessage(t *testing.T) {
 		addListedJob(t, c, fmt.Sprintf(`id:%d spec{resources{}} status{state:JOB_STATE_PENDING partition:"main" reason:WAIT_REASON_%s
 			sentence:"qos low allows 2 nodes for a job" obstacle{%s}}`, 40+i, test.reason, test.obstacle))
 		expectListings(t, c, map[string]string{fmt.Sprint("squeue -h -o %R -j ", 40+i): "(" + test.want + ")"})
+	}
+}
+
+func TestPendingReasonsAroundReservations(t *testing.T) {
+	const maintenance = "ReqNodeNotAvail, Reserved for maintenance"
+	for _, test := range []struct {
+		nodes              int
+		spec, status, want string
+	}{
+		{4, "time_limit_s:7200", "reason:WAIT_REASON_RESOURCES obstacle{kind:KIND_RESERVATION}", maintenance},
+		{4, "", "reason:WAIT_REASON_PRIORITY", maintenance},
+		{4, "time_limit_s:60", "reason:WAIT_REASON_PRIORITY", "Priority"},
+		{4, "time_limit_s:7200 time_min_s:60", "reason:WAIT_REASON_RESOURCES", "Resources"},
+		{4, "", "reason:WAIT_REASON_DEPENDENCY", "Dependency"},
+		{3, "", "reason:WAIT_REASON_RESOURCES obstacle{kind:KIND_RESERVATION}", "ReqNodeNotAvail, May be reserved for other job"},
+		{4, `reservation:"m"`, "reason:WAIT_REASON_RESERVATION", "Reservation"},
+		{4, `reservation:"old"`, "reason:WAIT_REASON_RESERVATION_DELETED", "Reservation old was deleted"},
+	} {
+		c := slurmtest.Recorded(t)
+		m := &apiv1.Reservation{Name: "m", Maintenance: true, StartTime: timestamppb.New(c.Now.Add(time.Hour)), EndTime: timestamppb.New(c.Now.Add(2 * time.Hour))}
+		for _, n := range c.NodeList[:test.nodes] {
+			m.Nodes = append(m.Nodes, n.Number)
+		}
+		c.Reserved = []*apiv1.Reservation{m}
+		addListedJob(t, c, fmt.Sprintf(`id:40 spec{resources{} %s} status{state:JOB_STATE_PENDING partition:"main" %s}`, test.spec, test.status))
+		expectListings(t, c, map[string]string{
+			"squeue -h -o %R -j 40": "(" + test.want + ")",
+			"scontrol show job 40":  "…Reason=" + strings.ReplaceAll(test.want, " ", "_") + " Dependency=",
+		})
 	}
 }
 

@@ -21,9 +21,17 @@ func NewView(s *session.Session, cluster session.Cluster) *record.View {
 	return view
 }
 
-// AddPartitionNodes fills View.Partitions. Nodes are read only if one of the jobs needs them.
+// AddPartitionNodes fills View.Maintenance and View.Partitions. Reservations and nodes are read only if one of the jobs needs them.
 func AddPartitionNodes(ctx context.Context, cluster session.Cluster, view *record.View, jobs []*apiv1.Job, read *apiv1.ReadOptions) error {
-	if !slices.ContainsFunc(jobs, record.NeedsPartitionNodes) {
+	if slices.ContainsFunc(jobs, record.WaitsForSharedNodes) {
+		// They only refine a reason, so a failure must not fail the listing.
+		listed, _ := cluster.Reservations().ListReservations(ctx, &apiv1.ListReservationsRequest{Read: read})
+		view.Maintenance = slices.DeleteFunc(listed.GetReservations(), func(r *apiv1.Reservation) bool { return !r.Maintenance })
+	}
+	needsNodes := func(job *apiv1.Job) bool {
+		return record.NeedsPartitionNodes(job) || (&record.Row{Job: job, View: view}).RunsInto(view.Maintenance)
+	}
+	if !slices.ContainsFunc(jobs, needsNodes) {
 		return nil
 	}
 	answer, err := cluster.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Read: read})
@@ -32,7 +40,7 @@ func AddPartitionNodes(ctx context.Context, cluster session.Cluster, view *recor
 	}
 	view.Partitions = map[string]*record.PartitionNodes{}
 	for _, p := range answer.GetPartitions() {
-		view.Partitions[p.GetName()] = record.SummarizeNodes(record.Members(p, answer.GetNodes()))
+		view.Partitions[p.GetName()] = record.SummarizeNodes(record.Members(p, answer.GetNodes()), view.Maintenance)
 	}
 	return nil
 }

@@ -15,12 +15,18 @@ type PartitionNodes struct {
 	// Unavailable are the nodes that are down or drained, and UnavailableList is their folded form.
 	Unavailable     []string
 	UnavailableList string
+	// Maintenance has the reservations of View.Maintenance that have all the nodes.
+	Maintenance []*apiv1.Reservation
 }
 
 // SummarizeNodes summarizes the members of a partition.
-func SummarizeNodes(members []*apiv1.Node) *PartitionNodes {
-	summary := &PartitionNodes{}
+func SummarizeNodes(members []*apiv1.Node, maintenance []*apiv1.Reservation) *PartitionNodes {
+	summary := &PartitionNodes{Maintenance: slices.Clone(maintenance)}
 	for _, n := range members {
+		summary.Maintenance = slices.DeleteFunc(summary.Maintenance, func(r *apiv1.Reservation) bool {
+			_, hasNode := slices.BinarySearch(r.Nodes, n.Number)
+			return !hasNode
+		})
 		summary.MostCPUs = max(summary.MostCPUs, n.GetSpec().GetCpus())
 		summary.MostGPUs = max(summary.MostGPUs, uint32(len(GPUsOf(n.GetSpec()))))
 		if n.GetDrain() || HasFailed(n) {
@@ -83,11 +89,48 @@ func waitsForReservedNodes(status *apiv1.JobStatus) bool {
 	return kind == apiv1.Obstacle_KIND_RESERVATION
 }
 
-// DetailedReason is Reason with the detail that Slurm adds to ReqNodeNotAvail.
+// WaitsForSharedNodes reports whether only the lack of nodes, or other jobs, keep a job without a reservation pending.
+func WaitsForSharedNodes(job *apiv1.Job) bool {
+	switch status := job.GetStatus(); status.GetReason() {
+	case apiv1.WaitReason_WAIT_REASON_RESOURCES, apiv1.WaitReason_WAIT_REASON_PRIORITY, apiv1.WaitReason_WAIT_REASON_REQ_NODE_NOT_AVAIL:
+		return status.GetState() == apiv1.JobState_JOB_STATE_PENDING && job.GetSpec().GetReservation() == ""
+	}
+	return false
+}
+
+// RunsInto reports whether a pending job that started now would overlap one of the reservations.
+func (r *Row) RunsInto(reservations []*apiv1.Reservation) bool {
+	if len(reservations) == 0 || !WaitsForSharedNodes(r.Job) {
+		return false
+	}
+	seconds, hasLimit := r.LimitSeconds()
+	if least := r.Job.GetSpec().GetTimeMinS(); least > 0 {
+		seconds, hasLimit = int64(least), true
+	}
+	return slices.ContainsFunc(reservations, func(m *apiv1.Reservation) bool {
+		endsBefore := hasLimit && r.View.Now.Unix()+seconds <= m.GetStartTime().GetSeconds()
+		return !endsBefore && m.GetEndTime().AsTime().After(r.View.Now)
+	})
+}
+
+// waitsForMaintenance reports whether the job cannot start before a maintenance of its whole partition. Slurm shows that for every
+// such job, whatever its place in the queue.
+func (r *Row) waitsForMaintenance() bool {
+	nodes := r.partitionNodes()
+	return nodes != nil && r.RunsInto(nodes.Maintenance)
+}
+
+// DetailedReason is Reason with the detail that Slurm adds to ReqNodeNotAvail and ReservationDeleted.
 func (r *Row) DetailedReason() string {
 	reason := r.Reason()
+	if name := r.Reservation(); name != "" && r.Job.GetStatus().GetReason() == apiv1.WaitReason_WAIT_REASON_RESERVATION_DELETED {
+		return "Reservation " + notation.Printable(name) + " was deleted"
+	}
 	if reason != nodesUnavailable {
 		return reason
+	}
+	if r.waitsForMaintenance() {
+		return reason + ", Reserved for maintenance"
 	}
 	if waitsForReservedNodes(r.Job.GetStatus()) {
 		return reason + ", May be reserved for other job"

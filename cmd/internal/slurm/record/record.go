@@ -76,6 +76,8 @@ type View struct {
 	IndexListLength int
 	// Partitions summarizes the nodes of each partition; nil if no listed job needs that.
 	Partitions map[string]*PartitionNodes
+	// Maintenance has the MAINT reservations; nil if no listed job waits for nodes.
+	Maintenance []*apiv1.Reservation
 	// DefaultMemoryPerCPU is each partition's default in MiB; nil if it was not read.
 	DefaultMemoryPerCPU map[string]uint64
 	// Arrays has the ids of the arrays on which listed jobs depend.
@@ -320,7 +322,7 @@ func (r *Row) NodeList() string {
 
 // Reason is why it waits or how it ended.
 func (r *Row) Reason() string {
-	if waitsForReservedNodes(r.Job.GetStatus()) {
+	if waitsForReservedNodes(r.Job.GetStatus()) || r.waitsForMaintenance() {
 		return nodesUnavailable
 	}
 	return cmp.Or(limitReason(r.Job.GetStatus()), value.Reason(r.Job.GetStatus()))
