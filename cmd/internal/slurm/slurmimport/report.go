@@ -92,9 +92,12 @@ func (n Note) String() string {
 	} else if n.File != "" {
 		place = n.File + ": "
 	}
-	subject := n.Key
+	subject := fmt.Sprintf("%.100s", n.Key) // It may be a whole line that cannot be read.
+	if len(subject) < len(n.Key) {
+		subject += "…"
+	}
 	if n.Value != "" {
 		subject += "=" + n.Value
 	}
-	return notation.Printable(fmt.Sprintf("%s%.100s: %s", place, subject, n.Reason))
+	return notation.Printable(fmt.Sprintf("%s%s: %s", place, subject, n.Reason))
 }

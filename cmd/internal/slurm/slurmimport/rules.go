@@ -48,7 +48,7 @@ var rules = map[scope][]rule{
 		{keys: "AcctGather*", kind: NotCarried, reason: "energy, network and file system use are not recorded",
 			neutral: "0 acct_gather_energy/none acct_gather_profile/none acct_gather_interconnect/none acct_gather_filesystem/none"},
 		{keys: "SchedulerType", kind: NotCarried, reason: "backfill is always on", neutral: "sched/backfill"},
-		{keys: "SchedulerParameters SchedulerTimeSlice", kind: NotCarried, reason: "the scheduler has no tuning parameters and no time slicing"},
+		{keys: "SchedulerTimeSlice", kind: NotCarried, reason: "there is no time slicing"},
 		{keys: "SelectType", kind: NotCarried, reason: "jobs share nodes, except in partitions with exclusive: true", neutral: "select/cons_tres select/cons_res"},
 		{keys: "TopologyPlugin", kind: NotCarried, reason: "only trees and blocks are supported", neutral: "topology/none topology/flat topology/default"},
 		{keys: "HealthCheck*", kind: NotNeeded, reason: "no HealthCheckProgram runs periodically"},

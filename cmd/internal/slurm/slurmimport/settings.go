@@ -43,6 +43,7 @@ func (im *importer) convertSettings() {
 	im.convertLicenses()
 	im.convertPrivateData()
 	im.convertHealthCheck()
+	im.convertSchedulerParameters()
 }
 
 // positive returns the value of a field whose setting reads 0 as "the default".
@@ -78,13 +79,17 @@ func (im *importer) convertLicenses() {
 	}
 }
 
+// untilPassed is a script that runs its arguments unless they have succeeded on this boot. A boot empties /run.
+const untilPassed = `m=/run/muster-boot-check; test -e $m && exit; "$@" || exit; touch $m; exit 0`
+
 func (im *importer) convertHealthCheck() {
 	program := im.takeSetting("HealthCheckProgram", "health_checks")
 	if program.text() == "" {
 		return
 	}
 	interval := im.number(im.globals.take("HealthCheckInterval"))
-	if interval == 0 {
+	isStartOnly := slices.Contains(partition.Names(im.globals.find("HealthCheckNodeState").text()), "start_only")
+	if interval == 0 && !isStartOnly {
 		im.note(NotNeeded, program, "Slurm does not run it periodically without a HealthCheckInterval")
 		return
 	}
@@ -92,7 +97,10 @@ func (im *importer) convertHealthCheck() {
 		Name: "slurm-health-check", Command: strings.Fields(program.value), IntervalS: interval,
 		Times: []apiv1.CheckTime{apiv1.CheckTime_CHECK_TIME_PERIODIC},
 	}
-	if states := im.globals.take("HealthCheckNodeState"); states != nil {
+	if states := im.globals.take("HealthCheckNodeState"); isStartOnly {
+		check.Command = append([]string{"/bin/sh", "-c", untilPassed, "sh"}, check.Command...)
+		im.note(Changed, states, "a shell wrapper runs the program after each boot, and again at the interval only until it has passed")
+	} else if states != nil {
 		list := partition.Names(states.value)
 		if slices.Contains(list, "idle") && !slices.Contains(list, "alloc") && !slices.Contains(list, "mixed") {
 			check.Times[0] = apiv1.CheckTime_CHECK_TIME_IDLE
