@@ -66,6 +66,9 @@ func TestMistakesAreNamedWithTheirLine(t *testing.T) {
 		"licenses: {a: 1}\nsettings:\n  licenses: {b: 1}":       "stdin:3: licenses are already set",
 		"qos: []\n---\naccounts: []":                            "second document",
 		"version: 3\nqos: []":                                   "stdin:1: version",
+		"settings:\n  kill_grace:\u00a01s\n  lemon_faults: 2":   "line 2 has a no-break space (U+00A0)",
+		"settings:\n  kill_grace:\u00a01s":                      "no-break space",
+		"settings:\n  kill\u200b_grace: 1s":                     "invisible character U+200B",
 		"# nothing\n":                                           "is empty",
 		"settings: &self {<<: *self}":                           "stdin:1: ",
 		"{\"qos\": [\n{\"name\": \"a\"}\n{\"name\": \"b\"}\n]}": "stdin:3: invalid syntax",
@@ -126,5 +129,19 @@ func TestEveryFieldIsPrintedAndReadBack(t *testing.T) {
 	text := Format(content, true)
 	if got := parse(t, text).content; !proto.Equal(got, content) {
 		t.Errorf("%s\nreads as %v", text, got)
+	}
+}
+
+func TestTimesAreReadAsDatePrintsThemAndABadOneIsOneError(t *testing.T) {
+	parse := func(start string) (*File, error) {
+		return Parse("f", "reservations:\n- name: m\n  end_time: 2027-01-12\n  start_time: "+start)
+	}
+	for _, text := range []string{"2027-01-11T08:00:00+0000", "2027-01-11T09:00+01", "2027-01-11 09:00:00 +0100", "2027-01-11T08:00:00Z", "2027-01-11 08:00"} {
+		if f, err := parse(text); err != nil || f.content.Reservations[0].StartTime.Seconds != 1_799_654_400 {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+	if _, err := parse("soon"); err == nil || strings.Contains(err.Error(), "\n") {
+		t.Errorf("want one error, got %v", err)
 	}
 }

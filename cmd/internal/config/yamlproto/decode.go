@@ -96,12 +96,15 @@ func isTime(field protoreflect.FieldDescriptor) bool {
 // decodeTime reads a time in UTC unless it has an offset, so that a file means the same on every host.
 func (d *Document) decodeTime(message protoreflect.Message, field protoreflect.FieldDescriptor, pair Pair) {
 	text := d.Text(pair.Value)
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {
-		if at, err := time.Parse(layout, strings.Replace(text, " ", "T", 1)); err == nil {
-			message.Set(field, protoreflect.ValueOfMessage(timestamppb.New(at).ProtoReflect()))
-			return
+	for _, clock := range []string{"T15:04:05", "T15:04", ""} {
+		for _, zone := range []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", ""} {
+			if at, err := time.Parse(time.DateOnly+clock+zone, strings.Replace(text, " ", "T", 1)); err == nil && (clock != "" || zone == "") {
+				message.Set(field, protoreflect.ValueOfMessage(timestamppb.New(at).ProtoReflect()))
+				return
+			}
 		}
 	}
+	message.Mutable(field) // Otherwise it would also be reported as missing.
 	d.ErrorAt(pair.Line, "%s: %.60q is no time; write 2027-01-11T08:00:00Z, or an offset such as +01:00 in place of the Z", pair.Key, text)
 }
 

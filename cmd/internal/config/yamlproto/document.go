@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/muster-hpc/muster/cmd/internal/config/textfile"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
@@ -30,6 +31,7 @@ type Document struct {
 	// Root is the top-level value.
 	Root *yaml.Node
 
+	text              string
 	lines             map[position]int
 	visits, maxVisits int
 	errs              []error
@@ -43,7 +45,7 @@ type position struct {
 
 // Parse reads the syntax of one YAML or JSON document.
 func Parse(name, text string) (*Document, error) {
-	d := &Document{Name: name, lines: map[position]int{}, maxVisits: baseVisits + visitsPerByte*len(text)}
+	d := &Document{Name: name, text: text, lines: map[position]int{}, maxVisits: baseVisits + visitsPerByte*len(text)}
 	if strings.HasPrefix(strings.TrimSpace(text), "{") {
 		text = jsonIndent.ReplaceAllString(text, " ")
 	}
@@ -101,7 +103,7 @@ func syntaxError(name, text string, err error) error {
 	case unquotedHostList.MatchString(line):
 		message += `; inside {} or [], put a host list in quotes: "n[1-4]"`
 	}
-	return fmt.Errorf("%s:%d: invalid syntax: %s", name, number, message)
+	return fmt.Errorf("%s:%d: invalid syntax: %s%s", name, number, message, textfile.DescribeHidden(text, 1, number))
 }
 
 // Errorf records an error at a node's line.
@@ -112,7 +114,8 @@ func (d *Document) Errorf(n *yaml.Node, format string, args ...any) {
 // ErrorAt records an error at a line.
 func (d *Document) ErrorAt(line int, format string, args ...any) {
 	if len(d.errs) < maxErrors {
-		d.errs = append(d.errs, fmt.Errorf("%s:%d: %s", d.Name, line, notation.Printable(fmt.Sprintf(format, args...))))
+		message := notation.Printable(fmt.Sprintf(format, args...)) + textfile.DescribeHidden(d.text, line, line)
+		d.errs = append(d.errs, fmt.Errorf("%s:%d: %s", d.Name, line, message))
 	}
 }
 

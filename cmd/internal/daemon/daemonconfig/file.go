@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/muster-hpc/muster/cmd/internal/config/textfile"
 )
 
 // maxFileBytes is far above a file with every option. It stops a path such as /dev/zero.
@@ -84,14 +86,14 @@ func parseMapping(path string, data []byte) (*yaml.Node, error) {
 			return mapping, nil
 		}
 		if err != nil {
-			return nil, describeSyntaxError(path, err)
+			return nil, describeSyntaxError(path, string(data), err)
 		}
 		if len(document.Content) == 0 || isNull(document.Content[0]) {
 			continue
 		}
 		top := document.Content[0]
 		if top.Kind != yaml.MappingNode {
-			return nil, fmt.Errorf("%s:%d: this is not an option: %s", path, top.Line, syntaxRemedy)
+			return nil, fmt.Errorf("%s:%d: this is not an option: %s%s", path, top.Line, syntaxRemedy, textfile.DescribeHidden(string(data), 1, top.Line))
 		}
 		if mapping != nil {
 			return nil, fmt.Errorf("%s:%d: a second YAML document starts here: remove the `---` above", path, top.Line)
@@ -100,7 +102,7 @@ func parseMapping(path string, data []byte) (*yaml.Node, error) {
 	}
 }
 
-func describeSyntaxError(path string, err error) error {
+func describeSyntaxError(path, text string, err error) error {
 	var syntax *yaml.LoadError
 	if !errors.As(err, &syntax) || syntax.Mark.Line == 0 {
 		return fmt.Errorf("%s: %w: save the file as UTF-8, and %s", path, err, syntaxRemedy)
@@ -109,7 +111,7 @@ func describeSyntaxError(path string, err error) error {
 	if syntax.Stage == yaml.ScannerStage && syntax.ContextMark.Line != 0 {
 		line = syntax.ContextMark.Line // where the unfinished key or string began
 	}
-	return fmt.Errorf("%s:%d: %s: %s", path, line, syntax.Message, syntaxRemedy)
+	return fmt.Errorf("%s:%d: %s: %s%s", path, line, syntax.Message, syntaxRemedy, textfile.DescribeHidden(text, 1, line))
 }
 
 // NormalizeName also accepts a key as it is written on a command line or in a --nodes file.
