@@ -39,6 +39,7 @@ func (c *controller) writeScheduledBackups(ctx context.Context) error {
 		Cluster:    backupCluster{Server: c.server, member: c.member},
 		Controller: c.backupAuthor(),
 		DefaultDir: dir,
+		MountFile:  filepath.Join(c.options.dir, "backup-mount"),
 		Log:        c.log,
 	}
 	scheduler.Run(ctx)

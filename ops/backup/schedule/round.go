@@ -79,6 +79,9 @@ func (r *round) updateDestination(ctx context.Context) (*store.Archive, error) {
 	if err := r.openStore(); err != nil {
 		return nil, err
 	}
+	if err := r.checkMount(); err != nil {
+		return nil, err
+	}
 	if err := r.readSource(); err != nil {
 		return nil, err
 	}

@@ -37,14 +37,15 @@ func must[T any](value T, err error) T {
 // site is a cluster whose controllers share a real state machine. Tests choose the time of each round.
 type site struct {
 	*teststate.State
-	t      *testing.T
-	key    *backup.RecoveryKey
-	leader string
-	store  store.Store
+	t         *testing.T
+	key       *backup.RecoveryKey
+	leader    string
+	store     store.Store
+	mountFile string
 }
 
 func newSite(t *testing.T, clusterID string, schedule *apiv1.BackupSchedule) *site {
-	s := &site{State: teststate.New(t, clusterID, fsm.MaxLevel), t: t, leader: "c1"}
+	s := &site{State: teststate.New(t, clusterID, fsm.MaxLevel), t: t, leader: "c1", mountFile: filepath.Join(t.TempDir(), "mount")}
 	s.store = must(store.Open(schedule.Destination.Location, store.OptionsOf(schedule.Destination)))
 	s.replaceKey()
 	s.changeSchedule(schedule)
@@ -93,6 +94,7 @@ func (s *site) tryRound(name string, after time.Duration) (time.Duration, error)
 		Cluster:    controller{site: s, name: name},
 		Controller: backup.Controller{Name: name, TLSDir: s.t.TempDir()},
 		Log:        slog.New(slog.DiscardHandler),
+		MountFile:  s.mountFile,
 	}
 	return scheduler.runRound(s.t.Context(), teststate.Epoch.Add(after))
 }
@@ -335,4 +337,19 @@ func TestALostBackupIsReplacedOrReportedWithinAMinute(t *testing.T) {
 			t.Error("the loss of the directory is not reported")
 		}
 	})
+}
+
+func TestADirectoryThatHasLostItsMountIsAFailureUntilTheScheduleChanges(t *testing.T) {
+	s := newSite(t, "cluster-1", inDirectory(t.TempDir(), 24, 7))
+	s.round("c1", 0)
+	setting, _, _ := strings.Cut(string(must(os.ReadFile(s.mountFile))), "\n")
+	if err := os.WriteFile(s.mountFile, []byte(setting+"\n/share"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.tryRound("c1", 2*time.Hour); err == nil || !strings.Contains(s.failure(), "/share is no longer mounted") {
+		t.Fatalf("%v, %q", err, s.failure())
+	}
+	s.expect("c1+0s")
+	s.changeSchedule(inDirectory(t.TempDir(), 24, 7))
+	s.round("c1", 2*time.Hour)
 }

@@ -48,7 +48,9 @@ type Scheduler struct {
 	Controller backup.Controller
 	// DefaultDir is the destination if the schedule names none.
 	DefaultDir string
-	Log        *slog.Logger
+	// MountFile remembers the mount point of a destination directory across restarts; empty means that it is not watched.
+	MountFile string
+	Log       *slog.Logger
 }
 
 // policy is everything whose change makes the Scheduler start over.
