@@ -21,7 +21,7 @@ import (
 // clusterMTTF is the mean time between failures of one node of the cluster (see NodeMTTF), 0 if it is not known.
 func Goodput(job *apiv1.Job, attempts []*apiv1.Attempt, ledger []*apiv1.Checkpoint, now time.Time, clusterMTTF time.Duration) *apiv1.JobGoodput {
 	begun := startsOf(attempts)
-	rhythm := rhythmOf(ledger, begun)
+	rhythm := rhythmOf(ledger, attempts)
 	a := newAccount(job, now)
 	first := a.splitTime(job, attempts, ledger, begun, rhythm)
 	g := &apiv1.JobGoodput{
@@ -345,25 +345,39 @@ type rhythm struct{ save, interval uint64 }
 // SaveTime returns how long a job takes to save, by its ledger: the median over its complete checkpoints, 0 if none tells. Files that are older than
 // the attempt that entered them don't count.
 func SaveTime(attempts []*apiv1.Attempt, ledger []*apiv1.Checkpoint) time.Duration {
-	return time.Duration(rhythmOf(ledger, startsOf(attempts)).save) * time.Millisecond
+	return time.Duration(rhythmOf(ledger, attempts).save) * time.Millisecond
 }
 
-func rhythmOf(ledger []*apiv1.Checkpoint, begun starts) rhythm {
+func rhythmOf(ledger []*apiv1.Checkpoint, attempts []*apiv1.Attempt) rhythm {
 	var took, between []uint64
-	attempts := map[uint32]bool{}
+	begun, saving := startsOf(attempts), map[uint32]*apiv1.Attempt{}
 	for _, c := range ledger {
 		if c.GetVerdict() == complete && c.GetSaveMs() > 0 && millis(saveTime(c))-int64(c.GetSaveMs()) >= begun[c.GetFence().GetAttempt()] {
 			took = append(took, c.GetSaveMs())
 		}
-		attempts[c.GetFence().GetAttempt()] = true
+		saving[c.GetFence().GetAttempt()] = nil // unless its record is still kept
 	}
-	for n := range attempts {
-		saves := savesOf(ledger, n, begun)
+	for _, t := range attempts {
+		if _, hasSaved := saving[t.GetNumber()]; hasSaved {
+			saving[t.GetNumber()] = t
+		}
+	}
+	for n, t := range saving {
+		saves := slices.DeleteFunc(savesOf(ledger, n, begun), func(at int64) bool { return isOnNotice(t, at) })
 		for i := 1; i < len(saves); i++ {
 			between = append(between, uint64(saves[i]-saves[i-1]))
 		}
 	}
 	return rhythm{save: median(took), interval: median(between)}
+}
+
+// isOnNotice reports whether an attempt had been told to end at a time. What it saves then says nothing about its interval.
+func isOnNotice(t *apiv1.Attempt, at int64) bool {
+	if t.GetEndTime() != nil && at >= millis(t.GetEndTime()) {
+		return true
+	}
+	notice := t.GetNotice()
+	return notice != nil && at >= millis(notice.Time) && (notice.WithdrawTime == nil || at <= millis(notice.WithdrawTime))
 }
 
 // savesOf returns when an attempt's complete checkpoints were there, in milliseconds, ascending; those of one moment once.

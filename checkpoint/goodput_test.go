@@ -249,6 +249,7 @@ func TestTheClustersFailuresAndTheJobsOwnAreWeighed(t *testing.T) {
 func TestAdviceIsGivenOnlyWhereItPays(t *testing.T) {
 	job, attempts, ledger := recovered()
 	start := attempts[0].StartTime.Seconds
+	attempts[0].EndTime = at(5200) // after its saves
 	for i, c := range ledger[:2] {
 		c.ModifyTime, c.CommitTime, c.SaveMs = at(float64(start+int64(i+1)*42*60)), nil, 35000
 	}
@@ -311,5 +312,19 @@ func TestReleasedNodesCountUntilTheirRelease(t *testing.T) {
 	got := Goodput(job, attempts, nil, at(100).AsTime(), 0).DeviceSeconds
 	if want := (&apiv1.TimeSplit{PreparingMs: 10 * 24, UsefulMs: 10*24 + 30*16 + 50*8}); !proto.Equal(got, want) {
 		t.Errorf("%v", got)
+	}
+}
+
+func TestASaveOnNoticeDoesNotSetTheInterval(t *testing.T) {
+	for name, end := range map[string]func(*apiv1.Attempt){
+		"notice": func(a *apiv1.Attempt) { a.Notice = &apiv1.Notice{Time: at(209)} },
+		"end":    func(a *apiv1.Attempt) { a.FaultTime, a.EndTime = nil, at(209) },
+	} {
+		job, attempts, ledger := recovered()
+		attempts[0].Progress, attempts[1].Progress, ledger[1].ModifyTime = nil, nil, at(210)
+		end(attempts[0])
+		if got := Goodput(job, attempts, ledger, at(9999).AsTime(), 0); got.SaveIntervalMs != 0 || got.Split.LoadingMs != 0 {
+			t.Errorf("%s: %v", name, got)
+		}
 	}
 }

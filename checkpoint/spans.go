@@ -35,7 +35,7 @@ func Spans(job *apiv1.Job, attempts []*apiv1.Attempt, ledger []*apiv1.Checkpoint
 	a := newAccount(job, now)
 	a.keepsSpans = true
 	begun := startsOf(attempts)
-	a.splitTime(job, attempts, ledger, begun, rhythmOf(ledger, begun))
+	a.splitTime(job, attempts, ledger, begun, rhythmOf(ledger, attempts))
 	return slices.DeleteFunc(a.spans, func(s Span) bool { return s.Start == s.End })
 }
 

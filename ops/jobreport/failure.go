@@ -2,6 +2,7 @@ package jobreport
 
 import (
 	"cmp"
+	"strings"
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -94,6 +95,18 @@ var remedies = map[apiv1.FailureClass]string{
 
 // Remedy says what a user can do about a job that ended for good by a failure of a class; empty if there is no advice.
 func Remedy(class apiv1.FailureClass) string { return remedies[class] }
+
+// RemedyFor is Remedy without advice for a job that was cancelled, and without advice that the job has already followed.
+func RemedyFor(job *apiv1.Job, class apiv1.FailureClass) string {
+	if job.GetStatus().GetState() == apiv1.JobState_JOB_STATE_CANCELLED {
+		return ""
+	}
+	remedy := Remedy(class)
+	if job.GetSpec().GetRequeue() {
+		remedy, _, _ = strings.Cut(remedy, "; with --requeue")
+	}
+	return remedy
+}
 
 var actionsTaken = map[apiv1.RecoveryAction]string{
 	apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE:      "restarted in place; lost nodes are replaced",

@@ -26,7 +26,7 @@ func Parts(split *apiv1.TimeSplit) (parts []Part, total uint64) {
 	parts = []Part{
 		{"useful", "training that was kept", Useful, split.GetUsefulMs()},
 		{"recomputed", "training lost since the last checkpoint", Lost, split.GetRecomputedMs()},
-		{"loading", "from start to the first progress report", Overhead, split.GetLoadingMs()},
+		{"loading", "until the first progress report, or estimated from saves", Overhead, split.GetLoadingMs()},
 		{"preparing", "node preparation", Overhead, split.GetPreparingMs()},
 		{"detecting", "from a failure to its detection", Lost, split.GetDetectingMs()},
 		{"deciding", "from detection to the next placement", Lost, split.GetDecidingMs()},

@@ -201,8 +201,8 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 	if suspension.Holds(job.Status.Suspension) {
 		return &apiv1.ExplainJobResponse{Sentence: "it is " + job.Status.Sentence}, nil
 	}
-	if job.Status.State == apiv1.JobState_JOB_STATE_CONFIGURING && job.Status.Sentence != "" {
-		return &apiv1.ExplainJobResponse{Sentence: "its nodes are preparing; " + job.Status.Sentence}, nil
+	if job.Status.State == apiv1.JobState_JOB_STATE_CONFIGURING {
+		return &apiv1.ExplainJobResponse{Sentence: a.r.describePreparation(a.v, job)}, nil
 	}
 	if job.Status.State != apiv1.JobState_JOB_STATE_PENDING {
 		return &apiv1.ExplainJobResponse{Sentence: "it is not pending: it is " + stateWord(job), Reason: job.Status.Reason}, nil

@@ -3,12 +3,15 @@ package control
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/sched"
 )
 
 // defaultCheckTimeoutS is that of a health check which names none.
@@ -54,4 +57,26 @@ func (g *launchBarrier) describeAwaited(v *fsm.View, key workKey, w *waiting, no
 		return ""
 	}
 	return fmt.Sprintf(": %s waits for %.200s", v.Node(node).GetSpec().GetName(), notation.Printable(awaited))
+}
+
+// describePreparation says what the nodes of a configuring job wait for.
+func (r *leaderTerm) describePreparation(v *fsm.View, job *apiv1.Job) string {
+	const preparing = "its nodes are preparing"
+	if job.Status.Sentence != "" {
+		return preparing + "; " + job.Status.Sentence
+	}
+	attempt := v.Attempt(job.Id, job.Status.Attempt)
+	waiting := map[string][]sched.NodeID{}
+	for _, group := range attempt.GetPlacement().GetGroups() {
+		for _, node := range group.Nodes {
+			if awaited := r.nodes.Reported(node, job.Id, fsm.FenceOn(attempt, node)).GetAwaited(); awaited != "" {
+				waiting[awaited] = append(waiting[awaited], sched.NodeID(node))
+			}
+		}
+	}
+	parts := []string{preparing}
+	for _, awaited := range slices.Sorted(maps.Keys(waiting))[:min(len(waiting), namedNodes)] {
+		parts = append(parts, fmt.Sprintf("on %s it waits for %.200s", foldNodes(v, waiting[awaited]), notation.Printable(awaited)))
+	}
+	return strings.Join(parts, "; ")
 }

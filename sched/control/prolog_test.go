@@ -8,6 +8,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 )
 
 func TestAPrologGetsItsOwnTime(t *testing.T) {
@@ -49,4 +50,18 @@ func TestALateNodeIsGivenUpAndTheReasonSaysWhatItWaitedFor(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestWhyNamesTheNodeWhosePrologIsSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil, Faults{})
+		defer r.end()
+		r.cluster(2)[1].says.Store(&nodev1.ActualAttempt{Awaited: "the prolog", RunsProlog: true})
+		question := &peerv1.AskPlanRequest_Explain{Explain: &apiv1.ExplainJobRequest{JobId: r.submit(spec(2))}}
+		time.Sleep(10 * time.Second)
+		answer, err := r.control.AskPlan(t.Context(), &peerv1.AskPlanRequest{Question: question})
+		if got := answer.GetExplain().GetSentence(); got != "its nodes are preparing; on n2 it waits for the prolog" {
+			t.Errorf("%q, %v", got, err)
+		}
+	})
 }

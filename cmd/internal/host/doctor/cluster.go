@@ -153,13 +153,19 @@ func checkNodes(c *check, nodes []*apiv1.Node, silent []*apiv1.SilentNode) strin
 		case nodestatus.IsPoweredOff(n):
 			off++
 			continue
+		case n.Reboot.GetState() == apiv1.RebootState_REBOOT_STATE_ISSUED:
+			c.add(name, Warning, "rebooting", "wait for its agent to return")
+			continue
+		case n.State != apiv1.NodeState_NODE_STATE_UP && n.Reboot.GetState() == apiv1.RebootState_REBOOT_STATE_TIMED_OUT:
+			c.add(name, Warning, "down: it has not returned from its reboot", "look at its console, then run `muster doctor host` there")
+			continue
 		case n.State != apiv1.NodeState_NODE_STATE_UP:
 			c.add(name, Warning, "down", "run `muster doctor host` there; retire a node for good with `muster nodes remove`")
 			continue
 		case n.Suspect || isSilent[n.Number]:
 			c.add(name, Warning, "not responding: the leader has not heard from it for a whole lease", "run `muster doctor host` there")
 		case n.Drain && !n.Power.GetReleaseWhenIdle():
-			c.add(name, Warning, "drained: "+n.Reason, "repair it, then run `muster nodes resume NODE`")
+			c.add(name, Warning, "drained: "+n.Reason, drainRemedy(n))
 		}
 		for _, condition := range n.Conditions {
 			if condition.Severity > apiv1.ConditionSeverity_CONDITION_SEVERITY_INFO {
@@ -177,6 +183,18 @@ func checkNodes(c *check, nodes []*apiv1.Node, silent []*apiv1.SilentNode) strin
 		summary += fmt.Sprintf("; %d not powered", off)
 	}
 	return summary
+}
+
+func drainRemedy(n *apiv1.Node) string {
+	switch {
+	case n.DrainCause == apiv1.DrainCause_DRAIN_CAUSE_HARDWARE:
+		return "the drain ends when its agent starts with the hardware that it had; to keep the node as it is, run `muster nodes accept NODE`"
+	case n.DrainCause == apiv1.DrainCause_DRAIN_CAUSE_REBOOT:
+		return "it reboots when its jobs have ended; `scontrol cancel_reboot NODE` withdraws that"
+	case n.Shortfall != nil:
+		return "it also has less hardware: repair it or run `muster nodes accept NODE`, then run `muster nodes resume NODE`"
+	}
+	return "repair it, then run `muster nodes resume NODE`"
 }
 
 func checkVersions(c *check, status *apiv1.GetClusterResponse, nodes []*apiv1.Node) string {

@@ -186,3 +186,19 @@ func TestANodeThatIsUpButSilentIsReported(t *testing.T) {
 	expect(t, func(c *check) string { return checkNodes(c, nodes, nil) }, "ok 1 up")
 	expect(t, func(c *check) string { return checkNodes(c, nodes, []*apiv1.SilentNode{{Node: 1}}) }, "warning n1: not responding")
 }
+
+func TestTheRemedyForANodeFitsWhyItIsOutOfService(t *testing.T) {
+	const up = apiv1.NodeState_NODE_STATE_UP
+	for want, n := range map[string]*apiv1.Node{
+		"rebooting":     {Reboot: &apiv1.NodeReboot{State: apiv1.RebootState_REBOOT_STATE_ISSUED}},
+		"not returned":  {Reboot: &apiv1.NodeReboot{State: apiv1.RebootState_REBOOT_STATE_TIMED_OUT}},
+		"cancel_reboot": {State: up, Drain: true, DrainCause: apiv1.DrainCause_DRAIN_CAUSE_REBOOT},
+		"nodes accept":  {State: up, Drain: true, DrainCause: apiv1.DrainCause_DRAIN_CAUSE_HARDWARE},
+	} {
+		var r Report
+		r.run("nodes", func(c *check) string { return checkNodes(c, []*apiv1.Node{n}, nil) })
+		if got := fmt.Sprint(r); !strings.Contains(got, want) || strings.Contains(got, "nodes re") {
+			t.Errorf("want %q in %s", want, got)
+		}
+	}
+}

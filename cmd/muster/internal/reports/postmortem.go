@@ -273,7 +273,7 @@ func (q *inquest) next(at, next *apiv1.Attempt, from string) string {
 	case job.Status.State == apiv1.JobState_JOB_STATE_CANCELLED:
 		return "no restart: the job was cancelled"
 	case describe.HasEnded(job):
-		return strings.TrimSuffix("no restart: the job ended as "+describe.JobState(job)+"; "+jobreport.Remedy(at.Failure), "; ")
+		return strings.TrimSuffix("no restart: the job ended as "+describe.JobState(job)+"; "+jobreport.RemedyFor(job, at.Failure), "; ")
 	case job.Status.Intervention != nil && job.Status.Held == 0:
 		return "the job needs a person: " + value.Safe(job.Status.Intervention.Message)
 	case job.Status.Completing && at.FinalState != apiv1.JobState_JOB_STATE_PENDING:

@@ -76,7 +76,7 @@ func (v *view) notices() g.Node {
 	status, last := v.Job.Status, v.lastAttempt()
 	if v.hasEnded() && status.State != apiv1.JobState_JOB_STATE_COMPLETED {
 		cause := cmp.Or(status.Sentence, last.GetEndSentence(), describeExit(status))
-		if remedy := jobreport.Remedy(last.GetFailure()); remedy != "" {
+		if remedy := jobreport.RemedyFor(v.Job, last.GetFailure()); remedy != "" {
 			cause += "; " + remedy
 		}
 		return ui.Notice(ui.JobTone(status.State), g.Text(sentence(cause)))
