@@ -331,7 +331,7 @@ func (c *Checks) unknown(h *apiv1.HealthCheck, r run) {
 	c.replaceFound(name, append(kept, &apiv1.Condition{
 		Owner: name, Code: codeUnknown, Severity: severity,
 		Reason: Line("the check gives no result: " + strings.TrimPrefix(why.Error(), ErrUnknown.Error()+": ")),
-		Clears: "the next conclusive run of the check", Since: timestamppb.New(clustertime.Now()),
+		Clears: "the next conclusive run of the check " + name, Since: timestamppb.New(clustertime.Now()),
 	}))
 }
 
