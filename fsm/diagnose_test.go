@@ -152,12 +152,13 @@ func TestAHungGroupIsEndedAloneAndRestarts(t *testing.T) {
 	}
 	progress(2)
 	for minute := range 13 {
-		if isEnded := r.m.s.Step(g.job, 1, 1).Ending; isEnded && minute <= 10 {
+		if isSuspected := g.attempt().Hang != nil; isSuspected && minute <= 10 {
 			t.Fatalf("the group was ended after %d minutes", minute)
 		}
 		progress(1)
 		r.ms += 60_000
 	}
+	r.report(2, g.job, g.fence, &logv1.HangInspected{Number: 1})
 	if !r.m.s.Step(g.job, 1, 1).Ending || r.m.s.Step(g.job, 1, 0).Ending {
 		t.Fatalf("the steps are %s and %s", text(r.m.s.Step(g.job, 1, 0)), text(r.m.s.Step(g.job, 1, 1)))
 	}
@@ -182,7 +183,7 @@ func TestAGroupThatNeverReportsHangsOnlyIfGroupsReportForThemselves(t *testing.T
 		for group := range uint32(3) {
 			g.startStep(g.createStep(group).StepId)
 		}
-		isSuspected := func() bool { return r.m.s.Step(g.job, 1, 2).Ending }
+		isSuspected := func() bool { return g.attempt().Hang != nil }
 		for minute := range 33 {
 			if isSuspected() && minute <= 30 {
 				t.Fatalf("the group was ended after %d minutes", minute)

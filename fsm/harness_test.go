@@ -257,6 +257,14 @@ func (r *rig) report(node, job uint32, fence *apiv1.Fence, event any) *logv1.Res
 		line.Event = &logv1.TaskReport_CheckpointSeen{CheckpointSeen: e}
 	case *apiv1.InfrastructureFault:
 		line.Event = &logv1.TaskReport_InfrastructureFault{InfrastructureFault: e}
+	case *logv1.Hung:
+		line.Event = &logv1.TaskReport_Hung{Hung: e}
+	case *logv1.HangInspected:
+		line.Event = &logv1.TaskReport_HangInspected{HangInspected: e}
+	case *logv1.Progressed:
+		line.Event = &logv1.TaskReport_Progressed{Progressed: e}
+	case *apiv1.BadOutput:
+		line.Event = &logv1.TaskReport_BadOutput{BadOutput: e}
 	default:
 		r.t.Fatalf("no such event: %T", event)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/e2e/cluster"
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
+	"github.com/muster-hpc/muster/e2e/internal/poll"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -40,7 +41,7 @@ type site struct {
 
 func startSite(t *testing.T, nodes int) *site {
 	t.Parallel()
-	c := cluster.Up(t, "--controllers", "1", "--nodes", fmt.Sprint(nodes), "--lease", "3s", "--fence-window", "2s")
+	c := cluster.Up(t, "--controllers", "1", "--nodes", fmt.Sprint(nodes), "--links", "2", "--lease", "3s", "--fence-window", "2s")
 	s := &site{Cluster: c, t: t, api: c.Client(), rank: c.Script("rank", rank)}
 	check := c.Script("check", fmt.Sprintf("#!/bin/sh\n[ ! -e %s/link-down.$SLURMD_NODENAME ] || { echo port 1 is down; exit 1; }\n", c.Dir))
 	mail := c.Script("sendmail", fmt.Sprintf("#!/bin/sh\necho \"$2\" >> %s/mail\n", c.Dir))
@@ -85,8 +86,8 @@ func (s *site) remove(name string) { fatal.On(s.t, os.Remove(filepath.Join(s.Dir
 func (s *site) await(id string, text func() string, words ...string) {
 	s.t.Helper()
 	for _, word := range words {
-		for end := time.Now().Add(patience); !strings.Contains(text(), word); time.Sleep(100 * time.Millisecond) {
-			if time.Now().After(end) {
+		for began := time.Now(); !strings.Contains(text(), word); poll.Pause(began) {
+			if time.Since(began) > patience {
 				s.t.Fatalf("%q is missing in:\n%s\n\n%s\n%s\n%s", word, text(), s.output("muster", "show", "job", id)(),
 					s.output("muster", "postmortem", id)(), s.read("out."+id))
 			}

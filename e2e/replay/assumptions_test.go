@@ -24,7 +24,7 @@ var (
 	saveStall = flag.Duration("save", 5*time.Second, "for which a save stalls the training")
 	checkTime = flag.Duration("check", 30*time.Second, "that the site's failure check takes")
 	// A repair is routine, and no run waits for it. A response is to a run that has stopped.
-	repairTime   = flag.Duration("repair", 24*time.Hour, "until the staff have repaired a node that is down, drained or avoided")
+	repairTime   = flag.Duration("repair", 24*time.Hour, "until the staff have repaired a node that Muster cannot")
 	responseTime = flag.Duration("response", time.Hour, "until a person has found and fixed the cause of a stop")
 )
 
@@ -37,6 +37,16 @@ var (
 	hangFoundPercent = flag.Int("hang-found", 50, "percent of those hangs whose culprit the failure check finds")
 	lemonLife        = flag.Duration("lemon", 10*time.Minute, "mean training time until a node that keeps failing crashes its rank again")
 	lastingBugs      = flag.Int("bugs", 3, "software bugs that persist until a person acts")
+)
+
+// What feature level 10 finds and repairs. None of these has a published source.
+var (
+	stackFoundPercent    = flag.Int("stack-found", 100, "percent of the nodes that hang a job whose stacks differ from the others'")
+	thoroughFoundPercent = flag.Int("thorough-found", 100, "percent of the nodes that corrupt data which the thorough check finds")
+	thoroughTime         = flag.Duration("thorough", 15*time.Minute, "that the thorough check takes, after repeated failures and after a repair")
+	resetPercent         = flag.Int("reset-cures", 30, "percent of hardware faults that a GPU reset cures")
+	rebootPercent        = flag.Int("reboot-cures", 30, "percent that only a reboot or a power cycle cures; the staff repair the rest")
+	bootTime             = flag.Duration("boot", 10*time.Minute, "that a node takes to boot")
 )
 
 // The counts are from "The Llama 3 Herd of Models", arXiv 2407.21783, table 5.
@@ -69,7 +79,7 @@ const (
 	liveCheck   fault = "a failed live check"
 	foundCrash  fault = "a crash that a check explains"
 	foundHang   fault = "a hang that a check explains"
-	unfoundHang fault = "a hang without a known culprit"
+	unfoundHang fault = "a hang that no check explains"
 	lemon       fault = "a node that keeps failing"
 	corruption  fault = "silent corruption"
 

@@ -2,7 +2,6 @@ package replay
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -46,12 +45,17 @@ type node struct {
 	boots         int
 	sequence      uint64
 	fault         fault
+	nature
+	// isOff is set while it boots. hasFailedThorough is the last result of the thorough check.
+	isOff, hasFailedThorough bool
+	// repair is the last phase that it has followed.
+	repair *apiv1.NodeRepair
 	// isBeingTested is set while it runs its checks, and isInRepair from when the staff have noticed it.
 	isBeingTested, isInRepair bool
 	actual                    []*nodev1.ActualAttempt
 }
 
-func (n *node) isAlive() bool { return n.fault != deadNode }
+func (n *node) isAlive() bool { return n.fault != deadNode && !n.isOff }
 
 func (w *world) startNodes() {
 	w.fleet.nodes, w.fleet.byName = []*node{nil}, map[string]*node{}
@@ -59,18 +63,18 @@ func (w *world) startNodes() {
 		name := fmt.Sprint("n", i+1)
 		n := &node{spec: &apiv1.NodeSpec{
 			Name: name, AgentAddress: name + ":1", TaskAddress: name, Cpus: 8, MemoryMb: 1 << 16, Block: fmt.Sprint("rack", i / *rackSize),
-			OtherAddresses: []string{fmt.Sprintf("10.1.%d.%d", i/250, i%250+1)},
+			CanReboot: new(true), OtherAddresses: []string{fmt.Sprintf("10.1.%d.%d", i/250, i%250+1)},
 		}}
 		w.fleet.nodes, w.fleet.byName[name] = append(w.fleet.nodes, n), n
-		w.boot(n)
+		w.boot(n, noFault)
 	}
 }
 
-// boot joins a sound node with a new boot id.
-func (w *world) boot(n *node) {
+// boot joins a node with a new boot id.
+func (w *world) boot(n *node, left fault) {
 	n.boots++
 	n.instance = &apiv1.Instance{BootId: fmt.Sprint(n.spec.Name, "-", n.boots), Nonce: "1"}
-	n.fault, n.sequence, n.actual, n.isBeingTested = noFault, 0, nil, false
+	n.fault, n.sequence, n.actual, n.isBeingTested, n.isOff = left, 0, nil, false, false
 	join, _, refusal := w.leader.Join(w.view, &nodev1.JoinRequest{Spec: n.spec, Instance: n.instance}, w.now())
 	if refusal != nil {
 		w.t.Fatalf("after %v: %v", w.elapsed, refusal)
@@ -80,12 +84,12 @@ func (w *world) boot(n *node) {
 		w.leader.Joined(result, n.instance, w.now())
 	})
 	w.commit()
-	w.reportHealth(n, true)
+	w.reportHealth(n, true, nil)
 	w.fleet.settledAt = max(w.fleet.settledAt, w.elapsed+2*time.Minute) // It gets witnesses.
 }
 
 func (w *world) kill(n *node) {
-	n.fault = deadNode
+	w.afflict(n, deadNode)
 	w.fleet.watchUntil, w.fleet.settledAt = w.elapsed+deadline+5*time.Second, w.elapsed+7*time.Minute
 }
 
@@ -175,21 +179,27 @@ func (w *world) followNodes(before *fsm.View) {
 			n.isBeingTested = true
 			w.after(*checkTime, func() {
 				n.isBeingTested = false
-				w.reportHealth(n, true)
+				w.reportHealth(n, true, nil)
 			})
 		}
-		if (record.Drain || record.State != apiv1.NodeState_NODE_STATE_UP) && !n.isInRepair {
-			if n.fault == noFault {
-				w.outcome.soundDrained++
-			}
+		isOut, wasOut := record.Drain || record.State != apiv1.NodeState_NODE_STATE_UP, before.Node(n.number).GetDrain()
+		if isOut && !wasOut && !n.isInRepair && n.fault == noFault && record.Repair.GetFault() != "node/SUSPECT" {
+			w.outcome.soundDrained++
+		}
+		w.followRepair(n, record)
+		isLeftToMuster := record.Repair != nil && record.Repair.State != apiv1.NodeRepair_STATE_NEEDS_PERSON
+		if isOut && !isLeftToMuster && !n.isInRepair {
 			w.sendToRepair(n)
 		}
 	}
 }
 
 // reportHealth reports the result of a check that has just run.
-func (w *world) reportHealth(n *node, isTested bool) {
-	report := &logv1.ReportHealth{Node: n.number, Epoch: n.epoch, Instance: n.instance, Tested: isTested}
+func (w *world) reportHealth(n *node, isTested bool, repair *apiv1.RepairResult) {
+	report := &logv1.ReportHealth{Node: n.number, Epoch: n.epoch, Instance: n.instance, Tested: isTested, Repair: repair}
+	if n.hasFailedThorough {
+		report.Conditions = []*apiv1.Condition{{Owner: thoroughName, Code: "FAILED", Severity: apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED}}
+	}
 	if n.fault.isFoundByCheck() {
 		report.Conditions = []*apiv1.Condition{{
 			Owner: checkName, Code: "FAILED", Reason: string(n.fault), Severity: apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED,
@@ -220,6 +230,7 @@ func (w *world) send(n *node, command *logv1.Command) {
 // sendToRepair has the staff drain a node, and return it sound after the repair time.
 func (w *world) sendToRepair(n *node) {
 	n.isInRepair = true
+	w.outcome.repairedByStaff++
 	names := []string{n.spec.Name}
 	w.updateNodes(&apiv1.UpdateNodesRequest{Names: names, Reason: "repair", Change: &apiv1.UpdateNodesRequest_Drain{Drain: true}})
 	var finish func()
@@ -228,10 +239,15 @@ func (w *world) sendToRepair(n *node) {
 			w.after(time.Hour, finish)
 			return
 		}
-		n.fault = deadNode // It is switched off for a moment.
+		n.isOff, n.hasFailedThorough = true, false
 		w.after(deadline, func() {
-			w.boot(n)
-			w.updateNodes(&apiv1.UpdateNodesRequest{Names: names, Change: &apiv1.UpdateNodesRequest_Resume{Resume: true}})
+			w.boot(n, noFault)
+			if w.repairsItself() {
+				record := &logv1.AdministerNodes_RecordRepair{RecordRepair: &apiv1.RecordRepairRequest{Names: names, Reason: "repaired"}}
+				w.propose(root, &logv1.Command{Op: &logv1.Command_AdministerNodes{AdministerNodes: &logv1.AdministerNodes{Request: record}}}, nil)
+			} else {
+				w.updateNodes(&apiv1.UpdateNodesRequest{Names: names, Change: &apiv1.UpdateNodesRequest_Resume{Resume: true}})
+			}
 			w.commit()
 			n.isInRepair = false
 		})
@@ -241,19 +257,4 @@ func (w *world) sendToRepair(n *node) {
 
 func (w *world) updateNodes(request *apiv1.UpdateNodesRequest) {
 	w.propose(root, &logv1.Command{Op: &logv1.Command_UpdateNodes{UpdateNodes: &logv1.UpdateNodes{Request: request}}}, nil)
-}
-
-// repairAvoidedNodes is the staff's daily look at the nodes that the job avoids.
-func (w *world) repairAvoidedNodes() {
-	for _, avoided := range w.view.Job(w.training.job).Status.AvoidedNodes {
-		n := w.fleet.byName[avoided.Node]
-		isInUse := slices.Contains(w.attempt().GetUnaccounted(), n.number)
-		if record := w.view.Node(n.number); !n.isInRepair && !isInUse && record.Resumes == avoided.Resumes {
-			if n.fault == noFault {
-				w.outcome.soundAvoided++
-			}
-			w.sendToRepair(n)
-		}
-	}
-	w.after(24*time.Hour, w.repairAvoidedNodes)
 }

@@ -21,16 +21,15 @@ import (
 type outcome struct {
 	// stops counts the times that the job needed a person, by the fault that caused them.
 	stops map[fault]int
-	// soundDrained are nodes without a fault that Muster took out of service, and soundAvoided those that the job only left.
+	// soundDrained are nodes without a fault that Muster took out of service, and soundAvoided those that it tested on a suspicion.
 	soundDrained, soundAvoided int
-	injected                   int
-	useful                     float64
+	// repaired counts the nodes that returned by themselves.
+	repaired, repairedByStaff int
+	injected                  int
+	useful                    float64
 }
 
-// lastsUntilFixed lists the faults that no restart can get past, because nothing shows which node, if any, has them.
-var lastsUntilFixed = []fault{lastingBug, corruption, unfoundHang}
-
-func TestLlama3NeedsAPersonOnlyForFaultsThatNothingLocates(t *testing.T) {
+func TestLlama3NeedsAPersonOnlyForItsLastingBugs(t *testing.T) {
 	if unexpectedInterruptions != 419 {
 		t.Fatalf("the counts add up to %d", unexpectedInterruptions)
 	}
@@ -54,12 +53,15 @@ func TestLlama3NeedsAPersonOnlyForFaultsThatNothingLocates(t *testing.T) {
 
 func (o outcome) check(t *testing.T) {
 	for cause, count := range o.stops {
-		if !slices.Contains(lastsUntilFixed, cause) {
+		if cause != lastingBug {
 			t.Errorf("%d stops because of %s", count, cause)
 		}
 	}
 	if o.stops[lastingBug] != *lastingBugs {
 		t.Errorf("%d lasting bugs led to %d stops", *lastingBugs, o.stops[lastingBug])
+	}
+	if o.repaired == 0 && *resetPercent+*rebootPercent > 0 {
+		t.Error("no node returned through a repair")
 	}
 	if o.soundDrained > 0 {
 		t.Errorf("%d sound nodes were drained", o.soundDrained)
@@ -68,15 +70,17 @@ func (o outcome) check(t *testing.T) {
 
 func summarize(outcomes []outcome) string {
 	count, stops := float64(len(outcomes)), map[fault]float64{}
-	var drained, avoided, useful, total float64
+	var drained, avoided, useful, total, repaired, byStaff float64
 	for _, o := range outcomes {
 		drained, avoided, useful = drained+float64(o.soundDrained), avoided+float64(o.soundAvoided), useful+o.useful
+		repaired, byStaff = repaired+float64(o.repaired), byStaff+float64(o.repairedByStaff)
 		for cause, n := range o.stops {
 			stops[cause] += float64(n)
 			total += float64(n)
 		}
 	}
-	text := fmt.Sprintf("useful time %.1f %%, sound nodes drained %.2f and avoided %.2f, stops %.2f", 100*useful/count, drained/count, avoided/count, total/count)
+	text := fmt.Sprintf("useful time %.1f %%, sound nodes drained %.2f and tested as suspects %.2f, nodes repaired by Muster %.1f and by the staff %.1f, stops %.2f",
+		100*useful/count, drained/count, avoided/count, repaired/count, byStaff/count, total/count)
 	for _, cause := range slices.Sorted(maps.Keys(stops)) {
 		text += fmt.Sprintf("\n%8.2f %s", stops[cause]/count, cause)
 	}
@@ -87,7 +91,9 @@ func replay(t *testing.T, seed uint64, level uint32) outcome {
 	w := newWorld(t, seed, level)
 	w.runUntil(2 * time.Minute)
 	w.submit()
-	w.after(24*time.Hour, w.repairAvoidedNodes)
+	for hour := time.Hour; hour < runLength && w.repairsItself(); hour += 6 * time.Hour {
+		w.after(hour, w.letTimePass)
+	}
 	interruptions := drawInterruptions(rand.New(rand.NewPCG(seed, 0)))
 	for _, i := range interruptions {
 		w.after(i.at, func() { w.interrupt(i.fault) })
@@ -129,23 +135,23 @@ func (w *world) interrupt(f fault) {
 	case rackLoss:
 		w.stall(r)
 		for _, n := range w.fleet.nodes[1:] {
-			if n.spec.Block == victim.spec.Block {
+			if n.spec.Block == victim.spec.Block && n.isAlive() && !n.isInRepair {
 				w.kill(n)
 			}
 		}
 	case liveCheck:
 		w.stall(r)
-		victim.fault = f
-		w.reportHealth(victim, false)
+		w.afflict(victim, f)
+		w.reportHealth(victim, false, nil)
 	case foundCrash, lemon:
-		victim.fault = f
+		w.afflict(victim, f)
 		w.crash(r, victim)
 	case foundHang, unfoundHang:
-		victim.fault = f
+		w.afflict(victim, f)
 		w.hang(r)
 	case corruption:
-		victim.fault = f
-		w.crash(r, w.anyOf(r))
+		w.afflict(victim, f)
+		w.spoil(r)
 	case passingHang:
 		w.hang(r)
 	case passingCrash:
@@ -177,7 +183,7 @@ func (w *world) watchForStop() {
 	w.training.isStopped = true
 	cause, culprits := w.findCause()
 	w.outcome.stops[cause]++
-	if w.level >= level.AutoResume && !slices.Contains(lastsUntilFixed, cause) {
+	if w.level >= level.AutoResume && cause != lastingBug {
 		w.t.Logf("after %v the job stops because of %s: %s", w.elapsed.Round(time.Minute), cause, status.Sentence)
 	}
 	if w.level >= level.Interventions && status.Intervention == nil {
@@ -207,7 +213,7 @@ func (w *world) findCause() (cause fault, culprits []*node) {
 			present[n.fault], culprits = true, append(culprits, n)
 		}
 	}
-	for _, f := range slices.Concat(lastsUntilFixed, []fault{foundHang, lemon, foundCrash}) {
+	for _, f := range []fault{lastingBug, corruption, unfoundHang, foundHang, lemon, foundCrash} {
 		if present[f] {
 			return f, culprits
 		}

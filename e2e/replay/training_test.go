@@ -24,6 +24,8 @@ type training struct {
 	lastEnd time.Duration
 	// seen is how far the nodes have followed the job.
 	seen stage
+	// inspected is the last attempt whose hang they have inspected.
+	inspected uint32
 	// reached is the training step that the last run got to, or began at.
 	reached uint64
 	// bugAt is the step at which a lasting bug crashes the program; 0 if there is none.
@@ -89,6 +91,10 @@ func (w *world) followJob() {
 	a := w.attempt()
 	if a == nil {
 		return
+	}
+	if a.Hang.GetDeadline() != nil && w.training.inspected != a.Number {
+		w.training.inspected = a.Number
+		w.inspectHang(a)
 	}
 	now := stage{a.Number, a.Fence.Placement, a.State, w.view.Step(a.JobId, a.Number, 0).GetState()}
 	before := w.training.seen
@@ -174,8 +180,8 @@ func (w *world) sufferFrom(r *run, n *node) {
 		w.during(r, soon, func() { w.hang(r) })
 	case lemon:
 		w.during(r, time.Duration(w.rng.ExpFloat64()*float64(*lemonLife)), func() { w.crash(r, n) })
-	case corruption: // Collectives spread the NaN, so any rank may notice it first.
-		w.during(r, soon, func() { w.crash(r, w.anyOf(r)) })
+	case corruption:
+		w.during(r, soon, func() { w.spoil(r) })
 	case deadNode:
 		w.stall(r)
 	}
@@ -284,10 +290,15 @@ func (w *world) cleanUp(a *apiv1.Attempt) {
 			confirm(n)
 		}
 	})
-	w.after(grace+*checkTime, func() {
+	checks, isThorough := *checkTime, a.Diagnosis.GetIsThorough()
+	if isThorough {
+		checks += *thoroughTime
+	}
+	w.after(grace+checks, func() {
 		for _, n := range checking {
-			if n.fault.isFoundByCheck() {
-				w.reportHealth(n, false)
+			n.hasFailedThorough = n.hasFailedThorough || isThorough && n.fault == corruption && n.failsThorough
+			if n.fault.isFoundByCheck() || n.hasFailedThorough {
+				w.reportHealth(n, false, nil)
 			}
 			confirm(n)
 		}

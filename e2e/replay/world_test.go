@@ -70,11 +70,10 @@ func newWorld(t *testing.T, seed uint64, level uint32) *world {
 		t: t, rng: rand.New(rand.NewPCG(seed, 1)), level: level, machine: fsm.New(),
 		leader: control.NewManual(controller.Name, 1, epoch, control.Faults{}), outcome: outcome{stops: map[fault]int{}},
 	}
-	check := &apiv1.HealthCheck{Name: checkName, Command: []string{"/bin/check"}, Times: []apiv1.CheckTime{apiv1.CheckTime_CHECK_TIME_ON_FAILURE}}
 	w.propose(controller, &logv1.Command{Level: level, Op: &logv1.Command_Bootstrap{Bootstrap: &logv1.Bootstrap{
 		Incarnation: 1, ClusterId: "replay", Configuration: &apiv1.Configuration{
 			ClusterName: "replay", Partitions: []*apiv1.Partition{{Name: "main", Nodes: "ALL", IsDefault: true}},
-			Settings: &apiv1.Settings{HealthChecks: []*apiv1.HealthCheck{check}},
+			Settings: w.settings(),
 		},
 	}}}, nil)
 	w.commit()

@@ -299,3 +299,18 @@ func waitFor(t *testing.T, what string, is func() bool) {
 		}
 	}
 }
+
+func TestAPauseEndsTheProbeUntilTheLastResume(t *testing.T) {
+	b := newBench(t, "follow", nil)
+	b.run()
+	b.say("watch", inventoryEvent(machineOf(8)), healthEvent(wellness(8)))
+	b.await("all well", func(f []Finding) bool { return len(f) == 0 })
+	first, second := b.m.Pause(), b.m.Pause()
+	b.say("watch", xidEvent("GPU-3", 79))
+	first()
+	if _, err := b.m.Processes(t.Context()); err == nil || len(b.m.Health()) > 0 {
+		t.Errorf("during the pause a probe has answered: %v, %v", err, b.m.Health())
+	}
+	second()
+	b.await("the error", func(f []Finding) bool { return len(f) > 0 && f[0].Code == "XID_79" })
+}

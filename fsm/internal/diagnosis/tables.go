@@ -17,7 +17,8 @@ const (
 	// in 100 million failures.
 	maxExcused = 20
 	// maxReplacedSuspects allows for a replacement that is bad too. A bug in one rank would otherwise walk through the cluster.
-	maxReplacedSuspects = 2
+	// A node that stalls is replaced without a second try, so more of them are in as many restarts.
+	maxReplacedSuspects, maxReplacedStallers = 2, 4
 	// resumesBeforeSkip leaves time for a retry and for one replacement.
 	resumesBeforeSkip = 3
 	// maxUnsavedRuns holds a job that starts from nothing and meets the same bug every time, however late.
@@ -295,7 +296,11 @@ func (q *inquiry) suspects() (names []string) {
 }
 
 func (q *inquiry) hasSuspect() bool {
-	return q.isUnexplained() && len(q.suspects()) > 0 && q.streak().ReplacedSuspects < maxReplacedSuspects
+	limit := uint32(maxReplacedSuspects)
+	if q.Failure == hang {
+		limit = maxReplacedStallers
+	}
+	return q.isUnexplained() && len(q.suspects()) > 0 && q.streak().ReplacedSuspects < limit
 }
 
 func (q *inquiry) replaceSuspect() {

@@ -151,7 +151,8 @@ func (r Request) dump(ctx context.Context, p process) (frames string, err error)
 	pid := fmt.Sprint(p.pid)
 	if len(r.Program) > 0 {
 		output, err := runForOutput(subprocess.Command(ctx, r.Program[0], append(slices.Clone(r.Program[1:]), pid)...))
-		return shorten(strings.Split(varying().ReplaceAllString(strings.ReplaceAll(strings.TrimSpace(output), pid, "PID"), "_"), "\n")), err
+		output = strings.ReplaceAll(varying().ReplaceAllString(strings.TrimSpace(output), "_"), pid, "_")
+		return shorten(strings.Split(output, "\n")), err
 	}
 	output, err := runForOutput(subprocess.Command(ctx, "/bin/sh", "-c", runPySpy, pid))
 	if isNotFound(err) {

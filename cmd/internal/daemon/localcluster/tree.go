@@ -185,6 +185,8 @@ type JobProcess struct {
 	Start uint64 // clock ticks from the machine's boot: with Pid the identity of the process
 	// Program is the base name of what runs.
 	Program string
+	// Socket is that of its node's agent.
+	Socket string
 }
 
 // JobProcesses returns the processes of a job, those of other users excepted.
@@ -197,7 +199,7 @@ func (s *State) JobProcesses(job uint32) ([]JobProcess, error) {
 	for _, l := range s.places(s.Agents()...) {
 		for _, one := range all {
 			if one.job == strconv.FormatUint(uint64(job), 10) && slices.Contains(l.sockets, one.socket) && len(one.command) > 0 {
-				found = append(found, JobProcess{Pid: one.pid, Start: one.stat.StartTicks, Program: filepath.Base(one.command[0])})
+				found = append(found, JobProcess{Pid: one.pid, Start: one.stat.StartTicks, Program: filepath.Base(one.command[0]), Socket: one.socket})
 			}
 		}
 	}

@@ -187,6 +187,10 @@ func checkNodes(c *check, nodes []*apiv1.Node, silent []*apiv1.SilentNode) strin
 
 func drainRemedy(n *apiv1.Node) string {
 	switch {
+	case n.Repair.GetState() == apiv1.NodeRepair_STATE_NEEDS_PERSON:
+		return "repair it, then run `muster nodes repaired NODE --reason TEXT`"
+	case n.DrainCause == apiv1.DrainCause_DRAIN_CAUSE_REPAIR:
+		return "it is being repaired, and returns when it has passed its test; `muster nodes resume NODE` ends that"
 	case n.DrainCause == apiv1.DrainCause_DRAIN_CAUSE_HARDWARE:
 		return "the drain ends when its agent starts with the hardware that it had; to keep the node as it is, run `muster nodes accept NODE`"
 	case n.DrainCause == apiv1.DrainCause_DRAIN_CAUSE_REBOOT:

@@ -36,7 +36,7 @@ func (s *show) breakLink(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	task := slices.IndexFunc(s.processes, func(p localcluster.JobProcess) bool { return p.Node == linkNode })
+	task := slices.IndexFunc(s.processes, func(p localcluster.JobProcess) bool { return filepath.Base(filepath.Dir(p.Socket)) == linkNode })
 	if task < 0 {
 		return fmt.Errorf("job %d has no task on %s", s.job, linkNode)
 	}

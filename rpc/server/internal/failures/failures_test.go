@@ -1,0 +1,43 @@
+package failures
+
+import (
+	"fmt"
+	"testing"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+func TestAFailureCountsOnceAndTheWorstNodesComeFirst(t *testing.T) {
+	record := func(minute int64, cause string, job uint32, lost uint64, nodes ...string) *apiv1.Incident {
+		i := &apiv1.Incident{Kind: failure, Time: &timestamppb.Timestamp{Seconds: 60 * minute}, Cause: cause, Nodes: nodes, LostGpuS: lost}
+		if job != 0 {
+			i.JobIds = []uint32{job}
+		}
+		return i
+	}
+	byHand := &apiv1.Incident{Kind: apiv1.Incident_KIND_REPAIRED_BY_PERSON, Time: &timestamppb.Timestamp{Seconds: 60_000}, Nodes: []string{"n2"}}
+	report := summarize(merge([]*apiv1.Incident{
+		// A rack dies under two jobs.
+		record(0, "node/DOWN", 0, 0, "n1"), record(0, "node/DOWN", 1, 600, "n1", "n2"), record(1, "node/DOWN", 0, 0, "n2"), record(1, "node/DOWN", 2, 200, "n2"),
+		// A node fails the same job twice in a row.
+		record(100, "link/LINK_DOWN", 0, 0, "n3"), record(101, "link/LINK_DOWN", 1, 10, "n3"), record(105, "link/LINK_DOWN", 1, 10, "n3"),
+		record(200, "gpu/XID_79", 0, 0, "n4"), record(300, "job/HANG", 1, 5000), byHand,
+	}), nil, func(node string) bool { return node == "n4" })
+	describe := func(sums ...*apiv1.FailureSum) (text string) {
+		for _, s := range sums {
+			text += fmt.Sprintf("%s %d %d %d;", s.Name, s.Failures, s.Jobs, s.LostGpuS)
+		}
+		return text
+	}
+	for got, want := range map[string]string{
+		describe(report.Total):     "total 5 5 5820;",
+		describe(report.Nodes...):  "n4 1 0 0;n3 2 2 20;n1 1 2 400;",
+		describe(report.Causes...): "job/HANG 1 1 5000;node/DOWN 1 2 800;link/LINK_DOWN 2 2 20;gpu/XID_79 1 0 0;",
+	} {
+		if got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
