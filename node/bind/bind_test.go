@@ -95,8 +95,8 @@ func TestAcceleratorsAreBoundAsTasksAsk(t *testing.T) {
 		want     string
 	}{
 		{"", 0, false, "[[4 5 6 7] [4 5 6 7] [4 5 6 7] [4 5 6 7]]"},
-		{"", 1, false, "[[4] [5] [6] [7]]"},
-		{"", 3, false, "[[4 5 6] [4 5 7] [4 6 7] [5 6 7]]"}, // as in turn, and again from the beginning
+		{"", 1, false, "[[4] [6] [5] [7]]"},
+		{"", 3, false, "[[4 5 6] [4 6 7] [4 5 7] [5 6 7]]"}, // shared evenly
 		{"none", 1, false, "[[4 5 6 7] [4 5 6 7] [4 5 6 7] [4 5 6 7]]"},
 		{"closest", 0, false, "[[4 5] [6 7] [4 5 6 7] [4 5 6 7]]"},
 		{"single:1", 0, false, "[[4] [6] [5] [7]]"},
@@ -116,6 +116,22 @@ func TestAcceleratorsAreBoundAsTasksAsk(t *testing.T) {
 	}
 	if each, _, err := GPUs(GPURequest{Bind: "closest", Tasks: 2}); err != nil || each[0] != nil {
 		t.Errorf("without accelerators: %v, %v", each, err)
+	}
+}
+
+func TestTasksThatAlternateBetweenSocketsGetTheGPUsOfTheirSocket(t *testing.T) {
+	r := GPURequest{Tasks: 8, Near: map[int]notation.Mask{}}
+	for i := range 8 {
+		r.GPUs = append(r.GPUs, i)
+		r.Near[i] = notation.MaskOf(i / 4)
+		r.CPUs = append(r.CPUs, notation.MaskOf(i%2))
+	}
+	implied, named := r, r
+	implied.PerTask, named.Bind = 1, "per_task:1"
+	for _, r := range []GPURequest{implied, named} {
+		if each, _, err := GPUs(r); err != nil || fmt.Sprint(each) != "[[0] [4] [1] [5] [2] [6] [3] [7]]" {
+			t.Errorf("%q: %v, %v", r.Bind, each, err)
+		}
 	}
 }
 

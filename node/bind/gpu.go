@@ -42,10 +42,10 @@ func GPUs(r GPURequest) (each [][]int, verbose bool, _ error) {
 	}
 	switch word {
 	case "":
-		for i := range each {
-			if each[i] = r.GPUs; r.PerTask > 0 {
-				each[i] = r.slice(i, r.PerTask)
-			}
+		if r.PerTask > 0 {
+			r.perTask(each, r.PerTask)
+		} else {
+			each = slices.Repeat([][]int{r.GPUs}, r.Tasks)
 		}
 	case none:
 		each = slices.Repeat([][]int{r.GPUs}, r.Tasks)
@@ -56,9 +56,7 @@ func GPUs(r GPURequest) (each [][]int, verbose bool, _ error) {
 	case "single":
 		r.single(each, count)
 	case "per_task":
-		for i := range each {
-			each[i] = r.slice(i, count)
-		}
+		r.perTask(each, count)
 	case "map_gpu", "mask_gpu":
 		given, err := expand(value, word == "mask_gpu")
 		if err != nil {
@@ -73,14 +71,20 @@ func GPUs(r GPURequest) (each [][]int, verbose bool, _ error) {
 	return each, verbose, nil
 }
 
-// slice is the i-th task's share of so many each; it begins anew when there are no more.
-func (r GPURequest) slice(i, n int) []int {
-	var mine []int
-	for k := range min(n, len(r.GPUs)) {
-		mine = append(mine, r.GPUs[(i*n+k)%len(r.GPUs)])
+// perTask gives each task n GPUs, in task order: free ones near its CPUs, then any free ones, as Slurm does. When none is free, it takes
+// those that the fewest tasks have.
+func (r GPURequest) perTask(each [][]int, n int) {
+	users := make(map[int]int)
+	for i := range each {
+		candidates := slices.Concat(r.closest(i), r.GPUs)
+		for range min(n, len(r.GPUs)) {
+			gpu := slices.MinFunc(candidates, func(a, b int) int { return users[a] - users[b] })
+			candidates = slices.DeleteFunc(candidates, func(other int) bool { return other == gpu })
+			users[gpu]++
+			each[i] = append(each[i], gpu)
+		}
+		slices.Sort(each[i])
 	}
-	slices.Sort(mine)
-	return mine
 }
 
 // closest are the accelerators near the CPUs of the i-th task; all if none is, or nothing is known.
