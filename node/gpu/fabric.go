@@ -10,19 +10,31 @@ import (
 
 // fabric judges whether a GPU has joined its NVSwitch fabric.
 func (j *judge) fabric(d *nodev1.GpuDevice, r *nodev1.GpuReading) {
+	notJoined := "start the service nvidia-fabricmanager, and wait until it is done"
+	failed := "see the log of nvidia-fabricmanager; then restart it or reboot the node"
+	if j.hasRackFabric(d) {
+		notJoined = "check that the rack's NVLink switches and their fabric manager are up, and that the GPU is in an NVLink partition"
+		failed = notJoined + "; then reset the GPU or reboot the node"
+	}
 	switch r.Fabric {
 	case nodev1.GpuFabric_GPU_FABRIC_UNSPECIFIED, nodev1.GpuFabric_GPU_FABRIC_COMPLETED:
 	case nodev1.GpuFabric_GPU_FABRIC_NOT_STARTED, nodev1.GpuFabric_GPU_FABRIC_IN_PROGRESS:
 		j.on(d, Finding{
 			Verdict: Failed, Severity: SeverityFailed, Owner: OwnerSite, Code: CodeFabric,
-			Reason: "it has not joined its NVSwitch fabric, so CUDA programs cannot start", Clears: "start the service nvidia-fabricmanager, and wait until it is done",
+			Reason: "it has not joined its NVSwitch fabric, so CUDA programs cannot start", Clears: notJoined,
 		})
 	case nodev1.GpuFabric_GPU_FABRIC_FAILED:
 		j.on(d, Finding{
 			Verdict: Failed, Severity: SeverityFailed, Owner: OwnerHardware, Code: CodeFabric,
-			Reason: "it could not join its NVSwitch fabric", Clears: "see the log of nvidia-fabricmanager; then restart it or reboot the node",
+			Reason: "it could not join its NVSwitch fabric", Clears: failed,
 		})
 	}
+}
+
+// hasRackFabric reports whether the fabric manager runs on the rack's switches instead of the node. A node that has never joined
+// knows no domain, so the model decides too.
+func (j *judge) hasRackFabric(d *nodev1.GpuDevice) bool {
+	return NVLinkDomain(j.facts.Inventory) != "" || strings.Contains(d.Model, "GB200") || strings.Contains(d.Model, "GB300")
 }
 
 // fabricProblems are the fields of the fabric health mask, with their severity under a driver that gives no summary.

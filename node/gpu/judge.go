@@ -250,6 +250,9 @@ func (j *judge) heat(d *nodev1.GpuDevice, r *nodev1.GpuReading) {
 }
 
 func (j *judge) links(d *nodev1.GpuDevice, r *nodev1.GpuReading) {
+	if d.MigEnabled { // On an A100, MIG mode turns the links off; no instance uses them on any model.
+		return
+	}
 	if want := j.expectedLinks(d); r.NvlinksActive != nil && r.GetNvlinksActive() < want {
 		j.on(d, Finding{
 			Verdict: Failed, Severity: SeverityFailed, Owner: OwnerHardware, Code: CodeLinksDown, Clears: clearsLink,
@@ -268,7 +271,7 @@ func (j *judge) expectedLinks(d *nodev1.GpuDevice) uint32 {
 	alike, count, equal := uint32(0), 0, true
 	for _, r := range j.facts.Health.GetGpus() {
 		other := j.deviceOf(r)
-		if other == nil || other == d || other.Model != d.Model || r.NvlinksActive == nil {
+		if other == nil || other == d || other.Model != d.Model || other.MigEnabled || r.NvlinksActive == nil {
 			continue
 		}
 		equal = equal && (count == 0 || r.GetNvlinksActive() == alike)

@@ -105,6 +105,34 @@ func TestLinksThatAreDownFromTheBeginningAreFoundByComparison(t *testing.T) {
 	}
 }
 
+func TestAGPUInMIGModeIsLeftOutOfTheJudgementOfLinks(t *testing.T) {
+	found := judged(func(f *Facts, r *nodev1.GpuReading) {
+		r.NvlinksActive, f.Inventory.Devices[3].MigEnabled = proto.Uint32(0), true
+		f.Health.Gpus[5].NvlinksActive, f.Inventory.Devices[5].NvlinksBest = proto.Uint32(0), 0
+	})
+	if len(found) != 1 || found[0].UUID != "GPU-5" || !strings.Contains(found[0].Reason, "0 of 18") {
+		t.Errorf("only GPU 5 lacks links: %+v", found)
+	}
+}
+
+func TestTheRemedyForAFabricNamesWhereItsManagerRuns(t *testing.T) {
+	for _, c := range []struct{ model, domain, want string }{
+		{"NVIDIA H100 80GB HBM3", "", "nvidia-fabricmanager"},
+		{"NVIDIA B200", "", "nvidia-fabricmanager"},
+		{"NVIDIA GB200", "", "rack's NVLink switches"},
+		{"NVIDIA Graphics Device", "cluster.1", "rack's NVLink switches"},
+	} {
+		for _, state := range []nodev1.GpuFabric{nodev1.GpuFabric_GPU_FABRIC_NOT_STARTED, nodev1.GpuFabric_GPU_FABRIC_FAILED} {
+			found := judged(func(f *Facts, r *nodev1.GpuReading) {
+				r.Fabric, f.Inventory.Devices[3].Model, f.Inventory.Devices[0].NvlinkDomain = state, c.model, &c.domain
+			})
+			if len(found) != 1 || !strings.Contains(found[0].Clears, c.want) {
+				t.Errorf("%s, %v: %+v", c.model, state, found)
+			}
+		}
+	}
+}
+
 func TestUnknownIsNeverFailed(t *testing.T) {
 	for code := range nodev1.GpuUnknownCode_name {
 		for _, f := range judged(func(f *Facts, _ *nodev1.GpuReading) {
