@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/health"
 	"github.com/muster-hpc/muster/node/internal/conditions"
+	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/gpuwatch"
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/ops/clustertime"
@@ -38,7 +39,7 @@ type nodeHealth struct {
 }
 
 // openHealth reads what earlier agents found. It starts nothing. changed is called when the controllers should be told.
-func openHealth(cfg *Config, bootID string, liveCookies func() []string, changed func(), log *slog.Logger) *nodeHealth {
+func openHealth(cfg *Config, bootID string, liveCookies func() []string, attempts func() []confine.Attempt, changed func(), log *slog.Logger) *nodeHealth {
 	spec, set := cfg.Spec, conditions.NewSet(changed, log)
 	h := &nodeHealth{conditions: set, retest: conditions.NewRetest(), required: []string{conditions.OwnerAgent}, log: log}
 	h.storage = storage.New(func(outages []*apiv1.Condition) { set.Replace(storage.Owner, outages) })
@@ -47,6 +48,7 @@ func openHealth(cfg *Config, bootID string, liveCookies func() []string, changed
 	})
 	h.gpus = gpuwatch.New(gpuwatch.Config{
 		Dir: cfg.Dir, Spec: spec, Monitor: cfg.Accelerators, LiveCookies: liveCookies, Conditions: set, Log: log,
+		JobPIDs: gpuwatch.JobPIDs(cfg.Groups, attempts),
 	})
 	h.site = health.New(health.Config{
 		Dir: filepath.Join(cfg.Dir, "health"), Node: spec.GetName(), BootID: bootID, Commands: cfg.Commands, Changed: changed, Log: log,

@@ -123,7 +123,7 @@ func (a *Agent) open() error {
 	if a.journal, err = openJournal(a.reportsDir(), a.log); err != nil {
 		return err
 	}
-	a.health = openHealth(&a.cfg, a.instance.GetBootId(), a.liveCookies, a.news.Notify, a.log)
+	a.health = openHealth(&a.cfg, a.instance.GetBootId(), a.liveCookies, a.unreapedAttempts, a.news.Notify, a.log)
 	a.rebooter = reboot.New(reboot.Config{
 		Program: a.cfg.RebootProgram, Dir: dir, Node: a.cfg.Spec.GetName(), BootID: a.instance.GetBootId(), Log: a.log,
 	})

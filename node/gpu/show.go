@@ -82,12 +82,13 @@ func OfType(inv *nodev1.GpuInventory, kind string) []uint64 {
 }
 
 // Left returns findings about processes that use GPUs and belong to nobody: owned says whether a process id belongs to
-// work that is known. Programs that serve several (nvidia-cuda-mps-…) and graphics are the site's matter and left alone. On
-// a GPU in MIG mode only the instance is concerned.
+// work that is known. Programs that serve several (nvidia-cuda-mps-…), DCGM's diagnostic (nvvs) and graphics are the site's
+// matter and left alone. On a GPU in MIG mode only the instance is concerned.
 func Left(inv *nodev1.GpuInventory, processes []*nodev1.GpuProcess, owned func(pid uint32) bool) []Finding {
 	byDevice := map[string]*Finding{}
 	for _, p := range processes {
-		if p.Use == nodev1.GpuUse_GPU_USE_GRAPHICS || strings.HasPrefix(p.Command, "nvidia-cuda-mps") || p.Pid != 0 && owned(p.Pid) {
+		isService := strings.HasPrefix(p.Command, "nvidia-cuda-mps") || p.Command == "nvvs"
+		if p.Use == nodev1.GpuUse_GPU_USE_GRAPHICS || isService || p.Pid != 0 && owned(p.Pid) {
 			continue
 		}
 		numbers := numbersOf(inv, p)

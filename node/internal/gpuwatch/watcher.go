@@ -61,6 +61,8 @@ type Config struct {
 	Monitor Monitor
 	// LiveCookies returns the cookies of the steps that have not ended.
 	LiveCookies func() []string
+	// JobPIDs returns the processes in the cgroups of jobs, login sessions included. It is nil on a node without cgroups.
+	JobPIDs func() ([]int, error)
 	// Conditions receives the results.
 	Conditions *conditions.Set
 	Log        *slog.Logger
@@ -203,13 +205,12 @@ func (w *Watcher) scanProcesses(ctx context.Context) {
 	if len(inventory.GetDevices()) == 0 {
 		return
 	}
-	processes, err := w.cfg.Monitor.Processes(ctx)
+	processes, isInJob, err := w.listProcesses(ctx)
 	if err != nil {
 		w.cfg.Log.Debug("cannot list the processes on the GPUs", "err", err)
 		return
 	}
-	cookies := w.cfg.LiveCookies()
-	w.strays = gpu.Left(inventory, processes, func(pid uint32) bool { return usage.BelongsToStep(int(pid), cookies) })
+	w.strays = gpu.Left(inventory, processes, func(pid uint32) bool { return isInJob(int(pid)) || usage.BelongsToCheck(int(pid)) })
 	if len(w.strays) > 0 {
 		w.nextScan = time.Now().Add(strayScanInterval)
 	}

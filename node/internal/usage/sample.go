@@ -4,6 +4,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"syscall"
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
@@ -76,6 +77,13 @@ func BelongsToStep(pid int, cookies []string) bool {
 		pid = p.Parent
 	}
 	return false
+}
+
+// BelongsToCheck reports whether a health check started a process. Any user can set the variable, so the owner must be the agent's too.
+func BelongsToCheck(pid int) bool {
+	var stat syscall.Stat_t
+	isOwn := syscall.Stat("/proc/"+strconv.Itoa(pid), &stat) == nil && int(stat.Uid) == os.Geteuid()
+	return isOwn && readEnviron(pid).lookup("MUSTER_CHECK") != ""
 }
 
 // pidsFromCgroup returns the processes of each rank; nothing if tasks have no cgroups of their own.
