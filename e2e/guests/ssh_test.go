@@ -6,7 +6,8 @@ import "github.com/muster-hpc/muster/e2e/internal/manualpage"
 
 func checkSSH(l lab) {
 	const ssh = "ssh -o BatchMode=yes -o StrictHostKeyChecking=no -o KexAlgorithms=curve25519-sha256 n1 "
-	l.n1.run("groupadd -f admins; echo " + quote(manualpage.Block(l.t, "nodes.md", "Restrict SSH to users with a job")) + " >>/etc/pam.d/sshd")
+	lines := quote(manualpage.Block(l.t, "nodes.md", "Restrict SSH to users with a job"))
+	l.n1.run("groupadd -f admins; echo " + lines + " | sed '/^# the existing lines/r /etc/pam.d/sshd' >/tmp/sshd; cp /tmp/sshd /etc/pam.d/sshd")
 	l.n1.wantParts("muster doctor host || true", "RemoveIPC")
 	l.n1.run("printf 'RemoveIPC=no\nUserStopDelaySec=0\n' >>/etc/systemd/logind.conf; systemctl restart systemd-logind")
 	for _, user := range []string{researcher, "visitor"} {

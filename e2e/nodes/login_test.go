@@ -22,7 +22,8 @@ type pamStack struct {
 
 func newPAMStack(s *site, socket, adminGroup string) pamStack {
 	command := fmt.Sprintf("pam-check --socket %s --timeout %v", socket, patience/10)
-	lines := strings.NewReplacer("pam-check", command, "/usr/bin/muster", filepath.Join(cluster.Bin(s.t), "muster"), "admins", adminGroup).
+	lines := strings.NewReplacer("pam-check", command, "/usr/bin/muster", filepath.Join(cluster.Bin(s.t), "muster"), "admins", adminGroup,
+		"# the existing lines", "account sufficient pam_permit.so"). // as pam_localuser is on RHEL
 		Replace(strings.TrimSpace(s.blocks(loginSection)[0]))
 	dir := s.t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "sshd"), []byte(lines+"\n"), 0o644); err != nil {

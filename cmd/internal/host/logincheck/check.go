@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/http"
 	"slices"
@@ -116,6 +117,11 @@ func (p Policy) noAnswer() error {
 	return fmt.Errorf("the node's agent did not answer at %s within %v; try again, or tell an administrator", p.Socket, p.Timeout)
 }
 
+func (p Policy) connectionDenied() error {
+	return fmt.Errorf("cannot connect to the node's agent at %s: permission denied; ask an administrator to check the socket's mode, "+
+		"and under SELinux to load the module muster_pam", p.Socket)
+}
+
 func (p Policy) checkJobs(ctx context.Context, user nss.User) error {
 	client := p.agentClient()
 	defer client.CloseIdleConnections()
@@ -127,6 +133,8 @@ func (p Policy) checkJobs(ctx context.Context, user nss.User) error {
 			return nil
 		case err == nil:
 			return fmt.Errorf("user %s has no job on node %s; get one with salloc or sbatch first", user.Name, answer.Node)
+		case errors.Is(err, fs.ErrPermission):
+			return p.connectionDenied()
 		case connect.CodeOf(err) == connect.CodeUnimplemented:
 			return errors.New("the node's agent is too old to list jobs for logins; ask an administrator to upgrade it")
 		case rpc.Detail(err) != nil:

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -100,6 +101,24 @@ func TestTheCheckFailsClosed(t *testing.T) {
 	old := newPolicy(t, time.Minute)
 	serve(t, old.Socket, http.NotFoundHandler())
 	expect(t, old, map[string]string{"alice": "too old"})
+}
+
+func TestADeniedConnectionIsReportedAsSuch(t *testing.T) {
+	p := newPolicy(t, time.Minute)
+	serve(t, p.Socket, agentHandler())
+	if err := os.Chmod(p.Socket, 0); err != nil {
+		t.Fatal(err)
+	}
+	if os.Geteuid() == 0 { // No mode stops root.
+		if err := syscall.Seteuid(65534); err != nil {
+			t.Skip("cannot give up root: ", err)
+		}
+		defer syscall.Seteuid(0)
+	}
+	expect(t, p, map[string]string{"alice": "permission denied", "carol": ""})
+	if err := p.OpenSession(t.Context(), "alice"); err == nil || !strings.Contains(err.Error(), "permission denied") {
+		t.Errorf("the session: %v", err)
+	}
 }
 
 func TestTheCheckOutlastsARestartOfTheAgent(t *testing.T) {

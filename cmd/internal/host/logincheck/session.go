@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"strings"
 
@@ -38,7 +39,11 @@ func (p Policy) joinJob(ctx context.Context, user nss.User) error {
 	defer agent.CloseIdleConnections()
 	refusal := p.noAnswer()
 	for {
-		if response, err := agent.Do(request); err == nil {
+		response, err := agent.Do(request)
+		if errors.Is(err, fs.ErrPermission) {
+			return p.connectionDenied()
+		}
+		if err == nil {
 			text, _ := io.ReadAll(io.LimitReader(response.Body, maxRefusalBytes)) // The status decides.
 			_ = response.Body.Close()
 			refusal = errors.New(strings.TrimSpace(string(text)))

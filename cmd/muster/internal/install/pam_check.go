@@ -14,6 +14,7 @@ import (
 )
 
 const pamCheckHelp = `Admit a login only if the user has a job on this node. pam_exec runs this command with the user's name in $PAM_USER.
+Put its account line before all other account lines and includes: a "sufficient" module there would skip it.
 On a session line after pam_systemd, it also moves the session into the user's job with the highest id. The session then has that job's
 CPUs, memory and GPUs, and ends with it.
 
@@ -26,8 +27,8 @@ func PAMCheckCommand(a *cli.App) *cobra.Command {
 	var groups []string
 	c := &cobra.Command{
 		Use: "pam-check", Short: "Admit SSH logins only for users with a job on this node (for pam_exec)", Long: pamCheckHelp,
-		Example: "  # in /etc/pam.d/sshd\n  account required pam_exec.so quiet stdout /usr/bin/muster pam-check --allow-group admins\n" +
-			"  session required pam_exec.so quiet stdout /usr/bin/muster pam-check --allow-group admins",
+		Example: "  # first in /etc/pam.d/sshd\n  account required pam_exec.so quiet stdout /usr/bin/muster pam-check --allow-group admins\n" +
+			"  # last\n  session required pam_exec.so quiet stdout /usr/bin/muster pam-check --allow-group admins",
 		Args: cli.NoArguments,
 		RunE: func(c *cobra.Command, _ []string) error {
 			user := os.Getenv("PAM_USER")
