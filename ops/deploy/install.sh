@@ -87,6 +87,14 @@ install_monitoring() {
   done
 }
 
+install_site_programs() {
+  local name
+  for name in power-fence check-dcgm check-nccl; do
+    put 755 "share/muster/site/$name" <"ops/deploy/site/$name"
+  done
+  put 644 share/muster/site/muster_pam.te <ops/deploy/site/muster_pam.te
+}
+
 link_slurm_commands() {
   if ! "$top/bin/muster" links; then
     echo "warning: Muster is installed, but its Slurm-named commands are only in $prefix/lib/muster/slurm" >&2
@@ -129,4 +137,5 @@ install_programs
 install_units
 install_manual
 install_monitoring
+install_site_programs
 if [[ $SLURM_LINKS == yes ]]; then link_slurm_commands; fi

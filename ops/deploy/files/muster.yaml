@@ -27,7 +27,8 @@ overrides:
     depends: ["libc6 (>= ${GLIBC})"]
     # Containers need a runtime, and .sqsh images need squashfs-tools.
     recommends: ["crun | runc", squashfs-tools]
-    suggests: [muster-slurm, libpmix2]
+    # The programs in /usr/share/muster/site need Python, and the power fence needs the last two.
+    suggests: [muster-slurm, libpmix2, python3, fence-agents, ipmitool]
     contents:
       - {src: usr, dst: /usr, type: tree}
       - {src: files/lintian-overrides, dst: /usr/share/lintian/overrides/muster, file_info: {mode: 0644}}
