@@ -44,7 +44,9 @@ func logOfADiagnosis(logs []fuzzedLog) fuzzedLog {
 		if i := slices.IndexFunc(log, func(c *logv1.Command) bool { return c.GetEndAttempt() != nil }); i >= 0 {
 			review, end := proto.CloneOf(log[i]), log[i].GetEndAttempt()
 			review.Op = &logv1.Command_ReviewAttempt{ReviewAttempt: &logv1.ReviewAttempt{JobId: end.JobId, Attempt: end.Fence.GetAttempt(), Unfenced: []uint32{1}}}
-			return append(slices.Clone(log[:i+1]), review)
+			repair := proto.CloneOf(log[i])
+			repair.Op = &logv1.Command_ReviewRepair{ReviewRepair: &logv1.ReviewRepair{Node: 1, Result: &apiv1.RepairResult{}}}
+			return append(slices.Clone(log[:i+1]), review, repair)
 		}
 	}
 	return nil

@@ -85,7 +85,7 @@ func shortfallReason(n *apiv1.Node) string {
 // acceptHardware makes what a node has the hardware that is expected of it. An operator's drain stays.
 func (m *Machine) acceptHardware(n *apiv1.Node) *apiv1.ErrorDetail {
 	if n.Shortfall == nil {
-		return nil
+		return m.acceptDownLinks(n)
 	}
 	m.s.Touch(n.Number)
 	m.judge(m.changeNode(n, func(n *apiv1.Node) {

@@ -71,7 +71,7 @@ var operations = map[protoreflect.Name]operation{
 	"fence_node":       {apply: method((*Machine).fenceNode), callers: operators},
 	"update_nodes":     {apply: method((*Machine).updateNodes), callers: operatorsAndOwnNode, host: checkNodeUpdateHost, forward: forUsersAndNodes},
 	"review_repair":    {apply: method((*Machine).reviewRepair), callers: controllers},
-	"administer_nodes": {apply: method((*Machine).administerNodes), callers: operators, host: checkNodeUpdateHost, forward: forUsers},
+	"administer_nodes": {apply: method((*Machine).administerNodes), callers: operatorsAndOwnNode, host: checkNodeUpdateHost, forward: forUsers},
 	"change_power":     {apply: method((*Machine).changePower), callers: powerChangers, forward: forUsers},
 
 	// Configuration.

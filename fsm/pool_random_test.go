@@ -76,8 +76,9 @@ func TestPoolsKeepTheirGuaranteesInARandomWalk(t *testing.T) {
 			if cmd.GetChangePower().GetRelease() != nil {
 				number := cmd.GetChangePower().Nodes[0]
 				wasBusy := before.Node(number).State == nodeUp && len(before.Node(number).Owners) > 0
-				if wasBusy && pools.IsOff(after.Node(number)) {
-					t.Fatalf("seed %d: busy node %d was released", seed, number)
+				hasWork := len(slices.Collect(before.NodeAttempts(number))) > 0 // An eviction takes a spare at once.
+				if wasBusy && hasWork && pools.IsOff(after.Node(number)) {
+					t.Fatalf("seed %d: busy node %d was released by %v", seed, number, cmd)
 				}
 				if releases++; wasBusy {
 					busyRefusals++

@@ -600,6 +600,9 @@ func TestAHangEndsOnlyWhoAskedForIt(t *testing.T) {
 			{JobId: job, Fence: fence, Event: &logv1.TaskReport_Progressed{Progressed: &logv1.Progressed{Step: 9}}},
 			{JobId: job, Fence: fence, Event: &logv1.TaskReport_Hung{Hung: &logv1.Hung{SilentS: 60}}},
 		}})
+		for node := range uint32(2) {
+			r.report(node+1, job, fence, &logv1.HangInspected{Number: 1, LastTime: &timestamppb.Timestamp{Seconds: r.ms/1000 - 60}})
+		}
 		a := r.m.s.Attempt(job, 1)
 		if asked != (a.State == attemptEnding) || asked != (len(got.Refusals) == 0) || a.Progress.Step != 7 {
 			t.Fatalf("asked: %t, %v, %s", asked, got, text(a))

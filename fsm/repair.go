@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/incidents"
 	"github.com/muster-hpc/muster/fsm/internal/repair"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -52,7 +53,7 @@ func (m *Machine) advanceRepair(n *apiv1.Node, result *apiv1.RepairResult) {
 		m.countAutomaticDrain()
 	case repair.Repaired:
 		message := "passed its test after " + repair.ActionName(n.Repair.Action.Kind)
-		if n.Repair.Fault != "" {
+		if isAutomatic := n.Repair.Fault != "" && n.Repair.Fault != repair.FaultAccepted; isAutomatic {
 			incidents.RecordOfNode(m.tx(), apiv1.Incident_KIND_REPAIRED, n, repair.Fault{Name: n.Repair.Fault, Message: message})
 		}
 	case repair.GaveUp:
@@ -114,11 +115,26 @@ func (m *Machine) recordRepairs(r *apiv1.RecordRepairRequest) *logv1.Result {
 		})
 		step := m.repairStep(n, nil)
 		if needsTest {
-			step.TestAfterPerson()
+			step.TestAfterPerson(repair.Fault{Message: "repaired by hand"})
 		}
 		m.storeRepairStep(n, step.Node)
 		return nil
 	})
+}
+
+// acceptDownLinks has a node's agent forget the ports that are down.
+func (m *Machine) acceptDownLinks(n *apiv1.Node) *apiv1.ErrorDetail {
+	isLinkDown := func(c *apiv1.Condition) bool { return c.Owner == "link" && c.Code == "LINK_DOWN" }
+	switch {
+	case m.s.Level() < level.Repairs || !slices.ContainsFunc(n.Conditions, isLinkDown):
+		return nil
+	case len(n.Owners) > 0 || n.Reboot != nil:
+		return txn.Refuse("NODE_BUSY", nodeSubject(n), "node %s is tested before it goes on without a port; try again when it is idle", n.Spec.Name)
+	}
+	step := m.repairStep(n, nil)
+	step.TestAfterPerson(repair.Fault{Name: repair.FaultAccepted, Message: "it goes on with fewer ports"})
+	m.storeRepairStep(n, step.Node)
+	return nil
 }
 
 // abandonRepair is for a copy of a node that an operator resumes as it is. Its present faults start no further repair.

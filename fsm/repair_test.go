@@ -230,6 +230,7 @@ func TestANodeIsChargedOnlyForWorkThatHadStarted(t *testing.T) {
 
 func TestASiteScriptMayRebootItsNodeOrTakeItDownButEndsNoOtherDrain(t *testing.T) {
 	r := newTrustRigAt(t, MaxLevel)
+	repairRig{r}.bootNode("n1", "second")
 	reboot := func(name string, next apiv1.RebootNextState) *logv1.AdministerNodes {
 		return &logv1.AdministerNodes{Request: &logv1.AdministerNodes_Reboot{Reboot: &apiv1.RebootNodesRequest{Names: []string{name}, NextState: next}}}
 	}
@@ -237,6 +238,7 @@ func TestASiteScriptMayRebootItsNodeOrTakeItDownButEndsNoOtherDrain(t *testing.T
 	comment.Request.Change, down.Request.Change = &apiv1.UpdateNodesRequest_Comment{Comment: "x"}, &apiv1.UpdateNodesRequest_Down{Down: true}
 	r.wantRefusal("a comment", scriptOnN1, comment, "")
 	r.wantRefusal("its reboot", scriptOnN1, reboot("n1", apiv1.RebootNextState_REBOOT_NEXT_STATE_DOWN), "")
+	repairRig{r}.bootNode("n1", "third")
 	r.wantRefusal("another's reboot", scriptOnN1, reboot("n2", 0), notTrusted)
 	r.wantRefusal("its removal", scriptOnN1, &logv1.AdministerNodes{Request: &logv1.AdministerNodes_Remove{Remove: &apiv1.RemoveNodesRequest{Names: []string{"n1"}}}}, notTrusted)
 	r.must(member, drainOfN1("mine"))

@@ -47,6 +47,8 @@ var (
 func scalar(rng *rand.Rand, f protoreflect.FieldDescriptor) protoreflect.Value {
 	n := someNumbers[rng.Intn(len(someNumbers))]
 	switch f.Kind() {
+	case protoreflect.Sint64Kind:
+		return protoreflect.ValueOfInt64(int64(n) - 2)
 	case protoreflect.BoolKind:
 		return protoreflect.ValueOfBool(n%2 == 0)
 	case protoreflect.StringKind:

@@ -131,9 +131,11 @@ func (h *nodeHealth) repair(ctx context.Context, order *apiv1.NodeRepair) error 
 	return h.gpus.Repair(func() error { return h.site.RunRepair(ctx, order, command) })
 }
 
-// testAfterRepair takes the ports that are down after a person's repair for unused ones.
+// acceptedLinks is the fault in the test that follows `muster nodes accept`.
+const acceptedLinks = "link/ACCEPTED"
+
 func (h *nodeHealth) testAfterRepair(ctx context.Context, order *apiv1.NodeRepair) error {
-	h.links.ReadAfterRepair(ctx, order.Fault == "")
+	h.links.ReadAfterRepair(ctx, order.Fault == acceptedLinks)
 	err := h.site.AfterRepair(ctx)
 	h.selfCheck.Check()
 	h.readGPUs(ctx)

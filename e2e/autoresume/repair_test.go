@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/muster-hpc/muster/e2e/cluster"
 )
 
 const repairRules = `settings:
@@ -12,13 +14,13 @@ const repairRules = `settings:
       after_s: 0
       actions:
         - {kind: program, command: [/bin/sh, -c, "echo $MUSTER_FAULT >> %[1]s/tried; echo no such port; exit 3"]}
-        - {kind: program, command: [/bin/sh, -c, "muster dev mend --dir %[1]s $MUSTER_NODE"]}
-    - {faults: [gpu/XID_79], after_s: 0, actions: [{kind: gpu_reset}]}
+        - {kind: program, command: [/bin/sh, -c, "%[2]s/muster dev mend --dir %[1]s $MUSTER_NODE"]}
+    - {faults: [gpu/GPU_XID_79], after_s: 0, actions: [{kind: gpu_reset}]}
 `
 
 func TestBrokenDevicesAreBlamedAndRepairedUntilTheyKeepFailing(t *testing.T) {
 	s := startSite(t, 4)
-	s.Must(s.Dir, "muster", "apply", "-f", s.Script("repairs.yaml", fmt.Sprintf(repairRules, s.Dir)))
+	s.Must(s.Dir, "muster", "apply", "-f", s.Script("repairs.yaml", fmt.Sprintf(repairRules, s.Dir, cluster.Bin(t))))
 	id := s.submit("srun -K "+s.rank, "--requeue", "-N2", "--gpus-per-node=8")
 	s.awaitStarts(id, "n2", "n3")
 	node := func(name string) func() string { return s.output("muster", "nodes", "show", name) }
@@ -43,7 +45,7 @@ func TestBrokenDevicesAreBlamedAndRepairedUntilTheyKeepFailing(t *testing.T) {
 	s.Dev("break", "n4", "--gpu", "5")
 	s.await(id, node("n4"), "needs a person: gpu: XID 79")
 	s.await(id, s.output("muster", "cluster", "status"), "the automatic repair of n4 has given up")
-	s.await(id, failures("cause"), "link/LINK_DOWN", "gpu/XID_79", "interrupted jobs 2", "automatic repairs 2")
+	s.await(id, failures("cause"), "link/LINK_DOWN", "gpu/GPU_XID_79", "interrupted jobs 2", "automatic repairs 2")
 	if ranking := strings.Split(failures("node")(), "\n"); !strings.HasPrefix(ranking[1], "n4") {
 		t.Errorf("the nodes to send back are %q", ranking)
 	}
@@ -51,6 +53,14 @@ func TestBrokenDevicesAreBlamedAndRepairedUntilTheyKeepFailing(t *testing.T) {
 	s.Must(s.Dir, "muster", "nodes", "repaired", "n4", "--reason", "new GPU")
 	s.await(id, s.output("sinfo", "-hN", "-nn4", "-o%T"), "idle")
 	s.await(id, failures("incident"), "repaired by hand", "new GPU")
+
+	t.Log("a port is retired")
+	s.Must(s.Dir, "muster", "apply", "-f", s.Script("repairs.yaml", "settings: {repairs: []}"))
+	s.Dev("break", "n4", "--link", "0")
+	s.await(id, node("n4"), "FAILED link/LINK_DOWN")
+	s.Must(s.Dir, "muster", "nodes", "accept", "n4")
+	s.await(id, func() string { return fmt.Sprint(strings.Contains(node("n4")(), "LINK_DOWN")) }, "false")
+	s.await(id, s.output("sinfo", "-hN", "-nn4", "-o%T"), "idle")
 	s.finish(id)
 }
 

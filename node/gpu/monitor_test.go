@@ -312,5 +312,5 @@ func TestAPauseEndsTheProbeUntilTheLastResume(t *testing.T) {
 		t.Errorf("during the pause a probe has answered: %v, %v", err, b.m.Health())
 	}
 	second()
-	b.await("the error", func(f []Finding) bool { return len(f) > 0 && f[0].Code == "XID_79" })
+	b.await("the error", func(f []Finding) bool { return len(f) > 0 && f[0].Code == "GPU_XID_79" })
 }

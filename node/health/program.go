@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os/exec"
 	"runtime"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -108,7 +109,7 @@ func verdictOf(cmd *exec.Cmd, err error, output []byte, took time.Duration) run 
 	case !errors.As(err, &exit):
 		return run{why: fmt.Errorf("%w: its exit status can't be read: %w", ErrUnknown, err), output: output, took: took}
 	case cmd.ProcessState.ExitCode() < 0:
-		return run{why: fmt.Errorf("%w: it was ended by %v", ErrUnknown, exit), output: output, took: took}
+		return run{why: fmt.Errorf("%w: it was ended by %v%s", ErrUnknown, exit, quoteLastLine(output)), output: output, took: took}
 	}
 	return run{code: cmd.ProcessState.ExitCode(), output: output, took: took}
 }
@@ -127,4 +128,13 @@ func (r *runner) leave(name string, pid int, ended <-chan error) {
 		defer r.mu.Unlock()
 		delete(r.stuck, name)
 	}()
+}
+
+// quoteLastLine returns ": LINE", or nothing if there is no output.
+func quoteLastLine(output []byte) string {
+	text := strings.TrimSpace(string(output))
+	if text == "" {
+		return ""
+	}
+	return ": " + text[strings.LastIndexByte(text, '\n')+1:]
 }

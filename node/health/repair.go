@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -20,11 +19,11 @@ func (c *Checks) RunRepair(ctx context.Context, repair *apiv1.NodeRepair, comman
 	c.alone(ctx)
 	timeout := cmp.Or(time.Duration(repair.Action.GetTimeoutS())*time.Second, defaultRepairTimeout)
 	r, name := c.run.run(ctx, "repair action", command, append(c.environment(), "MUSTER_FAULT="+repair.Fault), timeout), filepath.Base(command[0])
-	switch output := strings.TrimSpace(string(r.output)); {
+	switch {
 	case r.why != nil:
 		return fmt.Errorf("%s: %w", name, r.why)
 	case r.code != 0:
-		return fmt.Errorf("%s exited with code %d: %s", name, r.code, output[strings.LastIndexByte(output, '\n')+1:])
+		return fmt.Errorf("%s exited with code %d%s", name, r.code, quoteLastLine(r.output))
 	}
 	return nil
 }

@@ -195,9 +195,9 @@ func (s *Step) beginTest() Outcome {
 	return Advanced
 }
 
-// TestAfterPerson has a node tested that a person has repaired.
-func (s *Step) TestAfterPerson() {
-	s.Node.Repair = &apiv1.NodeRepair{FaultMessage: "repaired by hand", Action: &apiv1.RepairAction{Kind: testOnly}}
+// TestAfterPerson has a node tested that a person has seen to.
+func (s *Step) TestAfterPerson(f Fault) {
+	s.Node.Repair = &apiv1.NodeRepair{Fault: f.Name, FaultMessage: f.Message, Action: &apiv1.RepairAction{Kind: testOnly}}
 	s.beginTest()
 }
 

@@ -17,6 +17,8 @@ import (
 const (
 	FaultDown    = "node/DOWN"
 	FaultSuspect = "node/SUSPECT"
+	// FaultAccepted stands in the test after which the agent takes the ports that are down for unused ones.
+	FaultAccepted = "link/ACCEPTED"
 )
 
 const (

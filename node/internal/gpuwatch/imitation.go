@@ -37,7 +37,7 @@ func (i Imitation) Read() {
 	text, _ := os.ReadFile(i.File) // It is missing while all is well.
 	xid := gpu.XidOf(79)
 	c := &apiv1.Condition{
-		Owner: Owner, Code: "XID_79", Severity: conditions.Failed, EndsWork: xid.EndsWork, Reason: "XID 79, " + xid.What, Clears: xid.Clears,
+		Owner: Owner, Code: "GPU_XID_79", Severity: conditions.Failed, EndsWork: xid.EndsWork, Reason: "XID 79, " + xid.What, Clears: xid.Clears,
 		Since: timestamppb.New(clustertime.Now()), GpuMask: make([]uint64, 16),
 	}
 	for _, word := range strings.Fields(string(text)) {

@@ -2,7 +2,7 @@
 //
 // Invariants:
 //   - A port that was never active raises nothing, so ports that are unused by design need no configuration.
-//   - A port that was active is remembered across reboots, until an operator records a repair. Otherwise a reboot would cure a dead link.
+//   - A port that was active is remembered across reboots, until an operator accepts its loss. Otherwise a reboot would cure a dead link.
 //   - A counter that cannot be read is not read again: some drivers log every such read.
 //
 // It only reads sysfs. Package node runs it, and asks it for a reading after a failure.

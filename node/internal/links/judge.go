@@ -142,7 +142,7 @@ func judge(links map[string]*link, now time.Time) (found []*apiv1.Condition) {
 		l := links[name]
 		switch {
 		case l.downReadings > 1:
-			add(codeDown, conditions.Failed, fmt.Sprintf("port %s is %s", name, l.trouble), checkCable+"; if it is no longer used, run `muster nodes repaired`")
+			add(codeDown, conditions.Failed, fmt.Sprintf("port %s is %s", name, l.trouble), checkCable+"; if it is no longer used, run `muster nodes accept`")
 		case len(l.flaps) >= flapsToFail:
 			add("LINK_FLAPPING", conditions.Failed, fmt.Sprintf("port %s keeps going down", name), checkCable+"; clears after an hour without flaps")
 		case now.Before(l.blamedUntil):

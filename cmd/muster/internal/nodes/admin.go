@@ -41,7 +41,7 @@ func removeNodesCommand(a *cli.App) *cobra.Command {
 
 func acceptHardwareCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "accept NODE…", Short: "Accept that nodes have less hardware than before, and end the drain for that", Args: cli.AtLeastOne("node names"),
+		Use: "accept NODE…", Short: "Accept that nodes have less hardware or fewer network ports than before, and end the drain for that", Args: cli.AtLeastOne("node names"),
 		RunE: cli.OnHosts(func(ctx context.Context, names []string) error {
 			return administerNodes(ctx, a, "Accepted the hardware of", names, func(s apiv1connect.NodeAdminServiceClient) (nodesAnswer, error) {
 				return s.AcceptHardware(ctx, &apiv1.AcceptHardwareRequest{RequestId: client.NewRequestID(), Names: names})
