@@ -129,11 +129,19 @@ func describe(v *state.View, job uint32, at *timestamppb.Timestamp, d *apiv1.Dia
 		i.Cause = "job/" + strings.TrimPrefix(d.Failure.String(), "FAILURE_CLASS_")
 		return i
 	}
-	switch found := repair.FailedConditions(v.NodeByName(i.Nodes[0])); {
+	n := v.NodeByName(i.Nodes[0])
+	hasFailedCheck := slices.ContainsFunc(d.Evidence, func(e *apiv1.Evidence) bool {
+		return e.Kind == apiv1.Evidence_KIND_CHECK_FAILED && e.Node == i.Nodes[0]
+	})
+	switch found := repair.FailedConditions(n); {
 	case d.Remedy == apiv1.Diagnosis_REMEDY_REPLACE_SUSPECT:
 		i.Cause = repair.FaultSuspect
 	case len(found) > 0:
 		i.Cause = found[0].Name
+	case hasFailedCheck && len(n.GetRepairs()) > 0: // It was repaired while the other nodes ran their checks.
+		i.Cause = n.Repairs[len(n.Repairs)-1].Fault
+	case hasFailedCheck:
+		i.Cause = "node/CHECK_FAILED"
 	default:
 		i.Cause = repair.FaultDown
 	}
