@@ -218,14 +218,14 @@ lint: ## formatting, vet, staticcheck, protos, generated code, go.mod, compatibi
 	@$(MAKE) --no-print-directory compatibility
 
 # Older examples and test programs are checked for errors only.
-TYPED_PYTHON = examples/pytorch/groups.py rpc/python/muster_client
+TYPED_PYTHON = examples/pytorch/groups.py rpc/python/muster_client e2e/pytorch/testdata/faulty.py $(addprefix ops/deploy/site/,power-fence check-dcgm check-nccl)
 PYTHON_LINT = $(or $(MUSTER_FRAMEWORKS),/opt/muster-frameworks)/lint/bin
 
 .PHONY: lint-python
 lint-python: ## ruff and mypy (needs .ci/install-frameworks)
 	$(PYTHON_LINT)/ruff check --no-cache --select E9,F $$(git ls-files '*.py')
 	$(PYTHON_LINT)/ruff check --no-cache --select E,F,B,UP,ANN --line-length 160 --target-version py310 $(TYPED_PYTHON) rpc/python/tests
-	$(PYTHON_LINT)/mypy --cache-dir /dev/null --disallow-untyped-defs --ignore-missing-imports --follow-imports silent $(TYPED_PYTHON)
+	$(PYTHON_LINT)/mypy --cache-dir /dev/null --scripts-are-modules --disallow-untyped-defs --ignore-missing-imports --follow-imports silent $(TYPED_PYTHON)
 
 .PHONY: compatibility
 compatibility: ## check that the Go API and the protos are compatible with the last release (part of lint)

@@ -35,18 +35,18 @@ func logsToFuzz(t testing.TB) (logs []fuzzedLog) {
 			logs = append(logs, log[:min(len(log), 200)]) // Replaying more would take most of the time.
 		}
 	}
-	return append(logs, logOfADiagnosis(logs))
+	return append(logs, logsOfADiagnosis(logs)...)
 }
 
-// logOfADiagnosis adds what the recorded logs are too old for to the first that ends an attempt.
-func logOfADiagnosis(logs []fuzzedLog) fuzzedLog {
+// logsOfADiagnosis adds what the recorded logs are too old for to the first that ends an attempt.
+func logsOfADiagnosis(logs []fuzzedLog) []fuzzedLog {
 	for _, log := range logs {
 		if i := slices.IndexFunc(log, func(c *logv1.Command) bool { return c.GetEndAttempt() != nil }); i >= 0 {
 			review, end := proto.CloneOf(log[i]), log[i].GetEndAttempt()
 			review.Op = &logv1.Command_ReviewAttempt{ReviewAttempt: &logv1.ReviewAttempt{JobId: end.JobId, Attempt: end.Fence.GetAttempt(), Unfenced: []uint32{1}}}
 			repair := proto.CloneOf(log[i])
 			repair.Op = &logv1.Command_ReviewRepair{ReviewRepair: &logv1.ReviewRepair{Node: 1, Result: &apiv1.RepairResult{}}}
-			return append(slices.Clone(log[:i+1]), review, repair)
+			return []fuzzedLog{append(slices.Clone(log[:i+1]), review), append(slices.Clone(log[:i+1]), repair)}
 		}
 	}
 	return nil

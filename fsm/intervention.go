@@ -43,6 +43,9 @@ func (m *Machine) followIntervention(s *apiv1.JobStatus) {
 		}
 	case s.Intervention == nil && lacksNodes:
 		message := "cannot restart: " + s.Sentence + "; repair or resume nodes (sinfo -R lists them)"
+		if m.s.FaultyNodes().InRepair > 0 {
+			message += ", unless their automatic repair brings them back"
+		}
 		s.Intervention = &apiv1.Intervention{Kind: interventionTooFewNodes, Message: message, Time: m.now()}
 	}
 }

@@ -57,7 +57,11 @@ func (m *Machine) advanceRepair(n *apiv1.Node, result *apiv1.RepairResult) {
 			incidents.RecordOfNode(m.tx(), apiv1.Incident_KIND_REPAIRED, n, repair.Fault{Name: n.Repair.Fault, Message: message})
 		}
 	case repair.GaveUp:
-		incidents.RecordOfNode(m.tx(), apiv1.Incident_KIND_NEEDS_PERSON, n, repair.Fault{Name: n.Repair.Fault, Message: repair.Reason(step.Node)})
+		fault := repair.Fault{Name: n.Repair.Fault, Message: repair.Reason(step.Node)}
+		if found := repair.FailedConditions(n); fault.Name == "" && len(found) > 0 {
+			fault.Name = found[0].Name
+		}
+		incidents.RecordOfNode(m.tx(), apiv1.Incident_KIND_NEEDS_PERSON, n, fault)
 	case repair.Advanced:
 	}
 	m.storeRepairStep(n, step.Node)
@@ -141,6 +145,11 @@ func (m *Machine) acceptDownLinks(n *apiv1.Node) *apiv1.ErrorDetail {
 func abandonRepair(n *apiv1.Node) {
 	if n.Repair == nil {
 		return
+	}
+	isUnderway := n.Repair.State == apiv1.NodeRepair_STATE_ACTING || n.Repair.State == apiv1.NodeRepair_STATE_TESTING
+	if last := len(n.Repairs) - 1; isUnderway && last >= 0 && n.Repairs[last].FailureMessage == "" {
+		n.Repairs = append(slices.Clone(n.Repairs[:last]), proto.CloneOf(n.Repairs[last]))
+		n.Repairs[last].FailureMessage = "an operator resumed the node meanwhile"
 	}
 	n.Repair = nil
 	n.Resumes++

@@ -193,18 +193,20 @@ func TestARebootWithADeadlineGivesNoticeAndReturnsEveryNode(t *testing.T) {
 func TestRepairRulesThatCannotWorkAreRefused(t *testing.T) {
 	reboot := []*apiv1.RepairAction{{Kind: apiv1.RepairAction_KIND_REBOOT}}
 	for want, rule := range map[string]*apiv1.RepairRule{
-		"needs faults":        {Actions: reboot},
-		"needs 1 to 8":        {Faults: []string{"gpu"}},
-		`nothing reports as`:  {Faults: []string{"gpus"}, Actions: reboot},
-		"upper case":          {Faults: []string{"link/down"}, Actions: reboot},
-		"controller_program":  {Faults: []string{"node/DOWN"}, Actions: reboot},
-		"an absolute path":    {Faults: []string{"gpu"}, Actions: []*apiv1.RepairAction{{Kind: apiv1.RepairAction_KIND_PROGRAM}}},
-		"takes neither comma": {Faults: []string{"gpu"}, Actions: []*apiv1.RepairAction{{Kind: apiv1.RepairAction_KIND_REBOOT, Command: []string{"/r"}}}},
+		"needs faults":         {Actions: reboot},
+		"needs 1 to 8":         {Faults: []string{"gpu"}},
+		`nothing reports as`:   {Faults: []string{"gpus"}, Actions: reboot},
+		"use link/LINK_DOWN":   {Faults: []string{"link/LINKDOWN"}, Actions: reboot},
+		"rule 2 never applies": {Faults: []string{"prolog/FAILED"}, Actions: reboot},
+		"upper case":           {Faults: []string{"link/down"}, Actions: reboot},
+		"controller_program":   {Faults: []string{"node/DOWN"}, Actions: reboot},
+		"an absolute path":     {Faults: []string{"gpu"}, Actions: []*apiv1.RepairAction{{Kind: apiv1.RepairAction_KIND_PROGRAM}}},
+		"takes neither comma":  {Faults: []string{"gpu"}, Actions: []*apiv1.RepairAction{{Kind: apiv1.RepairAction_KIND_REBOOT, Command: []string{"/r"}}}},
 	} {
 		r := newRig(t)
 		r.boot()
 		configuration := testConfiguration()
-		configuration.Settings = &apiv1.Settings{Repairs: []*apiv1.RepairRule{rule}}
+		configuration.Settings = &apiv1.Settings{Repairs: []*apiv1.RepairRule{{Faults: []string{"prolog"}, Actions: reboot}, rule}}
 		if refusal := r.do(member, &logv1.Configure{Configuration: configuration}).Refusal; !strings.Contains(refusal.GetSentence(), want) {
 			t.Errorf("%q is missing in %s", want, text(refusal))
 		}

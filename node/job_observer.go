@@ -39,6 +39,7 @@ type observedAttempt struct {
 	// output is nil if nothing is read. hasOutput is set once that is decided.
 	output    *joblog.Follower
 	hasOutput bool
+	stop      context.CancelFunc
 }
 
 // find returns the attempt with a name. o.mu is held.
@@ -74,24 +75,50 @@ func (o *jobObserver) inspectHang(ctx context.Context, name string, order *nodev
 
 // followOutput has the files read that an attempt's steps write on this node, and the further one, which may be empty.
 func (o *jobObserver) followOutput(ctx context.Context, at *attempt, order *nodev1.DesiredAttempt, further string) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	observed := o.find(attemptFile(at.record))
-	if !observed.hasOutput && order.GetFeatureLevel() >= outputPatternsLevel {
-		observed.hasOutput, observed.output = true, o.startFollower(ctx, attemptFile(at.record), order)
-	}
-	if observed.output == nil {
+	follower := o.followerOf(ctx, order)
+	if follower == nil {
 		return
 	}
 	for _, want := range order.GetSteps() {
 		if s := at.steps[want.GetStep().GetId()]; s != nil && !s.phase.over() {
-			for _, files := range s.record.GetFiles() {
-				observed.output.Add(files.GetStdoutPath())
-				observed.output.Add(files.GetStderrPath())
-			}
+			addFiles(follower, s.record)
 		}
 	}
-	observed.output.Add(further)
+	follower.Add(further)
+}
+
+// beforeStart notes where the files of a prepared step end, so that its first line is read.
+func (o *jobObserver) beforeStart(ctx context.Context, step *nodev1.StepRecord) {
+	if follower := o.followerOf(ctx, step.GetOrder()); follower != nil {
+		addFiles(follower, step)
+		follower.CatchUp(ctx)
+	}
+}
+
+func addFiles(follower *joblog.Follower, step *nodev1.StepRecord) {
+	for _, files := range step.GetFiles() {
+		follower.Add(files.GetStdoutPath())
+		follower.Add(files.GetStderrPath())
+	}
+}
+
+func nameOf(order *nodev1.DesiredAttempt) string {
+	return attemptFile(&nodev1.AttemptRecord{JobId: order.GetJob().GetId(), Fence: order.GetFence()})
+}
+
+// followerOf starts an attempt's follower if it has none yet. It returns nil if nothing is read on this node.
+func (o *jobObserver) followerOf(ctx context.Context, order *nodev1.DesiredAttempt) *joblog.Follower {
+	if order.GetNodeIndex() != 0 || order.GetJob().GetSpec().GetRecovery().GetHang() == nil || order.GetFeatureLevel() < outputPatternsLevel {
+		return nil
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	observed := o.find(nameOf(order))
+	if !observed.hasOutput {
+		ctx, observed.stop = context.WithCancel(ctx)
+		observed.hasOutput, observed.output = true, o.startFollower(ctx, nameOf(order), order)
+	}
+	return observed.output
 }
 
 func (o *jobObserver) startFollower(ctx context.Context, name string, order *nodev1.DesiredAttempt) *joblog.Follower {
@@ -113,13 +140,26 @@ func (o *jobObserver) startFollower(ctx context.Context, name string, order *nod
 	return follower
 }
 
-// finish reads the rest of an ended attempt's output, and forgets the attempt.
-func (o *jobObserver) finish(ctx context.Context, name string) {
+// catchUp reports a failure in what an attempt has printed so far.
+func (o *jobObserver) catchUp(ctx context.Context, name string) {
 	o.mu.Lock()
-	follower := o.find(name).output
-	delete(o.attempts, name)
+	var follower *joblog.Follower
+	if observed := o.attempts[name]; observed != nil {
+		follower = observed.output
+	}
 	o.mu.Unlock()
 	if follower != nil {
-		follower.Finish(ctx)
+		follower.CatchUp(ctx)
 	}
+}
+
+// finish forgets an ended attempt. It reads its output once more, because a program often crashes of what it has just printed.
+func (o *jobObserver) finish(ctx context.Context, name string) {
+	o.catchUp(ctx, name)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if stop := o.find(name).stop; stop != nil {
+		stop()
+	}
+	delete(o.attempts, name)
 }

@@ -103,6 +103,12 @@ func (a *Agent) finish(ctx context.Context, s *step, state *supervisorv1.StepSta
 	a.show() // readers may have the rest of the output, though nothing is reported yet
 	a.mu.Unlock()
 	a.removeContainers(s, state)
+	hasFailed := func(t *supervisorv1.TaskState) bool {
+		return t.GetExit().GetCode() != 0 || t.GetExit().GetSignal() != 0
+	}
+	if s.id == environ.BatchStep && !slices.ContainsFunc(state.GetTasks(), hasFailed) { // Its last line may show a failure.
+		a.observed.catchUp(ctx, nameOf(s.record.GetOrder()))
+	}
 	return reported || a.reportEnd(ctx, s)
 }
 

@@ -75,3 +75,14 @@ func TestAThoroughCheckFindsWhatKeepsFailingAJob(t *testing.T) {
 		t.Errorf("the thorough check ran %d times", len(ran))
 	}
 }
+
+func TestAFailureInTheFirstOrLastLineFailsTheJob(t *testing.T) {
+	s := startSite(t, 1)
+	for script, pattern := range map[string]string{
+		"echo CUDA error": "--failure-pattern=CUDA error",
+		"echo step 1 loss 1; sleep 3; echo step 2 loss nan": `--progress-pattern=step (?P<step>\d+) loss (?P<loss>\S+)`,
+	} {
+		id := s.submit(script, pattern)
+		s.await(id, s.output("sacct", "-XnP", "-oState", "-j", id), "FAILED")
+	}
+}

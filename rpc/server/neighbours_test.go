@@ -93,6 +93,8 @@ func TestANodeIsAskedToTestItselfUntilItHas(t *testing.T) {
 	a := c.syncer("n1", c.members[0])
 	id := submitOne(t, c.user(1000, "alice"), "a")
 	fence := c.place(id, a.node)
+	c.apply(memberPrincipal, &logv1.Command{DecidedInTerm: c.term, Op: &logv1.Command_StartAttempt{StartAttempt: &logv1.StartAttempt{
+		JobId: id, Fence: fence, Prepared: []*apiv1.PreparedNode{{Node: a.node, Address: "10.0.0.1", Port: 4000}}}}})
 	c.apply(memberPrincipal, &logv1.Command{DecidedInTerm: c.term, Op: &logv1.Command_EndAttempt{EndAttempt: &logv1.EndAttempt{
 		JobId: id, Fence: fence, Failure: apiv1.FailureClass_FAILURE_CLASS_HARDWARE, FaultNode: a.node, Sentence: "it burns"}}})
 	if answer := a.send(a.request(0)); !answer.TestWanted {

@@ -36,6 +36,11 @@ func (s nodeAdminService) RemoveNodes(ctx context.Context, request *apiv1.Remove
 
 // RebootNodes has nodes rebooted once they are idle.
 func (s nodeAdminService) RebootNodes(ctx context.Context, request *apiv1.RebootNodesRequest) (*apiv1.RebootNodesResponse, error) {
+	view := s.core.Replica.View()
+	mayBeOwn := len(request.Names) == 1 && !request.All && view.Level() >= level.Repairs
+	if untrusted := fsm.CheckOperatorHost(view, rpc.PrincipalOf(ctx)); untrusted != nil && !mayBeOwn {
+		return nil, rpc.FromDetail(untrusted)
+	}
 	inner := intake.WithoutRequestID(request)
 	result, err := s.administer(ctx, request, request.All, &logv1.AdministerNodes{Request: &logv1.AdministerNodes_Reboot{Reboot: inner}})
 	if err != nil {

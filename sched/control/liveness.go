@@ -287,6 +287,7 @@ func withheld(v *fsm.View) string {
 	if len(names) == 0 {
 		return ""
 	}
+	notation.Sort(names)
 	return fmt.Sprintf("failures and health checks would drain %d more nodes (%s), but the hourly cap on automatic drains (%d%% of the nodes) "+
 		"is reached: check whether the nodes or the checks are faulty; drain the nodes with scontrol update nodename=… state=drain, or raise "+
 		"health_drain_percent",

@@ -155,14 +155,14 @@ func (r *leaderTerm) switchOff(ctx context.Context, v *fsm.View, program string,
 }
 
 func runPowerFence(ctx context.Context, program, node string) error {
-	return runSiteProgram(ctx, program, node)
+	return runSiteProgram(ctx, nil, program, node)
 }
 
 // runSiteProgram returns an error with the program's last line. When ctx ends, the program is killed with its children.
-func runSiteProgram(ctx context.Context, program string, arguments ...string) error {
+func runSiteProgram(ctx context.Context, variables []string, program string, arguments ...string) error {
 	cmd := subprocess.Command(ctx, program, arguments...)
 	output := subprocess.Tail{Limit: powerOutput}
-	cmd.Stdout, cmd.Stderr = &output, &output
+	cmd.Env, cmd.Stdout, cmd.Stderr = append(cmd.Environ(), variables...), &output, &output
 	err := subprocess.RunForStatus(cmd)
 	if err == nil {
 		return nil

@@ -61,7 +61,7 @@ func (r *leaderTerm) runRepairProgram(ctx context.Context, n *apiv1.Node) {
 	defer cancel()
 	r.log.Info("repairing a node", "node", n.Spec.Name, "fault", n.Repair.Fault, "program", action.Command[0])
 	result := &apiv1.RepairResult{Serial: n.Repair.Serial}
-	err := runSiteProgram(timed, action.Command[0], append(slices.Clone(action.Command[1:]), n.Spec.Name)...)
+	err := runSiteProgram(timed, []string{"MUSTER_FAULT=" + n.Repair.Fault}, action.Command[0], append(slices.Clone(action.Command[1:]), n.Spec.Name)...)
 	if err != nil && errors.Is(timed.Err(), context.DeadlineExceeded) {
 		err = fmt.Errorf("%s did not finish within %v", action.Command[0], limit)
 	}
@@ -88,6 +88,7 @@ func describeUnrepaired(v *fsm.View) string {
 	if len(names) == 0 {
 		return ""
 	}
+	notation.Sort(names)
 	return fmt.Sprintf("the automatic repair of %s has given up: see `muster nodes show %s`, repair the nodes, and run `muster nodes repaired`",
 		notation.Fold(names), names[0])
 }

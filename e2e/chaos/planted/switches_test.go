@@ -65,7 +65,7 @@ var switches = []replacement{
 	{"fsm/gres.go", "usable(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDetail {", "OLD if c.m.faults.PlaceUnusable { return nil }"},
 
 	// Health checks drain any number of nodes.
-	{"fsm/health.go", "uint64(len(m.recentHealthDrains())) < most", "OLD || m.faults.DrainWithoutLimit"},
+	{"fsm/health.go", "case !repair.MayDrain(&m.s.View)", "OLD && !m.faults.DrainWithoutLimit"},
 
 	// Jobs are placed beyond their limits.
 	{"fsm/place.go", "m.s.Level() < level.Accounts", "OLD || m.faults.IgnoreQuotas"},

@@ -69,8 +69,12 @@ func findRepairable(v *state.View, n *apiv1.Node) (Fault, *apiv1.RepairRule) {
 }
 
 func ruleFor(v *state.View, fault string) *apiv1.RepairRule {
+	return firstRuleFor(v.Settings().Repairs, fault)
+}
+
+func firstRuleFor(rules []*apiv1.RepairRule, fault string) *apiv1.RepairRule {
 	owner, _, _ := strings.Cut(fault, "/")
-	for _, rule := range v.Settings().Repairs {
+	for _, rule := range rules {
 		if slices.Contains(rule.Faults, fault) || slices.Contains(rule.Faults, owner) {
 			return rule
 		}
@@ -94,6 +98,9 @@ func Check(s *apiv1.Settings) *apiv1.ErrorDetail {
 		if wrong := checkRule(rule, owners); wrong != "" {
 			return txn.Refuse("CONFIGURATION_INVALID", "settings.repairs", "repair rule %d %s", i+1, wrong)
 		}
+		if !slices.ContainsFunc(rule.Faults, func(fault string) bool { return firstRuleFor(s.Repairs, fault) == rule }) {
+			return txn.Refuse("CONFIGURATION_INVALID", "settings.repairs", "repair rule %d never applies: move it before the rules that name its faults", i+1)
+		}
 	}
 	return nil
 }
@@ -116,6 +123,8 @@ func checkRule(rule *apiv1.RepairRule, owners []string) (wrong string) {
 			return fmt.Sprintf("names the fault %q; write the code in upper case, as `muster nodes show` does", fault)
 		case hasCode && owner == "node" && fault != FaultDown && fault != FaultSuspect:
 			return fmt.Sprintf("names the fault %q; use %s or %s", fault, FaultDown, FaultSuspect)
+		case hasCode && owner == "link" && code != "LINK_DOWN" && code != "LINK_FLAPPING":
+			return fmt.Sprintf("names the fault %q; use link/LINK_DOWN or link/LINK_FLAPPING", fault)
 		}
 	}
 	for _, action := range rule.Actions {
@@ -136,7 +145,9 @@ func checkAction(a *apiv1.RepairAction) (wrong string) {
 	switch {
 	case a.Kind == apiv1.RepairAction_KIND_UNSPECIFIED:
 		return "without a kind; use test, gpu_reset, reboot, program or controller_program"
-	case needsCommand && !hasCommand, hasCommand && (!strings.HasPrefix(a.Command[0], "/") || bounds.CheckArgs(a.Command) != nil):
+	case needsCommand && !hasCommand:
+		return "without a command; give one with an absolute path"
+	case hasCommand && (!strings.HasPrefix(a.Command[0], "/") || bounds.CheckArgs(a.Command) != nil):
 		return "whose command does not begin with an absolute path"
 	case (hasCommand || a.TimeoutS > 0) && !needsCommand && a.Kind != gpuReset:
 		return fmt.Sprintf("%q, which takes neither command nor timeout_s", ActionName(a.Kind))

@@ -26,8 +26,8 @@ const (
 	maxFiles = 32
 	// maxRead bounds the cost of a job that floods its output: of what a file has grown by in an interval, only the end is read.
 	maxRead = 1 << 20
-	// lastReadPatience keeps a hung file system from delaying the cleanup for longer.
-	lastReadPatience = 5 * time.Second
+	// patience keeps a hung file system from delaying a start, an end or the cleanup for longer.
+	patience = 5 * time.Second
 )
 
 // Config is the input of a Follower.
@@ -44,10 +44,11 @@ type Follower struct {
 	cfg     Config
 	scanner *scanner
 	// offsets belongs to Run. It has the files that it has seen.
-	offsets      map[string]int64
-	due          wake.Signal
-	finish, done chan struct{}
-	finishOnce   sync.Once
+	offsets map[string]int64
+	due     wake.Signal
+	// Run closes each channel from asked when it has read everything, and done when it returns.
+	asked chan chan struct{}
+	done  chan struct{}
 
 	mu    sync.Mutex
 	paths []string
@@ -60,7 +61,7 @@ func New(cfg Config) (*Follower, error) {
 		return nil, err
 	}
 	return &Follower{
-		cfg: cfg, scanner: s, offsets: map[string]int64{}, due: wake.NewSignal(), finish: make(chan struct{}), done: make(chan struct{}),
+		cfg: cfg, scanner: s, offsets: map[string]int64{}, due: wake.NewSignal(), asked: make(chan chan struct{}), done: make(chan struct{}),
 	}, nil
 }
 
@@ -78,39 +79,48 @@ func (f *Follower) Add(path string) {
 	f.due.Notify()
 }
 
-// Finish has Run read once more, because a program often crashes of what it has just printed, and waits a while for that.
-func (f *Follower) Finish(ctx context.Context) {
-	f.finishOnce.Do(func() { close(f.finish) })
-	select {
-	case <-f.done:
-	case <-ctx.Done():
-	case <-time.After(lastReadPatience):
+// CatchUp waits a while until Run has read what the files hold now, and reported a failure in it.
+func (f *Follower) CatchUp(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for asked, read := f.asked, make(chan struct{}); ; asked = nil {
+		select {
+		case asked <- read:
+			continue
+		case <-read:
+		case <-f.done:
+		case <-ctx.Done():
+		}
+		return
 	}
 }
 
-// Run reads until the first failure, Finish, or the end of ctx.
+// Run reads until the first failure, or the end of ctx.
 func (f *Follower) Run(ctx context.Context) {
 	defer close(f.done)
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	user, err := f.cfg.User()
-	for isLast := false; !isLast; {
+	for {
+		var read chan struct{}
 		select {
 		case <-ctx.Done():
 			return
-		case <-f.finish:
-			isLast = true
+		case read = <-f.asked:
 		case <-f.due:
 		case <-ticker.C:
 		}
 		if err != nil { // The name service may come back.
-			if user, err = f.cfg.User(); err != nil {
-				continue
+			user, err = f.cfg.User()
+		}
+		if err == nil {
+			if bad := f.readAll(ctx, user); bad != nil {
+				f.cfg.Failed(ctx, bad)
+				return
 			}
 		}
-		if bad := f.readAll(ctx, user); bad != nil {
-			f.cfg.Failed(ctx, bad)
-			return
+		if read != nil {
+			close(read)
 		}
 	}
 }
@@ -128,7 +138,7 @@ func (f *Follower) readAll(ctx context.Context, user rights.User) *apiv1.BadOutp
 			}
 		}
 	}
-	if hasSign {
+	if f.scanner.quietUntil = now; hasSign {
 		f.cfg.Progressed(f.scanner.step, f.scanner.lossMicros)
 	}
 	return nil

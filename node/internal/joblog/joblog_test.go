@@ -79,6 +79,14 @@ func TestOtherLinesAreProgressOnlyForPatternsThatTheUserHasNotChosen(t *testing.
 	}
 }
 
+func TestWithoutStepsAFailureSpoilsOnlyWhatFollowedTheLastReading(t *testing.T) {
+	s, _ := newScanner(autoResumed(&apiv1.HangDetection{FailurePattern: "CUDA error"}))
+	s.quietUntil = time.Unix(100, 0)
+	if _, bad := s.scan([]byte("CUDA error"), time.Unix(102, 0)); bad.GetGoodTime().GetSeconds() != 100 {
+		t.Errorf("the failure is %v", bad)
+	}
+}
+
 func TestOnlyWholeLinesOfThisAttemptCount(t *testing.T) {
 	path, user := filepath.Join(t.TempDir(), "out"), rights.User{UID: uint32(os.Geteuid())}
 	var steps []uint64

@@ -86,6 +86,8 @@ type scanner struct {
 	hiddenNaNs          int
 	// good has the last line that showed sound progress.
 	good apiv1.BadOutput
+	// quietUntil is when the output was last read without a failure.
+	quietUntil time.Time
 }
 
 // newScanner returns nil if the job has nothing read.
@@ -118,6 +120,9 @@ func (s *scanner) scan(line []byte, now time.Time) (isSign bool, bad *apiv1.BadO
 		line = colour().ReplaceAll(line, nil)
 	}
 	if s.failure != nil && s.failure.Match(line) {
+		if s.good.GoodTime == nil && !s.quietUntil.IsZero() {
+			s.good.GoodTime = timestamppb.New(s.quietUntil)
+		}
 		return false, s.describeFailure("a line of its output matches its failure pattern")
 	}
 	for _, p := range s.patterns {

@@ -26,6 +26,9 @@ func (r *reader) progressPattern(text string) error {
 	if groups := expression.SubexpNames(); slices.ContainsFunc(groups, func(g string) bool { return g != "" && g != "step" && g != "loss" }) {
 		return errors.New("only the groups step and loss are read: rename or remove the others")
 	}
+	if expression.NumSubexp() > 0 && expression.SubexpIndex("step") < 0 && expression.SubexpIndex("loss") < 0 {
+		return errors.New("its groups have no names: write (?P<step>...) and (?P<loss>...), or (?:...) for one that is not read")
+	}
 	r.hang().ProgressPattern = text
 	return nil
 }

@@ -94,6 +94,7 @@ func TestWrongValuesGetASentenceWithThePossibleOnes(t *testing.T) {
 		"--hang-timeout=0":                               "or auto",
 		"--hang-timeout=10ms":                            "at least a second",
 		"--progress-file=":                               "name a file",
+		`--progress-pattern=step(\d+)`:                   "its groups have no names",
 		strings.TrimSpace(strings.Repeat("--checkpoint-dir=/a ", 9)): "at most 8 are scanned",
 	} {
 		err := Fill(&apiv1.JobSpec{WorkDir: "/w", Requeue: true}, Usual, given(strings.Fields(word)...))

@@ -221,5 +221,10 @@ func fillRecovery(j *job) error {
 	if err := recovery.Fill(j.JobSpec, mode, j.options.All); err != nil {
 		return refused("%v", err)
 	}
+	hang := j.Recovery.GetHang()
+	hasPattern := hang.GetFailurePattern() != "" || hang.GetProgressPattern() != "" && hang.ProgressPattern != "none"
+	if attached && hasPattern && hang.File == "" {
+		return refused("patterns are read from a batch job's output files: use sbatch, or name a log with --progress-file")
+	}
 	return nil
 }

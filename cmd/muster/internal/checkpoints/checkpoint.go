@@ -83,7 +83,7 @@ func checkpointState(e *apiv1.Checkpoint, resume bool) string {
 		set  bool
 		word string
 	}{{e.Torn, "torn"}, {e.Pruned, "removed"}, {e.Pinned, "pinned"}, {e.Regressed, "older step again"},
-		{e.WeightsOnly, "weights only"}, {e.Excluded, "not resumed from"}, {e.Skipped, "skipped: the job kept failing from it"}, {resume, "resume"}} {
+		{e.WeightsOnly, "weights only"}, {e.Excluded, "not resumed from"}, {e.Skipped, "skipped: the job failed from it, or just after it"}, {resume, "resume"}} {
 		if mark.set {
 			words = append(words, mark.word)
 		}

@@ -77,7 +77,11 @@ func parseTimeOrAge(flag, text string) (*timestamppb.Timestamp, error) {
 	if age, err := time.ParseDuration(text); err == nil {
 		return timestamppb.New(time.Now().Add(-age)), nil
 	}
-	return parseUsageTime(flag, text, time.Local)
+	at, err := parseUsageTime(flag, text, time.Local)
+	if err != nil {
+		return nil, cli.Usagef("%v, or an age such as 12h or 7d", err)
+	}
+	return at, nil
 }
 
 func gpuHours(seconds uint64) string { return fmt.Sprintf("%.1f", float64(seconds)/3600) }

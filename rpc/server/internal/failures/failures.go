@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -24,7 +25,9 @@ import (
 const (
 	defaultPeriod = 7 * 24 * time.Hour
 	// sameWithin is how far apart the records of one failure may be. A job may hang for that long before it is ended.
-	sameWithin          = 15 * time.Minute
+	sameWithin = 15 * time.Minute
+	// togetherWithin is the same for records with different causes: one fault often raises several conditions.
+	togetherWithin      = 30 * time.Second
 	maxRows, maxRelated = 1000, 8
 	failure             = apiv1.Incident_KIND_FAILURE
 )
@@ -47,6 +50,11 @@ func (s Service) ListFailures(ctx context.Context, request *apiv1.ListFailuresRe
 		return nil, intake.Malformed("start_time", "the period must begin before its end")
 	}
 	records, start := selectRecords(view, start, end, request.Nodes)
+	for _, name := range request.Nodes {
+		if len(records) == 0 && view.NodeByName(name) == nil { // A removed node may still have records.
+			return nil, rpc.Refuse(connect.CodeNotFound, "NODE_UNKNOWN", "node "+name, "there is no node "+name+" in this cluster; `sinfo -N` lists those that have joined")
+		}
+	}
 	report := summarize(merge(records), request.Nodes, func(name string) bool { return needsPerson(view.NodeByName(name)) })
 	report.StartTime, report.EndTime, report.Info = start, end, s.Core.ReadInfo(view)
 	viewer := privacy.For(view, rpc.PrincipalOf(ctx))
@@ -91,11 +99,22 @@ func setOf(names []string) map[string]bool {
 // met two incidents.
 func merge(records []*apiv1.Incident) (incidents []*apiv1.Incident) {
 	byNode := map[string][]*apiv1.Incident{}
-	isNear := func(a, b *apiv1.Incident) bool { return a.Time.AsTime().Sub(b.Time.AsTime()).Abs() <= sameWithin }
+	repairs := map[string][]time.Time{}
+	for _, i := range records {
+		if i.Kind == apiv1.Incident_KIND_REPAIRED || i.Kind == apiv1.Incident_KIND_REPAIRED_BY_PERSON {
+			repairs[i.Nodes[0]] = append(repairs[i.Nodes[0]], i.Time.AsTime())
+		}
+	}
+	isNear := func(node string, a, b *apiv1.Incident) bool {
+		first, second := a.Time.AsTime(), b.Time.AsTime()
+		isBetween := func(t time.Time) bool { return t.After(first) != t.After(second) }
+		apart := first.Sub(second).Abs()
+		return (apart <= togetherWithin || apart <= sameWithin && a.Cause == b.Cause) && !slices.ContainsFunc(repairs[node], isBetween)
+	}
 	findSame := func(i *apiv1.Incident) *apiv1.Incident {
 		for _, node := range i.Nodes {
 			for _, known := range slices.Backward(byNode[node]) {
-				if isNear(known, i) && (len(i.JobIds) == 0 || !slices.Contains(known.JobIds, i.JobIds[0])) {
+				if isNear(node, known, i) && (len(i.JobIds) == 0 || !slices.Contains(known.JobIds, i.JobIds[0])) {
 					return known
 				}
 			}
@@ -171,13 +190,17 @@ func (s sums) sorted(compare func(a, b *apiv1.FailureSum) int) (rows []*apiv1.Fa
 // summarize takes incidents, oldest first. If there are names, only those nodes get rows.
 func summarize(incidents []*apiv1.Incident, names []string, needsPerson func(node string) bool) *apiv1.ListFailuresResponse {
 	nodes, causes, total, isWanted := sums{}, sums{}, sums{}.of("total"), setOf(names)
+	sinceRepairByPerson := map[string]int{}
 	for _, i := range incidents {
 		total.add(i, i.LostGpuS)
 		causes.of(i.Cause).add(i, i.LostGpuS, i.Nodes...)
 		for _, name := range i.Nodes {
 			if i.Kind == apiv1.Incident_KIND_REPAIRED_BY_PERSON {
-				delete(nodes, name)
-			} else if len(names) == 0 || isWanted[name] {
+				delete(sinceRepairByPerson, name)
+			} else if i.Kind == failure {
+				sinceRepairByPerson[name]++
+			}
+			if len(names) == 0 || isWanted[name] {
 				nodes.of(name).add(i, i.LostGpuS/uint64(len(i.Nodes)), i.Cause)
 				nodes.of(name).NeedsPerson = needsPerson(name)
 			}
@@ -190,7 +213,7 @@ func summarize(incidents []*apiv1.Incident, names []string, needsPerson func(nod
 		Nodes: nodes.sorted(func(a, b *apiv1.FailureSum) int {
 			switch {
 			case a.NeedsPerson == b.NeedsPerson:
-				return cmp.Compare(b.Failures, a.Failures)
+				return sinceRepairByPerson[b.Name] - sinceRepairByPerson[a.Name]
 			case a.NeedsPerson:
 				return -1
 			}

@@ -33,11 +33,27 @@ func TestAFailureCountsOnceAndTheWorstNodesComeFirst(t *testing.T) {
 	}
 	for got, want := range map[string]string{
 		describe(report.Total):     "total 5 5 5820;",
-		describe(report.Nodes...):  "n4 1 0 0;n3 2 2 20;n1 1 2 400;",
+		describe(report.Nodes...):  "n4 1 0 0;n3 2 2 20;n1 1 2 400;n2 1 2 400;",
 		describe(report.Causes...): "job/HANG 1 1 5000;node/DOWN 1 2 800;link/LINK_DOWN 2 2 20;gpu/XID_79 1 0 0;",
 	} {
 		if got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
+	}
+}
+
+func TestAnotherCauseOrARepairSeparatesFailures(t *testing.T) {
+	record := func(seconds int64, kind apiv1.Incident_Kind, cause string) *apiv1.Incident {
+		return &apiv1.Incident{Kind: kind, Time: &timestamppb.Timestamp{Seconds: seconds}, Cause: cause, Nodes: []string{"n1"}}
+	}
+	var times []int64
+	for _, i := range merge([]*apiv1.Incident{
+		record(0, failure, "gpu/XID_79"), record(5, failure, "gpu/MISSING"), record(100, failure, "fs/FAILED"), record(200, failure, "fs/FAILED"),
+		record(300, apiv1.Incident_KIND_REPAIRED, "fs/FAILED"), record(310, failure, "fs/FAILED"),
+	}) {
+		times = append(times, i.Time.Seconds)
+	}
+	if fmt.Sprint(times) != "[0 100 300 310]" {
+		t.Errorf("the incidents are at %v", times)
 	}
 }
