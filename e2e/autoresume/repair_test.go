@@ -77,7 +77,7 @@ func TestAThoroughCheckFindsWhatKeepsFailingAJob(t *testing.T) {
 }
 
 func TestAFailureInTheFirstOrLastLineFailsTheJob(t *testing.T) {
-	s := startSite(t, 1)
+	s := startSite(t, 4)
 	for script, pattern := range map[string]string{
 		"echo CUDA error": "--failure-pattern=CUDA error",
 		"echo step 1 loss 1; sleep 3; echo step 2 loss nan": `--progress-pattern=step (?P<step>\d+) loss (?P<loss>\S+)`,

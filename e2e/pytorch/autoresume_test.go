@@ -19,7 +19,8 @@ const faultyRank = `#!/bin/sh
 echo $SLURMD_NODENAME > node.$MUSTER_ATTEMPT.$SLURM_PROCID
 while [ -e gate ]; do sleep 0.1; done
 [ ! -e bad.$SLURMD_NODENAME ] || exit 1
-if [ "$(cat poison 2>/dev/null)" = "step $MUSTER_CHECKPOINT_STEP" ]; then echo "cannot load $MUSTER_CHECKPOINT_PATH"; exit 1; fi
+[ ! -e poison ] || [ -s poison ] || echo "step $MUSTER_CHECKPOINT_STEP" >> poison
+if [ "$(head -1 poison 2>/dev/null)" = "step $MUSTER_CHECKPOINT_STEP" ]; then echo "cannot load $MUSTER_CHECKPOINT_PATH"; exit 1; fi
 exec "$@"
 `
 
@@ -90,10 +91,16 @@ func TestATrainingThatMeetsEveryKindOfFailureEndsWithTheUndisturbedLoss(t *testi
 	fatal.On(t, os.Remove(path("gate")))
 
 	t.Log("the newest checkpoint crashes the loader")
+	awaitOutput("step 130 loss")
+	victim := rank(t, c, id, 1)
 	awaitOutput("step 210 loss")
-	write("poison", "step 200")
-	fatal.On(t, syscall.Kill(rank(t, c, id, 1), syscall.SIGKILL))
-	awaitOutput("resumed at step 150")
+	write("poison", "") // The next attempt writes its step into it: on a busy machine the training saves again before it is killed.
+	fatal.On(t, syscall.Kill(victim, syscall.SIGKILL))
+	awaitOutput("cannot load")
+	var newest int
+	_, err = fmt.Sscanf(read("poison"), "step %d", &newest)
+	fatal.On(t, err)
+	awaitOutput(fmt.Sprint("resumed at step ", newest-50))
 
 	c.WaitState(patience, id, "COMPLETED")
 	c.WaitState(patience, submit("undisturbed", "0"), "COMPLETED")
@@ -102,7 +109,7 @@ func TestATrainingThatMeetsEveryKindOfFailureEndsWithTheUndisturbedLoss(t *testi
 		t.Errorf("the losses are\n%v\nand in an undisturbed training\n%v", got, want)
 	}
 	report := c.Must(c.Dir, "muster", "postmortem", id)
-	for _, reason := range []string{"fabric:", "have self-fenced", "has failed first twice", "goes back to step 150"} {
+	for _, reason := range []string{"fabric:", "have self-fenced", "has failed first twice", fmt.Sprint("goes back to step ", newest-50)} {
 		if !strings.Contains(report, reason) {
 			t.Errorf("%q is missing in the postmortem:\n%s", reason, report)
 		}
