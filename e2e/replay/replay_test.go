@@ -185,6 +185,10 @@ func (w *world) watchForStop() {
 	w.outcome.stops[cause]++
 	if w.level >= level.AutoResume && cause != lastingBug {
 		w.t.Logf("after %v the job stops because of %s: %s", w.elapsed.Round(time.Minute), cause, status.Sentence)
+		for number := max(status.Attempt, 8) - 7; number <= status.Attempt; number++ {
+			d := w.view.Attempt(w.training.job, number).GetDiagnosis()
+			w.t.Logf("attempt %d: %s; %s", number, d.GetCauseMessage(), d.GetActionMessage())
+		}
 	}
 	if w.level >= level.Interventions && status.Intervention == nil {
 		w.t.Errorf("after %v the job waits for a person and does not say so: %v", w.elapsed, status)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/repair"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
@@ -25,6 +26,7 @@ func OfAttempt(v *state.View, a *apiv1.Attempt, found *apiv1.Diagnosis) Case {
 		Nodes: len(a.Placement.Epochs), HasStarted: a.StartTime != nil, Progress: progressOfAttempt(v, job, a),
 		History: historyOf(diagnosesOfAttempts(v, a)),
 	}
+	c.WasSuspect = suspectsOfLate(v, found)
 	c.RanS = a.EndTime.GetSeconds() - a.StartTime.GetSeconds()
 	c.UsedTries = func(class apiv1.FailureClass) uint32 { return UsedTries(job.Status, class) }
 	c.Streak = cmp.Or(proto.CloneOf(job.Status.Streak), &apiv1.FailureStreak{})
@@ -41,6 +43,14 @@ func OfAttempt(v *state.View, a *apiv1.Attempt, found *apiv1.Diagnosis) Case {
 		c.Older = candidates[i]
 	}
 	return c
+}
+
+func suspectsOfLate(v *state.View, found *apiv1.Diagnosis) map[string]bool {
+	set := map[string]bool{}
+	for _, e := range found.Evidence {
+		set[e.Node] = repair.WasSuspect(v, v.NodeByName(e.Node))
+	}
+	return set
 }
 
 func progressOfAttempt(v *state.View, job *apiv1.Job, a *apiv1.Attempt) Progress {
@@ -74,6 +84,9 @@ func historyOf(past []*apiv1.Diagnosis) History {
 	for _, d := range slices.Backward(past) {
 		for _, name := range d.BlamedNodes {
 			h.Blamed[name] = h.Blamed[name] || isInStreak
+		}
+		if isInStreak && d.Failure == hang && d.Remedy == apiv1.Diagnosis_REMEDY_REPLACE_SUSPECT {
+			h.ReplacedStallers += uint32(len(d.BlamedNodes))
 		}
 		isInStreak = isInStreak && d.Streak.GetStalled()+d.Streak.GetExcused() > 0
 		if d.Action == hold || d.Action == fail {
@@ -119,7 +132,7 @@ func OfGroup(v *state.View, step *apiv1.Step, found *apiv1.Diagnosis) Case {
 	for index := range job.Status.NumNodes / job.Spec.Recovery.GetGroupSize() {
 		c.OthersRun = c.OthersRun || index != group.Index && isUp[index]
 	}
-	c.History = historyOf(own)
+	c.History, c.WasSuspect = historyOf(own), suspectsOfLate(v, found)
 	c.UsedTries = func(class apiv1.FailureClass) uint32 { return restarts[class] }
 	if group.Restarts > 0 && len(own) > 0 && own[len(own)-1].Action == inPlace { // A release ends the streak.
 		c.Streak = own[len(own)-1].Streak

@@ -59,6 +59,8 @@ type Case struct {
 	Older *apiv1.Checkpoint
 	// IsGroup is set for a replica group, and OthersRun if another group runs or has completed.
 	IsGroup, OthersRun bool
+	// WasSuspect has the nodes of the evidence that were repaired on a suspicion lately. It is only looked up.
+	WasSuspect map[string]bool
 	History
 }
 
@@ -71,6 +73,8 @@ type History struct {
 	// Blamed has the nodes that were blamed since the last progress: over weeks, any node may fail again after its repair. FailedFirst
 	// has those that failed first in recent unexplained failures. Both are only looked up.
 	Blamed, FailedFirst map[string]bool
+	// ReplacedStallers is the part of the streak's replaced suspects that hangs have named.
+	ReplacedStallers uint32
 }
 
 // inquiry is a diagnosis in progress.
@@ -212,7 +216,7 @@ func (q *inquiry) countFailure() {
 		s = &apiv1.FailureStreak{UnsavedRuns: before.UnsavedRuns + 1}
 	case q.hasProgressed():
 		s = &apiv1.FailureStreak{}
-	case q.namesNewNode() && s.Excused < maxExcused:
+	case q.namesNewNode() && s.Excused < maxExcused, q.hasRelapse():
 		s.Excused++
 	default:
 		s.Stalled++
@@ -287,7 +291,7 @@ func (q *inquiry) stopUnsaved() {
 // long to be met twice.
 func (q *inquiry) suspects() (names []string) {
 	for _, e := range q.Case.Evidence {
-		isSuspect := e.Kind == apiv1.Evidence_KIND_STALLED_FIRST || e.Kind == apiv1.Evidence_KIND_FAILED_FIRST && q.FailedFirst[e.Node]
+		isSuspect := e.Kind == apiv1.Evidence_KIND_STALLED_FIRST || e.Kind == apiv1.Evidence_KIND_FAILED_FIRST && (q.FailedFirst[e.Node] || q.WasSuspect[e.Node])
 		if isSuspect && !slices.Contains(q.Spec.GetResources().GetNodeList(), e.Node) {
 			names = append(names, e.Node)
 		}
@@ -295,20 +299,31 @@ func (q *inquiry) suspects() (names []string) {
 	return names
 }
 
+// hasRelapse reports whether a suspect was one before. A test passes a node that fails only under load, so such nodes return, and a job
+// may be given many at once. They count like failed nodes.
+func (q *inquiry) hasRelapse() bool {
+	wasSuspect := func(name string) bool { return q.WasSuspect[name] }
+	return q.isUnexplained() && q.History.Streak.GetExcused() < maxExcused && slices.ContainsFunc(q.suspects(), wasSuspect)
+}
+
 func (q *inquiry) hasSuspect() bool {
-	limit := uint32(maxReplacedSuspects)
+	limit := maxReplacedSuspects + min(q.ReplacedStallers, q.streak().ReplacedSuspects)
 	if q.Failure == hang {
 		limit = maxReplacedStallers
 	}
-	return q.isUnexplained() && len(q.suspects()) > 0 && q.streak().ReplacedSuspects < limit
+	return q.hasRelapse() || q.isUnexplained() && len(q.suspects()) > 0 && q.streak().ReplacedSuspects < limit
 }
 
 func (q *inquiry) replaceSuspect() {
 	q.BlamedNodes, q.Remedy = q.suspects(), apiv1.Diagnosis_REMEDY_REPLACE_SUSPECT
-	q.streak().ReplacedSuspects += uint32(len(q.BlamedNodes))
 	how := "has failed first twice"
 	if q.Failure == hang {
 		how = "has stalled first"
+	}
+	if q.hasRelapse() {
+		how = "is a suspect again after its repair"
+	} else {
+		q.streak().ReplacedSuspects += uint32(len(q.BlamedNodes))
 	}
 	q.ActionMessage = fmt.Sprintf("node %s %s, so another node takes its place", foldNames(q.BlamedNodes), how)
 }

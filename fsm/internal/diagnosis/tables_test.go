@@ -63,7 +63,7 @@ func failUntilHeld(next func(failure int) Case) string {
 	for len(past) < 100 {
 		c := next(len(past))
 		history := historyOf(past)
-		c.Blamed, c.FailedFirst, c.Streak = history.Blamed, history.FailedFirst, streak
+		c.Blamed, c.FailedFirst, c.ReplacedStallers, c.Streak = history.Blamed, history.FailedFirst, history.ReplacedStallers, streak
 		d := Diagnose(c)
 		if d.Action == hold {
 			return letters + "h"
@@ -80,6 +80,11 @@ func TestRestartsEscalateAndEndInAHold(t *testing.T) {
 	}{
 		"a bug in any rank": {func(i int) Case { return crashOf(autoResumed(), on(failedFirst, fmt.Sprint(i))) }, "rrrh"},
 		"a bug in one rank": {func(i int) Case { return crashOf(autoResumed(), on(failedFirst, fmt.Sprint(i/2))) }, "rsrsh"},
+		"nodes that fail again after their repair": {func(i int) Case {
+			c := crashOf(autoResumed(), on(failedFirst, fmt.Sprint(i)))
+			c.WasSuspect = map[string]bool{fmt.Sprint(i): true}
+			return c
+		}, strings.Repeat("s", maxExcused+2) + "rh"},
 		"a bug in the loader": {func(i int) Case {
 			c := crashOf(autoResumed(), on(failedFirst, fmt.Sprint(i)))
 			c.SavedStep, c.FailedToResume, c.Older = 200, true, &apiv1.Checkpoint{Step: 100}
@@ -125,5 +130,18 @@ func TestAGroupStaysDownOnlyWhileAnotherRuns(t *testing.T) {
 	c.OthersRun, c.Streak = false, nil
 	if d := Diagnose(c); d.Remedy != apiv1.Diagnosis_REMEDY_END_ALL_GROUPS {
 		t.Errorf("as the last group: %v", d)
+	}
+}
+
+func TestAHangLeavesRoomForTwoNodesThatKeepFailing(t *testing.T) {
+	got := failUntilHeld(func(failure int) Case {
+		c := crashOf(autoResumed(), on(failedFirst, "-abba"[min(failure, 4):][:1]))
+		if failure == 0 {
+			c.Symptom, c.Evidence = hang, on(apiv1.Evidence_KIND_STALLED_FIRST, "c")
+		}
+		return c
+	})
+	if got != "srrssh" {
+		t.Errorf("the remedies are %s", got)
 	}
 }

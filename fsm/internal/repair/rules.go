@@ -58,6 +58,14 @@ func faultsOf(v *state.View, n *apiv1.Node) []Fault {
 	return found
 }
 
+// WasSuspect reports whether a node, which may be nil, was repaired on a suspicion lately.
+func WasSuspect(v *state.View, n *apiv1.Node) bool {
+	const latelyS = 30 * 86_400 // It may have been idle for most of that time.
+	return slices.ContainsFunc(n.GetRepairs(), func(r *apiv1.RepairRecord) bool {
+		return r.Fault == FaultSuspect && records.Later(r.Time, after(v.Now(), -latelyS))
+	})
+}
+
 // findRepairable returns the node's first fault that has a rule; the rule is nil if there is none.
 func findRepairable(v *state.View, n *apiv1.Node) (Fault, *apiv1.RepairRule) {
 	for _, f := range faultsOf(v, n) {
