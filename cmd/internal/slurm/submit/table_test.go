@@ -96,6 +96,9 @@ func exampleOf(c Command, r *row) (word string, prerequisites []string) {
 	if r.name == "elastic" {
 		prerequisites = []string{"--nodes=2-4", "--on-failure=hardware:in-place"}
 	}
+	if strings.HasSuffix(r.name, "-pattern") {
+		prerequisites = []string{"--progress-file=log"}
+	}
 	if r.name == "gpus-per-task" {
 		prerequisites = []string{"--ntasks=2"}
 	}
@@ -169,6 +172,12 @@ func TestEveryRowHasAnEffect(t *testing.T) {
 				t.Errorf("%s: --%s has no setter, and the command does not read it", command, r.name)
 			}
 		}
+	}
+}
+
+func TestAPatternIsRefusedWhereNoFileHasTheOutput(t *testing.T) {
+	if _, err := specOf(t, Srun, workDir(t), "--failure-pattern=boom"); err == nil || !strings.Contains(err.Error(), "use sbatch") {
+		t.Errorf("srun says %v", err)
 	}
 }
 
