@@ -19,7 +19,7 @@ var plantedBugs = []struct {
 	name, file, after string
 	stop              fault
 }{
-	{"checks-blame-no-node", "tables.go", "func (q *inquiry) hasFailedNodes() bool {\n", ""},
+	{"no-retry", "tables.go", "func (q *inquiry) hasStalledTriesLeft() bool {", ""},
 	{"suspects-stay", "tables.go", "func (q *inquiry) hasSuspect() bool {\n", unfoundHang},
 	{"no-thorough-checks", "evidence.go", "func CallsForThoroughChecks(v *state.View, a *apiv1.Attempt) bool {\n", corruption},
 }
