@@ -138,7 +138,7 @@ func (r *reader) run(ctx context.Context) error {
 		changed := r.s.host.Changed()
 		// Over is read before the files: what is in them afterwards is all there will ever be.
 		if step, ok := r.s.host.Step(r.req.GetJobId(), r.step.Attempt, r.req.GetStepId()); ok {
-			if r.chosen && !r.step.Started && !slices.Equal(r.step.Tasks, step.Tasks) { // Another node was replaced: it is prepared again, with other files.
+			if r.chosen && !r.step.Started { // It may have been prepared again, with new files under the same names.
 				r.close()
 				r.sources, r.chosen = nil, false
 			}

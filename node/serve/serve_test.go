@@ -572,24 +572,38 @@ func TestWithoutTheKernelsWordNobodyIsVouchedFor(t *testing.T) {
 }
 
 func TestAReaderFollowsAStepThatIsPreparedAgain(t *testing.T) {
-	f := newFixture(t)
-	f.step(0)
-	second := f.steps[0].Tasks
-	f.update(func() {
-		f.looked = make(chan struct{})
-		f.steps[0].Tasks = []Task{{Stdout: Stream{Path: filepath.Join(f.dir, "first placement"), Spool: true}}}
-	})
-	done := make(chan got, 1)
-	go func() {
-		done <- f.read(t.Context(), f.as(1000), &nodev1.ReadOutputRequest{JobId: 1, Follow: true, Launcher: true}, nil)
-	}()
-	<-f.looked
-	f.write("out", 0, "all of it")
-	f.update(func() {
-		s := f.steps[0]
-		s.Tasks, s.Started, s.Over, s.Exits = second, true, true, []*apiv1.TaskExit{{Count: 2}}
-	})
-	if g := <-done; g.err != nil || g.data["out0"] != "all of it" {
-		t.Errorf("%+v", g)
+	for name, keepsItsFiles := range map[string]bool{"with other ranks": false, "with the same ranks": true} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.step(0)
+			second := f.steps[0].Tasks
+			f.write("out", 0, "")
+			f.update(func() {
+				if !keepsItsFiles {
+					f.steps[0].Tasks = []Task{{Stdout: Stream{Path: filepath.Join(f.dir, "first placement"), Spool: true}}}
+				}
+				f.looked = make(chan struct{})
+			})
+			done := make(chan got, 1)
+			go func() {
+				done <- f.read(t.Context(), f.as(1000), &nodev1.ReadOutputRequest{JobId: 1, Follow: true, Launcher: true}, nil)
+			}()
+			<-f.looked
+			// The reader's next look follows its first pass over the files.
+			again := make(chan struct{})
+			f.update(func() { f.looks, f.looked = 1, again })
+			<-again
+			if err := os.Remove(second[0].Stdout.Path); err != nil {
+				t.Fatal(err)
+			}
+			f.write("out", 0, "all of it")
+			f.update(func() {
+				s := f.steps[0]
+				s.Tasks, s.Started, s.Over, s.Exits = second, true, true, []*apiv1.TaskExit{{Count: 2}}
+			})
+			if g := <-done; g.err != nil || g.data["out0"] != "all of it" {
+				t.Errorf("%+v", g)
+			}
+		})
 	}
 }
