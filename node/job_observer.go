@@ -19,15 +19,19 @@ import (
 // outputPatternsLevel is the feature level from which controllers accept what is read from a job's output.
 const outputPatternsLevel = 10
 
+// offsetsSuffix, after the name of an attempt's notice file, names the file that says where its output begins.
+const offsetsSuffix = ".offsets"
+
 // jobObserver looks into running attempts: at their output, and at their stacks when they hang. It is safe for concurrent use.
 type jobObserver struct {
 	// These do not change. usage and userOf are never called under Agent.mu.
-	progress *progress.Watch
-	usage    func(job uint32, step *uint32) ([]*nodev1.TaskUsage, bool)
-	userOf   func(*apiv1.JobOwner) (rights.User, error)
-	report   func(context.Context, *logv1.TaskReport)
-	spawn    func(func())
-	log      *slog.Logger
+	progress   *progress.Watch
+	usage      func(job uint32, step *uint32) ([]*nodev1.TaskUsage, bool)
+	userOf     func(*apiv1.JobOwner) (rights.User, error)
+	report     func(context.Context, *logv1.TaskReport)
+	spawn      func(func())
+	noticeFile func(job, attempt uint32) string
+	log        *slog.Logger
 
 	mu       sync.Mutex
 	attempts map[string]*observedAttempt
@@ -125,6 +129,7 @@ func (o *jobObserver) startFollower(ctx context.Context, name string, order *nod
 	job := order.GetJob()
 	follower, err := joblog.New(joblog.Config{
 		Policy:     job.GetSpec().GetRecovery(),
+		Memory:     o.noticeFile(job.GetId(), order.GetFence().GetAttempt()) + offsetsSuffix,
 		User:       func() (rights.User, error) { return o.userOf(job.GetOwner()) },
 		Progressed: func(step uint64, lossMicros *int64) { o.progress.HearOutput(name, step, lossMicros) },
 		Failed: func(ctx context.Context, bad *apiv1.BadOutput) {
@@ -140,8 +145,15 @@ func (o *jobObserver) startFollower(ctx context.Context, name string, order *nod
 	return follower
 }
 
-// catchUp reports a failure in what an attempt has printed so far.
-func (o *jobObserver) catchUp(ctx context.Context, name string) {
+// afterScript reports a failure in what an attempt has printed, also while no agent ran.
+func (o *jobObserver) afterScript(ctx context.Context, order *nodev1.DesiredAttempt) {
+	if follower := o.followerOf(ctx, order); follower != nil {
+		follower.ReadToEnd(ctx)
+	}
+}
+
+// finish forgets an ended attempt. It reads its output once more, because a program often crashes of what it has just printed.
+func (o *jobObserver) finish(ctx context.Context, name string) {
 	o.mu.Lock()
 	var follower *joblog.Follower
 	if observed := o.attempts[name]; observed != nil {
@@ -149,13 +161,8 @@ func (o *jobObserver) catchUp(ctx context.Context, name string) {
 	}
 	o.mu.Unlock()
 	if follower != nil {
-		follower.CatchUp(ctx)
+		follower.ReadToEnd(ctx)
 	}
-}
-
-// finish forgets an ended attempt. It reads its output once more, because a program often crashes of what it has just printed.
-func (o *jobObserver) finish(ctx context.Context, name string) {
-	o.catchUp(ctx, name)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if stop := o.find(name).stop; stop != nil {

@@ -7,9 +7,12 @@ package joblog
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -34,6 +37,8 @@ const (
 type Config struct {
 	Policy *apiv1.RecoveryPolicy
 	User   func() (rights.User, error)
+	// Memory is a file that keeps where the reading began, for the next agent. It may be empty.
+	Memory string
 	// Progressed and Failed are called by Run. lossMicros may be nil.
 	Progressed func(step uint64, lossMicros *int64)
 	Failed     func(context.Context, *apiv1.BadOutput)
@@ -45,13 +50,26 @@ type Follower struct {
 	scanner *scanner
 	// offsets belongs to Run. It has the files that it has seen.
 	offsets map[string]int64
+	starts  []start
 	due     wake.Signal
-	// Run closes each channel from asked when it has read everything, and done when it returns.
-	asked chan chan struct{}
-	done  chan struct{}
+	asked   chan question
+	// done is closed when Run returns.
+	done chan struct{}
 
 	mu    sync.Mutex
 	paths []string
+}
+
+// start is where a file ended when it was first seen.
+type start struct {
+	Path   string
+	Offset int64
+}
+
+// question asks Run to read everything, and then to close read. isLast includes lines that lack their end.
+type question struct {
+	read   chan struct{}
+	isLast bool
 }
 
 // New returns nil if the policy asks for no pattern.
@@ -60,9 +78,29 @@ func New(cfg Config) (*Follower, error) {
 	if s == nil {
 		return nil, err
 	}
-	return &Follower{
-		cfg: cfg, scanner: s, offsets: map[string]int64{}, due: wake.NewSignal(), asked: make(chan chan struct{}), done: make(chan struct{}),
-	}, nil
+	f := &Follower{cfg: cfg, scanner: s, offsets: map[string]int64{}, due: wake.NewSignal(), asked: make(chan question), done: make(chan struct{})}
+	return f, nil
+}
+
+// recall goes back to where an earlier agent began. Reading lines twice does no harm.
+func (f *Follower) recall() {
+	if data, err := os.ReadFile(f.cfg.Memory); err == nil && json.Unmarshal(data, &f.starts) == nil {
+		for _, s := range f.starts {
+			f.offsets[s.Path] = s.Offset
+			f.Add(s.Path)
+		}
+	}
+}
+
+// remember notes the start of a file. If that fails, the next agent begins at the file's end.
+func (f *Follower) remember(path string, offset int64) {
+	if len(f.starts) == maxFiles {
+		f.starts = slices.Delete(f.starts, 2, 3)
+	}
+	f.starts = append(f.starts, start{path, offset})
+	if data, err := json.Marshal(f.starts); err == nil && f.cfg.Memory != "" && os.MkdirAll(filepath.Dir(f.cfg.Memory), 0o711) == nil {
+		_ = os.WriteFile(f.cfg.Memory, data, 0o600)
+	}
 }
 
 // Add names a file to follow, unless it is known. The oldest makes room for it, apart from the first two, which are the script's.
@@ -80,12 +118,17 @@ func (f *Follower) Add(path string) {
 }
 
 // CatchUp waits a while until Run has read what the files hold now, and reported a failure in it.
-func (f *Follower) CatchUp(ctx context.Context) {
+func (f *Follower) CatchUp(ctx context.Context) { f.ask(ctx, false) }
+
+// ReadToEnd is CatchUp when nothing writes any more, so that a last line counts without its line break.
+func (f *Follower) ReadToEnd(ctx context.Context) { f.ask(ctx, true) }
+
+func (f *Follower) ask(ctx context.Context, isLast bool) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	for asked, read := f.asked, make(chan struct{}); ; asked = nil {
 		select {
-		case asked <- read:
+		case asked <- question{read, isLast}:
 			continue
 		case <-read:
 		case <-f.done:
@@ -100,13 +143,14 @@ func (f *Follower) Run(ctx context.Context) {
 	defer close(f.done)
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
+	f.recall()
 	user, err := f.cfg.User()
 	for {
-		var read chan struct{}
+		var q question
 		select {
 		case <-ctx.Done():
 			return
-		case read = <-f.asked:
+		case q = <-f.asked:
 		case <-f.due:
 		case <-ticker.C:
 		}
@@ -114,24 +158,24 @@ func (f *Follower) Run(ctx context.Context) {
 			user, err = f.cfg.User()
 		}
 		if err == nil {
-			if bad := f.readAll(ctx, user); bad != nil {
+			if bad := f.readAll(ctx, user, q.isLast); bad != nil {
 				f.cfg.Failed(ctx, bad)
 				return
 			}
 		}
-		if read != nil {
-			close(read)
+		if q.read != nil {
+			close(q.read)
 		}
 	}
 }
 
-func (f *Follower) readAll(ctx context.Context, user rights.User) *apiv1.BadOutput {
+func (f *Follower) readAll(ctx context.Context, user rights.User, isLast bool) *apiv1.BadOutput {
 	f.mu.Lock()
 	paths := f.paths
 	f.mu.Unlock()
 	hasSign, now := false, clustertime.Now()
 	for _, path := range paths {
-		for line := range bytes.FieldsFuncSeq(f.readNewLines(ctx, user, path), func(r rune) bool { return r == '\n' || r == '\r' }) {
+		for line := range bytes.FieldsFuncSeq(f.readNewLines(ctx, user, path, isLast), func(r rune) bool { return r == '\n' || r == '\r' }) {
 			isSign, bad := f.scanner.scan(line, now)
 			if hasSign = hasSign || isSign; bad != nil {
 				return bad
@@ -145,7 +189,7 @@ func (f *Follower) readAll(ctx context.Context, user rights.User) *apiv1.BadOutp
 }
 
 // readNewLines returns the whole lines that were appended to a file.
-func (f *Follower) readNewLines(ctx context.Context, user rights.User, path string) []byte {
+func (f *Follower) readNewLines(ctx context.Context, user rights.User, path string, isLast bool) []byte {
 	from, isKnown := f.offsets[path]
 	var data []byte
 	err := user.Within(ctx, func() error {
@@ -168,13 +212,18 @@ func (f *Follower) readNewLines(ctx context.Context, user rights.User, path stri
 		_, err = file.ReadAt(data, from)
 		return err
 	})
-	if errors.Is(err, fs.ErrNotExist) {
-		f.offsets[path] = 0
-	}
-	if err != nil {
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		from, data = 0, nil
+	case err != nil:
 		return nil
 	}
-	data = data[:bytes.LastIndexAny(data, "\n\r")+1]
+	if !isKnown {
+		f.remember(path, from)
+	}
+	if !isLast {
+		data = data[:bytes.LastIndexAny(data, "\n\r")+1]
+	}
 	f.offsets[path] = from + int64(len(data))
 	return data
 }
