@@ -2,6 +2,7 @@ package checkpoint
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -15,7 +16,9 @@ const (
 )
 
 // usable tells whether the entry's files are there as they were entered and can be loaded, as far as the ledger knows.
-func usable(c *apiv1.Checkpoint) bool { return !c.GetTorn() && !c.GetPruned() && !c.GetSkipped() }
+func usable(c *apiv1.Checkpoint) bool {
+	return !c.GetTorn() && !c.GetPruned() && !c.GetSkipped() && !c.GetAbandoned()
+}
 
 // newestFirst orders the entries that may be resumed from: full training states before weights alone, then by step, then by the time at which
 // they were entered, then by their place in the ledger, which is oldest first. reconcileWithTimes corrects misleading steps.
@@ -51,7 +54,7 @@ func compareTimes(a, b *apiv1.Checkpoint) int {
 
 // Candidates returns the entries that an attempt may resume from, best first: complete ones by step, those of equal step by age, the
 // newest first, and weights alone after all full training states. From feature level 8 the last save comes first; see order.go.
-// Torn, pruned, skipped and excluded ones are no candidates.
+// Torn, pruned, skipped, abandoned and excluded ones are no candidates.
 // If the job accepts those of which nobody can tell whether they are complete,
 // they follow after all complete ones. The ledger is the job's, oldest entry first; o may be nil.
 func Candidates(ledger []*apiv1.Checkpoint, o *apiv1.CheckpointOptions) []*apiv1.Checkpoint {
@@ -106,4 +109,10 @@ func saveTime(c *apiv1.Checkpoint) *timestamppb.Timestamp {
 		return entered
 	}
 	return changed
+}
+
+// DescribeUnused is the warning for a job that has started from nothing beside a checkpoint of a step.
+func DescribeUnused(step uint64) string {
+	return fmt.Sprintf("the job was given no checkpoint to resume from, although its --checkpoint-dir holds step %d; "+
+		"to continue an earlier job's run, submit with --from-job=JOB or --checkpoint-accept=older", step)
 }

@@ -118,6 +118,8 @@ func (s *save) protection(policy Policy) string {
 	switch {
 	case c.GetPinned():
 		return "it is pinned"
+	case c.GetAbandoned():
+		return "a rollback has abandoned it; prune it by its path"
 	case c.GetSkipped():
 		return "the job could not resume from it, and somebody may want to find out why"
 	case c.GetTorn():

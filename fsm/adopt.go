@@ -289,7 +289,7 @@ func (m *Machine) enterRunningAttempt(job *apiv1.Job, c *logv1.AdoptAttempt) *ap
 	hadEnded := state.Ended(job.Status.State)
 	job = m.changeJob(job, func(s *apiv1.JobStatus) {
 		s.State, s.Held, s.Dependency, s.CancelledBy, s.Ahead = jobPending, 0, "", 0, false
-		s.Restarts, s.TimeLimitS = max(s.Restarts, c.Job.Status.Restarts), c.TimeLimitS
+		s.Restarts, s.TimeLimitS, s.TimeUsedS = max(s.Restarts, c.Job.Status.Restarts), c.TimeLimitS, 0
 	})
 	if hadEnded {
 		m.reopen(job)

@@ -101,6 +101,7 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 	next.LocalResume = acceptLocalResume(&m.s.View, next, c.LocalResume) // never offered below level.LocalCheckpoints
 	next.State, next.Prepared, next.StartTime, next.Revision = attemptRunning, c.Prepared, m.now(), m.rev
 	next.TimeLimitS = m.untilDeadline(m.s.Job(c.JobId), next.TimeLimitS)
+	next.LimitNoticeS = limitNoticeS(&m.s.View, m.s.Job(c.JobId).Spec, next.TimeLimitS)
 	m.s.PutAttempt(next)
 	hasTimeMin := m.s.Job(c.JobId).Spec.TimeMinS != 0 // never below level.NodeRequests
 	job := m.changeJob(m.s.Job(c.JobId), func(s *apiv1.JobStatus) {
@@ -206,6 +207,8 @@ type ending struct {
 	survived bool
 	// cancelled says that it made way and is not to be queued again.
 	cancelled bool
+	// isRestart marks a requeue that keeps the nodes and the time limit's count.
+	isRestart bool
 }
 
 // exit is a code and a signal.
@@ -259,6 +262,9 @@ func finalOutcome(e ending) (apiv1.JobState, apiv1.WaitReason) {
 func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	e = m.doubtSuccess(a, m.doubtEnding(a, e))
 	e = m.weighInfrastructureFaults(a, e)
+	if e.class == classPreemption && a.Notice.GetCause() == causeRestart {
+		e.class, e.sentence, e.isRestart = classRequeued, a.Restart.GetMessage(), true
+	}
 	forNode := e
 	e = m.spareUnstarted(a, e)
 	next := state.CopyAttempt(a)
@@ -339,7 +345,7 @@ func (m *Machine) showOutcome(s *apiv1.JobStatus, a *apiv1.Attempt, e ending, f 
 	case diagnosis.IsOpen(f.diagnosis):
 		s.Reason, s.Ahead = apiv1.WaitReason_WAIT_REASON_CLEANING, true
 	case a.FinalState == jobPending:
-		s.TimeLimitS = limitAfter(a, s.TimeLimitS)
+		carryTimeLimit(m.s.Level(), s, a)
 		m.scheduleRestart(s, e, f)
 	default:
 		s.Reason, s.EndTime, s.Ahead = reason, e.at, false
@@ -467,6 +473,8 @@ func (m *Machine) concludeAttempt(a *apiv1.Attempt) {
 	for range m.s.Unconcluded(a.JobId) {
 		return
 	}
+	m.settleRestarts(job.Id)
+	job, last = m.s.Job(job.Id), m.lastAttempt(job)
 	if last.KeepUntil != nil && len(last.Kept) == 0 {
 		last = m.stopKeeping(last)
 	}
@@ -503,6 +511,7 @@ func (m *Machine) markRequeued(s *apiv1.JobStatus) {
 func (m *Machine) requeueEndedJob(s *apiv1.JobStatus, sentence string, hold bool) {
 	s.State, s.EndTime, s.CancelledBy, s.Sentence, s.NotBefore = jobPending, nil, 0, sentence, nil
 	s.LaunchFailures, s.StalledRestarts, s.Streak = 0, 0, nil
+	giveTimeBack(s)
 	if s.Attempt > 0 {
 		s.Restarts++
 		if m.s.Level() >= level.Recovery {

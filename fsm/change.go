@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/jobedit"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/reservations"
+	"github.com/muster-hpc/muster/fsm/internal/restarts"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/quota"
@@ -40,7 +41,9 @@ func ChangedRecords(v *View, r *apiv1.UpdateJobRequest, id uint32) []*apiv1.Job 
 }
 
 // namesRecords reports whether a request's ids stand for single jobs, although an array's element may have the id of the array.
-func namesRecords(r *apiv1.UpdateJobRequest) bool { return r.Attempt != 0 || r.GetReplace() != nil }
+func namesRecords(r *apiv1.UpdateJobRequest) bool {
+	return r.Attempt != 0 || r.GetReplace() != nil || r.GetRestart() != nil
+}
 
 // ChangedElements is ChangedRecords for elements of an array.
 func ChangedElements(v *View, r *apiv1.UpdateJobRequest, elements *apiv1.ArrayElements) []*apiv1.Job {
@@ -69,7 +72,7 @@ func (c JobChange) Before() *apiv1.JobSpec {
 }
 
 // After returns the specification after the change. It is nil for a change that can give the job nothing: hold, suspend, resume,
-// a step's time limit, shrinking, and the release of a job that is not held. For top it lacks the new nice value, which TopNice returns.
+// a step's time limit, shrinking, a repeated restart, and the release of a job that is not held. For top it lacks the new nice value, which TopNice returns.
 func (c JobChange) After() *apiv1.JobSpec {
 	spec := c.Before()
 	switch change := c.Request.Change.(type) {
@@ -120,6 +123,11 @@ func (c JobChange) After() *apiv1.JobSpec {
 		spec.Resources = resizedRequest(spec.Resources, change.Resize)
 	case *apiv1.UpdateJobRequest_Replace:
 		spec.Resources = withExcluded(spec.Resources, change.Replace.GetNodes())
+	case *apiv1.UpdateJobRequest_Restart:
+		if restarts.IsRepeated(c.View, c.Job.Id, change.Restart) {
+			return nil
+		}
+		spec = restarts.Changed(spec, c.View.Attempt(c.Job.Id, c.Job.Status.Attempt).GetRestart().GetPending(), change.Restart)
 	case *apiv1.UpdateJobRequest_ArrayThrottle:
 		spec.ArrayThrottle = change.ArrayThrottle
 	}
@@ -166,6 +174,10 @@ func (c JobChange) affectsPlacement() bool {
 		return !pending && isElastic(c.Job)
 	case *apiv1.UpdateJobRequest_Replace:
 		return !pending && c.Job.Spec.Requeue // It must still fit at its next restart.
+	case *apiv1.UpdateJobRequest_Restart:
+		releases := c.Job.Status.Held == heldByUser && !operator
+		isPossible := c.Job.Spec.Requeue && !state.Ended(c.Job.Status.State) && c.After() != nil
+		return isPossible && (releases || restarts.ChangesSpec(change.Restart))
 	default:
 		return false
 	}

@@ -176,6 +176,9 @@ func (m *Machine) prune(p *logv1.Prune) *logv1.Result {
 		for step := range m.s.Steps(id) {
 			blobs.Release(m.tx(), step.Spec.EnvironmentBlob)
 		}
+		for a := range m.s.Attempts(id) {
+			blobs.Release(m.tx(), a.ScriptBlob)
+		}
 		blobs.DropGenerated(m.tx(), outputs.OfJobAndAttempts(&m.s.View, job)...)
 		m.s.RemoveJob(id)
 		result.JobIds = append(result.JobIds, id)

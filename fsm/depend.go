@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
@@ -325,6 +326,7 @@ func submitted(v *View, array uint32) indexes.Set {
 
 // reassess looks at what a waiting job depends on, and lets it go, or says that it will never start.
 func (m *Machine) reassess(job *apiv1.Job) {
+	ledger.Inherit(m.tx(), job)
 	all, anyOf := left(job)
 	if len(all) == 0 {
 		return

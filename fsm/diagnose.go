@@ -176,7 +176,7 @@ func (m *Machine) concludeDiagnosis(a *apiv1.Attempt) {
 		ledger.SkipTo(m.tx(), job, c.Older)
 	case d.Action == actionHold:
 		ledger.Unskip(m.tx(), job, d.Streak.SkippedStep)
-		m.clearSuspects(m.s.Job(job.Id), d.Streak.ReplacedSuspects)
+		m.clearSuspects(m.s.Job(job.Id), c.Suspects)
 	}
 	if d.Failure == classHardware {
 		m.chargeBlamedNodes(a, d)
@@ -252,17 +252,17 @@ func (m *Machine) avoidSuspect(id uint32, n *apiv1.Node, d *apiv1.Diagnosis) {
 }
 
 // clearSuspects takes back the blame of a job's last suspects, because the job has failed without them too.
-func (m *Machine) clearSuspects(job *apiv1.Job, count uint32) {
-	avoided := job.Status.AvoidedNodes
-	kept := avoided[:max(0, len(avoided)-int(count))]
-	for _, suspect := range avoided[len(kept):] {
-		if n := m.s.NodeByName(suspect.Node); n != nil {
+func (m *Machine) clearSuspects(job *apiv1.Job, suspects []string) {
+	for _, name := range suspects {
+		if n := m.s.NodeByName(name); n != nil {
 			m.changeNode(n, func(n *apiv1.Node) {
 				n.Faults = slices.DeleteFunc(slices.Clone(n.Faults), func(f *apiv1.NodeFault) bool { return f.Suspected && f.JobId == job.Id })
 			})
 		}
 	}
-	m.changeJob(job, func(s *apiv1.JobStatus) { s.AvoidedNodes = kept })
+	m.changeJob(job, func(s *apiv1.JobStatus) {
+		s.AvoidedNodes = slices.DeleteFunc(slices.Clone(s.AvoidedNodes), func(n *apiv1.AvoidedNode) bool { return slices.Contains(suspects, n.Node) })
+	})
 }
 
 // resumesFromProgress reports whether a starting attempt shows progress of the one before, which that one's diagnosis may not have known:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/restarts"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -46,6 +47,9 @@ func (m *Machine) decideFollowUp(job *apiv1.Job, a *apiv1.Attempt, e ending) fol
 		f.Action, f.Stalled = actionRequeue, job.Status.StalledRestarts
 	case classRequeued:
 		f.Action = actionRequeue
+		if e.isRestart && !staysAway(&m.s.View, a, e.class) {
+			f.Action = actionInPlace
+		}
 	default:
 		isFinal := e.cancelled || e.survived && e.class == classHardware
 		if !isFinal && m.s.Level() >= level.Diagnoses {
@@ -63,7 +67,9 @@ func (m *Machine) decideFollowUp(job *apiv1.Job, a *apiv1.Attempt, e ending) fol
 
 // adjustToNotice lets an attempt that had a notice keep its nodes, or not, as the notice's cause demands.
 func adjustToNotice(v *View, a *apiv1.Attempt, class apiv1.FailureClass, f followUp) followUp {
-	if class == classPreemption && movesInPlace(v, a, f.Action) {
+	wouldStop := f.Action == actionFail || f.Action == actionHold
+	isRestarted := restarts.IsPending(a) && wouldStop && class != classTimeLimit
+	if isRestarted || class == classPreemption && movesInPlace(v, a, f.Action) {
 		f.Action, f.Held = actionInPlace, ""
 	}
 	if f.Action == actionInPlace && staysAway(v, a, class) {

@@ -7,6 +7,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/restarts"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/preempt"
 )
@@ -71,7 +72,7 @@ func (m *Machine) endsAsPreempted(a *apiv1.Attempt, class apiv1.FailureClass) bo
 	default:
 		return false
 	}
-	if n.Interrupted || NoticeOf(a).GetCause() == causePreemption {
+	if n.Interrupted || NoticeOf(a).GetCause() == causePreemption || restarts.IsPending(a) {
 		return true
 	}
 	if !m.mayBeLeaving(a) {

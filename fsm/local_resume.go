@@ -1,10 +1,17 @@
 package fsm
 
 import (
+	"cmp"
+	"math"
+	"time"
+
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
+	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/recovery"
 )
 
 // acceptLocalResume returns the local checkpoint that the nodes of a starting attempt offer, unless there is a doubt about it or the
@@ -14,17 +21,89 @@ func acceptLocalResume(v *View, a *apiv1.Attempt, offered *apiv1.ResumePoint) *a
 	if offered == nil || last == nil || offered.SaveTime.CheckValid() != nil {
 		return nil
 	}
-	if last.Diagnosis.GetRemedy() == apiv1.Diagnosis_REMEDY_SKIP_CHECKPOINT || ledger.MayBeSpoiled(last, offered) {
-		return nil
-	}
-	// Any other set is from a branch of the training that the last attempt has abandoned.
-	wasResumedFrom := last.LocalResume != nil && offered.Attempt == last.LocalResume.Attempt && offered.Step == last.LocalResume.Step
-	isInLineage := offered.Attempt == last.Number || wasResumedFrom
 	hasSameSize := len(last.Placement.Epochs) == len(a.Placement.Epochs) && last.Membership.GetGeneration() == 0
-	if !isInLineage || !hasSameSize || !isNewerThanShared(offered, a.Resume) {
+	if !hasSameSize || doubtAboutLocal(v, last, offered, a.Resume) != "" {
 		return nil
 	}
-	return &apiv1.ResumePoint{Attempt: offered.Attempt, Step: offered.Step, SaveTime: offered.SaveTime}
+	return &apiv1.ResumePoint{Attempt: offered.Attempt, Branch: offered.Branch, Step: offered.Step, SaveTime: offered.SaveTime}
+}
+
+// doubtAboutLocal says why the attempt after last does not resume from a local checkpoint; "" if it does. shared may be nil.
+func doubtAboutLocal(v *View, last *apiv1.Attempt, local, shared *apiv1.ResumePoint) string {
+	from := last.LocalResume
+	wasResumedFrom := from != nil && local.Attempt == from.Attempt && local.Branch == from.Branch && local.Step == from.Step
+	// Under --auto-resume the diagnosis decides, after it has tried another node.
+	hasCrashedFromIt := wasResumedFrom && last.Failure == classUserCode && last.Progress.GetStep() <= local.Step &&
+		v.Level() >= level.LocalBranches && !v.Job(last.JobId).Spec.Recovery.GetAutoResume()
+	switch why := doubtAboutAllLocal(v, last); {
+	case why != "":
+		return why
+	case ledger.MayBeSpoiled(last, local):
+		return "it may hold the failure that followed: " + last.BadOutput.Message
+	case local.Attempt != last.Number && !wasResumedFrom:
+		return "a later attempt has resumed from another checkpoint"
+	case hasCrashedFromIt:
+		return "the job failed when it resumed from it"
+	case !isNewerThanShared(local, shared) || v.Level() >= level.LocalBranches && wasBegunAfter(v.Ledger(last.JobId), shared, local):
+		return "a checkpoint on shared storage is as new"
+	}
+	return ""
+}
+
+// doubtAboutAllLocal says why the attempt after last resumes from no local checkpoint at all; "" if it may.
+func doubtAboutAllLocal(v *View, last *apiv1.Attempt) string {
+	if last.Diagnosis.GetRemedy() == apiv1.Diagnosis_REMEDY_SKIP_CHECKPOINT {
+		return "the job kept failing when it resumed from it"
+	}
+	for a := last; a != nil; a = v.Attempt(a.JobId, a.Number+1) {
+		if a.Restart != nil && a.Restart.FromStep != nil {
+			return a.Restart.Message
+		}
+	}
+	return ""
+}
+
+// wasBegunAfter reports whether a save to shared storage began after a local one. With a lower step, the program has then gone back.
+func wasBegunAfter(entries []*apiv1.Checkpoint, shared, local *apiv1.ResumePoint) bool {
+	at := recovery.Find(entries, shared.GetPath())
+	if at < 0 || shared.SaveTime == nil {
+		return false
+	}
+	took := time.Duration(min(entries[at].SaveMs, math.MaxInt32)) * time.Millisecond
+	return shared.SaveTime.AsTime().Add(-took).After(local.SaveTime.AsTime())
+}
+
+// SkipsLocalCheckpoints reports whether an attempt that prepares will resume from no local checkpoint, whatever its nodes hold.
+func SkipsLocalCheckpoints(v *View, a *apiv1.Attempt) bool {
+	last := lastStartedBefore(v, a)
+	return last != nil && doubtAboutAllLocal(v, last) != ""
+}
+
+// LocalCheckpointOf returns the newest local checkpoint that a job's nodes are known to hold, or nil, and why a restart in place would not
+// resume from it.
+func LocalCheckpointOf(v *View, job *apiv1.Job) (local *apiv1.ResumePoint, skipMessage string) {
+	current := v.Attempt(job.Id, job.Status.Attempt)
+	if current == nil || !records.IsLive(current) && current.KeepUntil == nil {
+		return nil, ""
+	}
+	last := lastStartedBefore(v, &apiv1.Attempt{JobId: job.Id, Number: current.Number + 1})
+	if local = cmp.Or(last.GetLocalCheckpoint(), last.GetLocalResume()); local == nil {
+		return nil, ""
+	}
+	var shared *apiv1.ResumePoint
+	if best := checkpoint.Candidates(v.Ledger(job.Id), job.Spec.Checkpoint); len(best) > 0 {
+		shared = checkpoint.Point(best[0])
+	}
+	return local, doubtAboutLocal(v, last, local, shared)
+}
+
+// noteLocalCheckpoint records the newest replicated set of an attempt, which may be nil. Only lists show it: the nodes choose anew.
+func (m *Machine) noteLocalCheckpoint(a *apiv1.Attempt, set *apiv1.ResumePoint) {
+	if a.GetStartTime() != nil && set.GetSaveTime().CheckValid() == nil {
+		m.changeAttempt(a, func(a *apiv1.Attempt) {
+			a.LocalCheckpoint = &apiv1.ResumePoint{Attempt: set.Attempt, Branch: set.Branch, Step: set.Step, SaveTime: set.SaveTime}
+		})
+	}
 }
 
 // lastStartedBefore returns nil if no earlier attempt has run.

@@ -31,7 +31,7 @@ func (m *Machine) noticeAttempt(c *logv1.NoticeAttempt) *logv1.Result {
 		return txn.Refused(txn.Refuse("ATTEMPT_ENDED", txn.JobSubject(c.JobId), "attempt %d of job %d has ended already", a.Number, c.JobId))
 	case c.Withdraw:
 		return m.withdrawNotice(a, c)
-	case c.Cause == apiv1.NoticeCause_NOTICE_CAUSE_UNSPECIFIED || c.LeadS > bounds.MaxLeadS:
+	case c.Cause == apiv1.NoticeCause_NOTICE_CAUSE_UNSPECIFIED || c.Cause >= causeRestart || c.LeadS > bounds.MaxLeadS:
 		return txn.Refused(txn.Refuse("NOTICE_INVALID", txn.JobSubject(c.JobId), "a notice has a cause and comes at most %d s before the end", bounds.MaxLeadS))
 	}
 	if c.PreemptedBy != 0 {
@@ -69,6 +69,8 @@ func (m *Machine) answerNotice(a *apiv1.Attempt) {
 		n = copyNotice(n)
 		n.Saved = true
 		m.changeNotice(a, n)
+	} else if n == nil && a.State == attemptRunning && isNearTimeLimit(a, m.now()) {
+		m.finishAttempt(a, ending{class: classTimeLimit, sentence: "it has made its last save before its time limit"})
 	}
 }
 

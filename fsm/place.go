@@ -18,6 +18,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/outputs"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/reservations"
+	"github.com/muster-hpc/muster/fsm/internal/restarts"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/quota"
@@ -100,7 +101,8 @@ func (m *Machine) place(p *logv1.Place) *logv1.Result {
 // beginsEarly reports whether a job may be placed though nodes have yet to account for its last attempt: it begins again in place, and has nodes
 // for as long as it keeps them.
 func beginsEarly(job *apiv1.Job, last *apiv1.Attempt) bool {
-	return job.Status.Completing && last.GetKeepUntil() != nil && last.FinalState == jobPending && !diagnosis.IsOpen(last.Diagnosis)
+	isDecided := !diagnosis.IsOpen(last.GetDiagnosis()) && !restarts.IsPending(last)
+	return job.Status.Completing && last.GetKeepUntil() != nil && last.FinalState == jobPending && isDecided
 }
 
 // checkPlacing checks the job's side.

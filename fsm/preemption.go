@@ -122,6 +122,7 @@ func (m *Machine) takeBack(a *apiv1.Attempt) {
 	n := copyNotice(a.Notice)
 	n.WithdrawTime = m.now()
 	m.changeNotice(a, n)
+	m.announceRestart(m.s.Attempt(a.JobId, a.Number))
 }
 
 func copyNotice(n *apiv1.Notice) *apiv1.Notice {

@@ -58,6 +58,10 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 			m.takeHangInspection(n, line, event.HangInspected)
 		case *logv1.TaskReport_BadOutput:
 			m.takeBadOutput(n.Number, line, event.BadOutput)
+		case *logv1.TaskReport_LocalReplicated:
+			m.noteLocalCheckpoint(m.attemptFrom(n.Number, line), event.LocalReplicated)
+		case *logv1.TaskReport_UnusedCheckpointStep:
+			m.noteUnusedCheckpoint(m.attemptFrom(n.Number, line), event.UnusedCheckpointStep)
 		case *logv1.TaskReport_ImageResolved:
 			refusal = m.pinImage(n.Number, line, event.ImageResolved)
 		case *logv1.TaskReport_InfrastructureFault:
@@ -70,6 +74,14 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 		}
 	}
 	return result
+}
+
+// attemptFrom returns the attempt that a line is about; nil unless its node still has a part in it.
+func (m *Machine) attemptFrom(node uint32, line *logv1.TaskReport) *apiv1.Attempt {
+	if a := m.attemptOf(line.JobId, line.Fence); slices.Contains(a.GetUnaccounted(), node) {
+		return a
+	}
+	return nil
 }
 
 // attemptReaped accounts for an attempt on a node.

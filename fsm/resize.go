@@ -18,8 +18,6 @@ import (
 const (
 	causeResize = apiv1.NoticeCause_NOTICE_CAUSE_RESIZE
 	causeDrain  = apiv1.NoticeCause_NOTICE_CAUSE_DRAIN
-	// minLimitAfterResizeS is the least time limit that a resize leaves, because a limit of 0 is none.
-	minLimitAfterResizeS = 60
 )
 
 func isElastic(job *apiv1.Job) bool { return job.Spec.Recovery.GetElastic() != nil }
@@ -154,13 +152,4 @@ func movesInPlace(v *View, a *apiv1.Attempt, rule apiv1.RecoveryAction) bool {
 	canMove := len(a.Kept) > 0 || isElastic(v.Job(a.JobId))
 	isRequeued := rule == actionRequeue || rule == actionFront
 	return isResizing(a) || v.Level() >= level.Resizing && a.Notice.GetCause() == causeDrain && canMove && isRequeued
-}
-
-// limitAfter returns the time limit for the attempt after one that has ended. A resize gives no new time, or a job could live for ever by
-// growing, and delay the backfill reservations on its nodes.
-func limitAfter(a *apiv1.Attempt, limitS uint32) uint32 {
-	if a.Failure != classPreemption || !isOwnRestart(a) || limitS == Unlimited || limitS == 0 {
-		return limitS
-	}
-	return uint32(max(int64(limitS)-ranS(a, a.EndTime), min(int64(limitS), minLimitAfterResizeS)))
 }

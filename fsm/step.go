@@ -270,6 +270,10 @@ func (m *Machine) stepOver(step *apiv1.Step, r stepResult) {
 	if failedOnNotice || m.endsAsPreempted(a, end.class) {
 		end.class, end.sentence = classPreemption, a.Notice.Sentence
 	}
+	isOwnExit := end.class == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED || end.class == classUserCode
+	if isOwnExit && isNearTimeLimit(a, step.EndTime) {
+		end.class, end.sentence = classTimeLimit, "it exited after the notice of its time limit"
+	}
 	m.finishAttempt(a, end)
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/admission"
 	"github.com/muster-hpc/muster/fsm/internal/blobs"
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/requests"
@@ -94,6 +95,9 @@ func (m *Machine) submitJobs(c *logv1.SubmitJobs) *logv1.Result {
 
 func (m *Machine) submit(spec *apiv1.JobSpec, owner *apiv1.JobOwner, key string) *apiv1.SubmitResult {
 	if refusal := access.CheckDependencyAccess(&m.s.View, m.cmd.Principal, spec.Dependencies); refusal != nil {
+		return &apiv1.SubmitResult{Refusal: refusal}
+	}
+	if refusal := ledger.AwaitPredecessor(m.tx(), spec); refusal != nil {
 		return &apiv1.SubmitResult{Refusal: refusal}
 	}
 	admission.FillAccount(&m.s.View, spec, m.cmd.Principal)

@@ -28,7 +28,7 @@ func withPlacedLimit(p *logv1.Place, job *apiv1.Job) (*apiv1.Job, *apiv1.ErrorDe
 
 // restoreTimeLimit gives a requeued job its whole time limit back. Otherwise one short gap would shorten all its later attempts.
 func (m *Machine) restoreTimeLimit(old, job *apiv1.Job) {
-	if job.Spec.TimeMinS == 0 || job.Status.State != jobPending || old.Status.State == jobPending {
+	if job.Spec.TimeMinS == 0 || job.Status.TimeUsedS > 0 || job.Status.State != jobPending || old.Status.State == jobPending {
 		return
 	}
 	partition := m.s.Partition(job.Status.Partition)

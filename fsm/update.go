@@ -31,6 +31,9 @@ func (m *Machine) updateJobs(op *logv1.UpdateJobs) *logv1.Result {
 	if r.GetReplace() != nil && len(r.Elements) > 0 {
 		return txn.Refused(txn.Refuse("REPORT_INVALID", "elements", "a report names an array's element by its own job id"))
 	}
+	if r.GetRestart() != nil && len(r.Elements) > 0 {
+		return txn.Refused(txn.Refuse("SPEC_INVALID", "elements", "a restart names an array's element by its own job id"))
+	}
 	if r.GetTop() {
 		return m.putFirst(r)
 	}
@@ -56,6 +59,9 @@ func (m *Machine) update(r *apiv1.UpdateJobRequest, job *apiv1.Job) *apiv1.Error
 			m.changeJob(held, func(s *apiv1.JobStatus) { s.SpecialExit = true })
 		}
 		return refusal
+	}
+	if r.GetRestart() != nil {
+		return m.restart(job, r.Attempt, r.GetRestart())
 	}
 	if state.Ended(job.Status.State) {
 		return txn.Refuse("JOB_ENDED", txn.JobSubject(job.Id), "job %d has ended already", job.Id)
@@ -115,6 +121,9 @@ func (m *Machine) changeSpec(job *apiv1.Job, change func(*apiv1.JobSpec, *apiv1.
 	next.Spec, next.Status = state.CopyJobSpec(job.Spec), state.CopyJobStatus(job.Status)
 	next.Revision = m.rev
 	change(next.Spec, next.Status)
+	if next.Status.TimeLimitS != job.Status.TimeLimitS || next.Spec.TimeLimitS != job.Spec.TimeLimitS {
+		next.Status.TimeUsedS = 0 // The new limit is the whole one.
+	}
 	showRestoreHold(job.Status, next.Status)
 	m.followIntervention(next.Status)
 	m.s.PutJob(next)
@@ -212,6 +221,9 @@ func (m *Machine) requeue(job *apiv1.Job, r *apiv1.UpdateJobRequest) *apiv1.Erro
 	if m.s.Level() >= level.Recovery && r.Attempt != 0 {
 		notBefore = m.pace(job, attempt)
 	}
+	if notBefore != nil && m.s.Level() >= level.Restarts {
+		sentence += fmt.Sprintf("; it requeued itself soon after its start, so it waits until %s", txn.FormatTime(notBefore.Seconds))
+	}
 	if records.IsLive(attempt) {
 		m.finishAttempt(attempt, ending{class: classRequeued, sentence: sentence, hold: hold, notBefore: notBefore})
 		return nil
@@ -235,6 +247,7 @@ func (m *Machine) requeue(job *apiv1.Job, r *apiv1.UpdateJobRequest) *apiv1.Erro
 	m.s.PutAttempt(next)
 	m.changeJob(job, func(s *apiv1.JobStatus) {
 		s.EndTime, s.CancelledBy, s.Sentence, s.Reason, s.Ahead = nil, 0, sentence, apiv1.WaitReason_WAIT_REASON_CLEANING, false
+		giveTimeBack(s)
 		if notBefore != nil {
 			s.NotBefore = notBefore
 		}

@@ -253,4 +253,10 @@ const (
 	GPUUsage = 10
 	// SilentChecks lets a health check fail by giving no result.
 	SilentChecks = 10
+	// Restarts restarts a job in place on request, with changes or from an earlier checkpoint, and lets a job continue another's run.
+	Restarts = 10
+	// TimeLimitNotices shortens only the attempt after a resize, and announces the time limit to a job with a rule for it.
+	TimeLimitNotices = 10
+	// LocalBranches records local checkpoints, and prefers the later save to the higher step.
+	LocalBranches = 10
 )

@@ -479,6 +479,22 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.log.v1.Progressed.loss_micros":              OutputPatterns,
 	"muster.log.v1.ReportHealth.repair":                 Repairs,
 	"muster.log.v1.AdministerNodes.record_repair":       Repairs,
+
+	"muster.api.v1.UpdateJobRequest.restart":          Restarts,
+	"muster.api.v1.NOTICE_CAUSE_RESTART":              Restarts,
+	"muster.api.v1.Attempt.restart":                   Restarts,
+	"muster.api.v1.Attempt.script_blob":               Restarts,
+	"muster.api.v1.Attempt.unused_checkpoint_step":    Restarts,
+	"muster.api.v1.Checkpoint.abandoned":              Restarts,
+	"muster.api.v1.Checkpoint.skip_message":           Restarts,
+	"muster.api.v1.CheckpointOptions.from_job_id":     Restarts,
+	"muster.log.v1.TaskReport.unused_checkpoint_step": Restarts,
+	"muster.api.v1.NOTICE_CAUSE_TIME_LIMIT":           TimeLimitNotices,
+	"muster.api.v1.Attempt.limit_notice_s":            TimeLimitNotices,
+	"muster.api.v1.JobStatus.time_used_s":             TimeLimitNotices,
+	"muster.api.v1.Attempt.local_checkpoint":          LocalBranches,
+	"muster.api.v1.ResumePoint.branch":                LocalBranches,
+	"muster.log.v1.TaskReport.local_replicated":       LocalBranches,
 }
 
 func must(l *Ladder, err error) *Ladder {

@@ -133,6 +133,9 @@ func (v *View) checkChanges(want map[changeKey]bool) error {
 	}
 	for _, a := range v.attempts.All() {
 		references[a.OutputsBlob]++
+		references[a.ScriptBlob]++
+		references[a.Restart.GetPending().GetScriptBlob()]++
+		references[a.Restart.GetPending().GetEnvironmentBlob()]++
 	}
 	for _, s := range v.steps.All() {
 		references[s.Spec.EnvironmentBlob]++

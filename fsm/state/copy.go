@@ -87,6 +87,7 @@ func copyJobStatusInto(to, from *apiv1.JobStatus) {
 		Streak:                from.Streak,
 		AvoidedNodes:          from.AvoidedNodes,
 		Intervention:          from.Intervention,
+		TimeUsedS:             from.TimeUsedS,
 	}
 }
 
@@ -198,6 +199,11 @@ func CopyAttempt(from *apiv1.Attempt) *apiv1.Attempt {
 		Samples:              from.Samples,
 		BadOutput:            from.BadOutput,
 		GpuUsage:             from.GpuUsage,
+		Restart:              from.Restart,
+		ScriptBlob:           from.ScriptBlob,
+		LocalCheckpoint:      from.LocalCheckpoint,
+		LimitNoticeS:         from.LimitNoticeS,
+		UnusedCheckpointStep: from.UnusedCheckpointStep,
 	}
 }
 
@@ -327,5 +333,7 @@ func CopyCheckpoint(from *apiv1.Checkpoint) *apiv1.Checkpoint {
 		Shared:       from.Shared,
 		Excluded:     from.Excluded,
 		Skipped:      from.Skipped,
+		Abandoned:    from.Abandoned,
+		SkipMessage:  from.SkipMessage,
 	}
 }

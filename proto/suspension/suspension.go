@@ -5,6 +5,8 @@
 package suspension
 
 import (
+	"google.golang.org/protobuf/types/known/timestamppb"
+	"math"
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -29,4 +31,15 @@ func Total(s *apiv1.Suspension, until time.Time) time.Duration {
 // Ran returns for how long an attempt that was started has run until a time: what counts against its time limit, and as use.
 func Ran(a *apiv1.Attempt, until time.Time) time.Duration {
 	return until.Sub(a.GetStartTime().AsTime()) - Total(a.GetSuspension(), until)
+}
+
+// LimitNotice returns the notice of an attempt's time limit, which holds from its time on. It is nil if the attempt gets none, or is
+// suspended.
+func LimitNotice(a *apiv1.Attempt) *apiv1.Notice {
+	if a.GetLimitNoticeS() == 0 || a.TimeLimitS == 0 || a.TimeLimitS == math.MaxUint32 || Holds(a.Suspension) {
+		return nil
+	}
+	leadS := min(a.LimitNoticeS, a.TimeLimitS)
+	from := a.StartTime.AsTime().Add(Before(a.Suspension) + time.Duration(a.TimeLimitS-leadS)*time.Second)
+	return &apiv1.Notice{Cause: apiv1.NoticeCause_NOTICE_CAUSE_TIME_LIMIT, Sentence: "it reaches its time limit", Time: timestamppb.New(from), LeadS: leadS}
 }

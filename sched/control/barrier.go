@@ -194,6 +194,9 @@ func (g *launchBarrier) nextCommand(v *fsm.View, key workKey, w *waiting, at tim
 	}
 	if missing > 0 {
 		g.followProlog(v, key, w, at, timeout)
+		if !key.isStep && g.reported(nodes[0], w.attempt).GetFetchesLocalCheckpoint() { // The first node bounds that wait.
+			w.since = at
+		}
 		if cmd := g.replaceSilentNodes(v, key, w, nodes); cmd != nil {
 			return cmd, 0
 		}

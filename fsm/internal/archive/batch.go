@@ -82,7 +82,7 @@ func BatchRecord(v *state.View, id uint32) *logv1.ArchivedJob {
 func BlobsOf(record *logv1.ArchivedJob) []string {
 	hashes := append(outputs.OfStatus(record.Job), record.Job.Spec.ScriptBlob, record.Job.Spec.EnvironmentBlob)
 	for _, attempt := range record.Attempts {
-		hashes = append(hashes, attempt.OutputsBlob)
+		hashes = append(hashes, attempt.OutputsBlob, attempt.ScriptBlob)
 	}
 	for _, step := range record.Steps {
 		hashes = append(hashes, step.Spec.GetEnvironmentBlob())

@@ -85,8 +85,8 @@ func historyOf(past []*apiv1.Diagnosis) History {
 		for _, name := range d.BlamedNodes {
 			h.Blamed[name] = h.Blamed[name] || isInStreak
 		}
-		if isInStreak && d.Failure == hang && d.Remedy == apiv1.Diagnosis_REMEDY_REPLACE_SUSPECT {
-			h.ReplacedStallers += uint32(len(d.BlamedNodes))
+		if isInStreak && d.Remedy == apiv1.Diagnosis_REMEDY_REPLACE_SUSPECT {
+			h.Suspects = append(h.Suspects, d.BlamedNodes...)
 		}
 		isInStreak = isInStreak && d.Streak.GetStalled()+d.Streak.GetExcused() > 0
 		if d.Action == hold || d.Action == fail {

@@ -98,3 +98,8 @@ func FillAutoResume(spec *apiv1.JobSpec, partition *apiv1.Partition) {
 		spec.Recovery.Hang.LeastTimeoutS = cmp.Or(spec.Recovery.Hang.LeastTimeoutS, autoResumeHangS)
 	}
 }
+
+// HasTimeLimitRule reports whether a job has a rule of its own for its time limit, or is restarted then by the cluster's.
+func HasTimeLimitRule(spec *apiv1.JobSpec, settings *apiv1.Settings) bool {
+	return findRule(spec.GetRecovery().GetRules(), timeLimit) != nil || RuleFor(spec, settings, timeLimit).Action != fail
+}

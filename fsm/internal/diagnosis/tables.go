@@ -73,8 +73,8 @@ type History struct {
 	// Blamed has the nodes that were blamed since the last progress: over weeks, any node may fail again after its repair. FailedFirst
 	// has those that failed first in recent unexplained failures. Both are only looked up.
 	Blamed, FailedFirst map[string]bool
-	// ReplacedStallers is the part of the streak's replaced suspects that hangs have named.
-	ReplacedStallers uint32
+	// Suspects are the nodes that were replaced without proof since the last progress.
+	Suspects []string
 }
 
 // inquiry is a diagnosis in progress.
@@ -307,7 +307,7 @@ func (q *inquiry) hasRelapse() bool {
 }
 
 func (q *inquiry) hasSuspect() bool {
-	limit := maxReplacedSuspects + min(q.ReplacedStallers, q.streak().ReplacedSuspects)
+	limit := maxReplacedSuspects + q.streak().ReplacedStallers
 	if q.Failure == hang {
 		limit = maxReplacedStallers
 	}
@@ -320,10 +320,14 @@ func (q *inquiry) replaceSuspect() {
 	if q.Failure == hang {
 		how = "has stalled first"
 	}
-	if q.hasRelapse() {
+	switch count := uint32(len(q.BlamedNodes)); {
+	case q.hasRelapse():
 		how = "is a suspect again after its repair"
-	} else {
-		q.streak().ReplacedSuspects += uint32(len(q.BlamedNodes))
+	case q.Failure == hang:
+		q.streak().ReplacedStallers += count
+		fallthrough
+	default:
+		q.streak().ReplacedSuspects += count
 	}
 	q.ActionMessage = fmt.Sprintf("node %s %s, so another node takes its place", foldNames(q.BlamedNodes), how)
 }

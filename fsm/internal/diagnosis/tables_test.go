@@ -63,7 +63,7 @@ func failUntilHeld(next func(failure int) Case) string {
 	for len(past) < 100 {
 		c := next(len(past))
 		history := historyOf(past)
-		c.Blamed, c.FailedFirst, c.ReplacedStallers, c.Streak = history.Blamed, history.FailedFirst, history.ReplacedStallers, streak
+		c.Blamed, c.FailedFirst, c.Streak = history.Blamed, history.FailedFirst, streak
 		d := Diagnose(c)
 		if d.Action == hold {
 			return letters + "h"

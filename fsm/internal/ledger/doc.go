@@ -1,4 +1,4 @@
-// Package ledger owns each job's ledger of checkpoints: it enters, pins and prunes entries, and records which job wrote each.
+// Package ledger owns each job's ledger of checkpoints: it enters, pins, skips and prunes entries, rolls them back, and records which job wrote each.
 //
 // Invariants: a ledger has one entry for a path; the newest complete entry of an unfinished job cannot be pruned.
 //

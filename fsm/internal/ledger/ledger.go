@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"cmp"
+	"fmt"
 
 	"github.com/muster-hpc/muster/fsm/internal/access"
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
@@ -38,7 +39,10 @@ func CheckEntry(e *apiv1.Checkpoint) *apiv1.ErrorDetail {
 // Enter enters a checked checkpoint under the fence of its writer, and reports whether that changed the ledger.
 func Enter(tx txn.Tx, job uint32, writer *apiv1.Fence, e *apiv1.Checkpoint, committed bool) bool {
 	e.JobId, e.Fence, e.CommitTime, e.Revision = job, writer, tx.Now(), tx.Revision
-	e.Pinned, e.Torn, e.Pruned, e.Skipped = false, false, false, false
+	e.Pinned, e.Torn, e.Pruned, e.Skipped, e.Abandoned, e.SkipMessage = false, false, false, false, false, ""
+	if tx.State.Level() >= level.Restarts {
+		keepPassedOver(tx.View(), e, committed)
+	}
 	var next []*apiv1.Checkpoint
 	var entered *apiv1.Checkpoint
 	if tx.State.Level() >= level.CheckpointOrigins {
@@ -132,7 +136,11 @@ func ChangeEntry(tx txn.Tx, job *apiv1.Job, path string, change func(*apiv1.Chec
 		return txn.Refuse("CHECKPOINT_UNKNOWN", "checkpoint "+path, "job %d has no checkpoint %s in its ledger", job.Id, path)
 	}
 	if prunes && !state.Ended(job.Status.State) && ledger[at] == recovery.Newest(ledger) {
-		return txn.Refuse("CHECKPOINT_NEEDED", "checkpoint "+path, "%s is the newest complete checkpoint of job %d, which has not ended: it would begin again from there", path, job.Id)
+		refusal := txn.Refuse("CHECKPOINT_NEEDED", "checkpoint "+path, "%s is the newest complete checkpoint of job %d, which has not ended: it would begin again from there", path, job.Id)
+		if tx.State.Level() >= level.Restarts {
+			refusal.Sentence += fmt.Sprintf("; to resume from an earlier one, run: muster restart %d --from-step STEP", job.Id)
+		}
+		return refusal
 	}
 	PutChanged(tx, job, recovery.Change(ledger, at, func(c *apiv1.Checkpoint) {
 		change(c)

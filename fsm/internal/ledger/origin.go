@@ -151,7 +151,7 @@ func enterAttributed(tx txn.Tx, ledger []*apiv1.Checkpoint, e *apiv1.Checkpoint)
 	isCommitted := e.Origin == originCommitted && entered.Origin != originCommitted
 	isConfirmed := e.Origin == originOwn && entered.Origin == originUncertain
 	if isCommitted || isConfirmed {
-		e.Fence, e.Regressed, e.Pinned, e.Skipped = entered.Fence, entered.Regressed, entered.Pinned, entered.Skipped
+		e.Fence, e.Regressed, e.Pinned = entered.Fence, entered.Regressed, entered.Pinned
 		next, entered = slices.Clone(ledger), e
 		next[recovery.Find(next, e.Path)] = e
 	}

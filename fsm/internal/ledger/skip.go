@@ -14,18 +14,19 @@ import (
 func SkipTo(tx txn.Tx, job *apiv1.Job, target *apiv1.Checkpoint) {
 	candidates := checkpoint.Candidates(tx.State.Ledger(job.Id), job.Spec.Checkpoint)
 	better := candidates[:slices.Index(candidates, target)]
-	setSkipped(tx, job, true, func(c *apiv1.Checkpoint) bool { return slices.Contains(better, c) })
+	setSkipped(tx, job, "the job kept failing when it resumed from it", func(c *apiv1.Checkpoint) bool { return slices.Contains(better, c) })
 }
 
 // Unskip takes back the skipping of a step, because that has not helped.
 func Unskip(tx txn.Tx, job *apiv1.Job, step uint64) {
-	setSkipped(tx, job, false, func(c *apiv1.Checkpoint) bool { return c.Skipped && c.Step == step })
+	setSkipped(tx, job, "", func(c *apiv1.Checkpoint) bool { return c.Skipped && c.Step == step })
 }
 
 // SkipAfterBadOutput skips the checkpoints of an attempt that may hold what its output has shown, if it has shown a failure.
 func SkipAfterBadOutput(tx txn.Tx, a *apiv1.Attempt) {
 	if a.BadOutput != nil {
-		setSkipped(tx, tx.State.Job(a.JobId), true, func(c *apiv1.Checkpoint) bool { return MayBeSpoiled(a, checkpoint.Point(c)) })
+		why := "it may hold the failure that followed: " + a.BadOutput.Message
+		setSkipped(tx, tx.State.Job(a.JobId), why, func(c *apiv1.Checkpoint) bool { return MayBeSpoiled(a, checkpoint.Point(c)) })
 	}
 }
 
@@ -42,14 +43,15 @@ func MayBeSpoiled(a *apiv1.Attempt, saved *apiv1.ResumePoint) bool {
 	return saved.SaveTime == nil || !records.Later(bad.GoodTime, saved.SaveTime)
 }
 
-func setSkipped(tx txn.Tx, job *apiv1.Job, skipped bool, which func(*apiv1.Checkpoint) bool) {
+// setSkipped skips some entries for a reason, or takes that back if the reason is empty.
+func setSkipped(tx txn.Tx, job *apiv1.Job, why string, which func(*apiv1.Checkpoint) bool) {
 	ledger := tx.State.Ledger(job.Id)
 	if !slices.ContainsFunc(ledger, which) {
 		return
 	}
 	for i, c := range ledger {
 		if which(c) {
-			ledger = recovery.Change(ledger, i, func(c *apiv1.Checkpoint) { c.Skipped, c.Revision = skipped, tx.Revision })
+			ledger = recovery.Change(ledger, i, func(c *apiv1.Checkpoint) { c.Skipped, c.SkipMessage, c.Revision = why != "", why, tx.Revision })
 		}
 	}
 	PutChanged(tx, job, ledger)

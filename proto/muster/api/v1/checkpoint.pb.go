@@ -291,7 +291,12 @@ type Checkpoint struct {
 	Excluded bool `protobuf:"varint,22,opt,name=excluded,proto3" json:"excluded,omitempty"`
 	// The job kept failing after it resumed from this checkpoint, and went back to an older one. Retention keeps it. Set by the controllers
 	// (feature level 10).
-	Skipped       bool `protobuf:"varint,23,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	Skipped bool `protobuf:"varint,23,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// It is on a branch of the training that a rollback has left. It is not resumed from, and retention keeps it. Set by the controllers
+	// (feature level 10).
+	Abandoned bool `protobuf:"varint,24,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
+	// Why it is skipped or abandoned.
+	SkipMessage   string `protobuf:"bytes,25,opt,name=skip_message,json=skipMessage,proto3" json:"skip_message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -488,6 +493,20 @@ func (x *Checkpoint) GetSkipped() bool {
 	return false
 }
 
+func (x *Checkpoint) GetAbandoned() bool {
+	if x != nil {
+		return x.Abandoned
+	}
+	return false
+}
+
+func (x *Checkpoint) GetSkipMessage() string {
+	if x != nil {
+		return x.SkipMessage
+	}
+	return ""
+}
+
 // RetentionDecision says whether retention removes a checkpoint, and why.
 type RetentionDecision struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -628,7 +647,9 @@ type CheckpointOptions struct {
 	AcceptUnknown bool `protobuf:"varint,7,opt,name=accept_unknown,json=acceptUnknown,proto3" json:"accept_unknown,omitempty"`
 	// Gives the job a directory on each node that outlasts a restart in place, with this many MiB for local checkpoints and their
 	// copies. 0 means none (feature level 9).
-	LocalDirMb    uint64 `protobuf:"varint,8,opt,name=local_dir_mb,json=localDirMb,proto3" json:"local_dir_mb,omitempty"`
+	LocalDirMb uint64 `protobuf:"varint,8,opt,name=local_dir_mb,json=localDirMb,proto3" json:"local_dir_mb,omitempty"`
+	// Continue the run of this job of the same user: wait for its end, and resume from its checkpoints (feature level 10).
+	FromJobId     uint32 `protobuf:"varint,9,opt,name=from_job_id,json=fromJobId,proto3" json:"from_job_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -720,6 +741,13 @@ func (x *CheckpointOptions) GetLocalDirMb() uint64 {
 	return 0
 }
 
+func (x *CheckpointOptions) GetFromJobId() uint32 {
+	if x != nil {
+		return x.FromJobId
+	}
+	return 0
+}
+
 // ResumePoint is the checkpoint from which an attempt starts.
 type ResumePoint struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -732,7 +760,9 @@ type ResumePoint struct {
 	// Attempt that wrote it.
 	Attempt uint32 `protobuf:"varint,4,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// When it was saved: the newest modification time of its files, but no later than its commit_time.
-	SaveTime      *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=save_time,json=saveTime,proto3" json:"save_time,omitempty"`
+	SaveTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=save_time,json=saveTime,proto3" json:"save_time,omitempty"`
+	// For a local checkpoint: how often its attempt had gone back to a lower step before (feature level 10).
+	Branch        uint32 `protobuf:"varint,6,opt,name=branch,proto3" json:"branch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -803,6 +833,13 @@ func (x *ResumePoint) GetSaveTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *ResumePoint) GetBranch() uint32 {
+	if x != nil {
+		return x.Branch
+	}
+	return 0
+}
+
 // ListCheckpointsRequest asks for a job's ledger.
 type ListCheckpointsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -867,9 +904,13 @@ type ListCheckpointsResponse struct {
 	// Checkpoint that the next attempt would resume from, before its files are verified; unset if none.
 	Resume *Checkpoint `protobuf:"bytes,2,opt,name=resume,proto3" json:"resume,omitempty"`
 	// Revision and age of the answer.
-	Info          *ReadInfo `protobuf:"bytes,3,opt,name=info,proto3" json:"info,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Info *ReadInfo `protobuf:"bytes,3,opt,name=info,proto3" json:"info,omitempty"`
+	// The newest local checkpoint that the job's nodes are known to hold; unset if none (feature level 10).
+	Local *ResumePoint `protobuf:"bytes,4,opt,name=local,proto3" json:"local,omitempty"`
+	// Why a restart in place would not resume from it; empty if it would, instead of from resume.
+	LocalSkipMessage string `protobuf:"bytes,5,opt,name=local_skip_message,json=localSkipMessage,proto3" json:"local_skip_message,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ListCheckpointsResponse) Reset() {
@@ -922,6 +963,20 @@ func (x *ListCheckpointsResponse) GetInfo() *ReadInfo {
 		return x.Info
 	}
 	return nil
+}
+
+func (x *ListCheckpointsResponse) GetLocal() *ResumePoint {
+	if x != nil {
+		return x.Local
+	}
+	return nil
+}
+
+func (x *ListCheckpointsResponse) GetLocalSkipMessage() string {
+	if x != nil {
+		return x.LocalSkipMessage
+	}
+	return ""
 }
 
 // CommitCheckpointRequest records a checkpoint that the training code declares complete.
@@ -1247,7 +1302,7 @@ var File_muster_api_v1_checkpoint_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\n" +
-	"\x1emuster/api/v1/checkpoint.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xb5\x06\n" +
+	"\x1emuster/api/v1/checkpoint.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xf6\x06\n" +
 	"\n" +
 	"Checkpoint\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
@@ -1276,7 +1331,9 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"otherJobId\x12\x16\n" +
 	"\x06shared\x18\x15 \x01(\bR\x06shared\x12\x1a\n" +
 	"\bexcluded\x18\x16 \x01(\bR\bexcluded\x12\x18\n" +
-	"\askipped\x18\x17 \x01(\bR\askipped\"\x80\x01\n" +
+	"\askipped\x18\x17 \x01(\bR\askipped\x12\x1c\n" +
+	"\tabandoned\x18\x18 \x01(\bR\tabandoned\x12!\n" +
+	"\fskip_message\x18\x19 \x01(\tR\vskipMessage\"\x80\x01\n" +
 	"\x11RetentionDecision\x129\n" +
 	"\n" +
 	"checkpoint\x18\x01 \x01(\v2\x19.muster.api.v1.CheckpointR\n" +
@@ -1285,7 +1342,7 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\amessage\x18\x03 \x01(\tR\amessage\"\x8e\x01\n" +
 	"\x0fRetentionReport\x12;\n" +
 	"\vcheckpoints\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\vcheckpoints\x12>\n" +
-	"\tdecisions\x18\x02 \x03(\v2 .muster.api.v1.RetentionDecisionR\tdecisions\"\xb7\x02\n" +
+	"\tdecisions\x18\x02 \x03(\v2 .muster.api.v1.RetentionDecisionR\tdecisions\"\xd7\x02\n" +
 	"\x11CheckpointOptions\x12 \n" +
 	"\vdirectories\x18\x01 \x03(\tR\vdirectories\x127\n" +
 	"\x06format\x18\x02 \x01(\x0e2\x1f.muster.api.v1.CheckpointFormatR\x06format\x12&\n" +
@@ -1296,20 +1353,24 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\x04keep\x18\x06 \x01(\rR\x04keep\x12%\n" +
 	"\x0eaccept_unknown\x18\a \x01(\bR\racceptUnknown\x12 \n" +
 	"\flocal_dir_mb\x18\b \x01(\x04R\n" +
-	"localDirMb\"\xad\x01\n" +
+	"localDirMb\x12\x1e\n" +
+	"\vfrom_job_id\x18\t \x01(\rR\tfromJobId\"\xc5\x01\n" +
 	"\vResumePoint\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\x04R\x04step\x12#\n" +
 	"\rmanifest_hash\x18\x03 \x01(\tR\fmanifestHash\x12\x18\n" +
 	"\aattempt\x18\x04 \x01(\rR\aattempt\x127\n" +
-	"\tsave_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\bsaveTime\"_\n" +
+	"\tsave_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\bsaveTime\x12\x16\n" +
+	"\x06branch\x18\x06 \x01(\rR\x06branch\"_\n" +
 	"\x16ListCheckpointsRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12.\n" +
-	"\x04read\x18\x02 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\"\xb6\x01\n" +
+	"\x04read\x18\x02 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\"\x96\x02\n" +
 	"\x17ListCheckpointsResponse\x12;\n" +
 	"\vcheckpoints\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\vcheckpoints\x121\n" +
 	"\x06resume\x18\x02 \x01(\v2\x19.muster.api.v1.CheckpointR\x06resume\x12+\n" +
-	"\x04info\x18\x03 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\"\x89\x01\n" +
+	"\x04info\x18\x03 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\x120\n" +
+	"\x05local\x18\x04 \x01(\v2\x1a.muster.api.v1.ResumePointR\x05local\x12,\n" +
+	"\x12local_skip_message\x18\x05 \x01(\tR\x10localSkipMessage\"\x89\x01\n" +
 	"\x17CommitCheckpointRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x129\n" +
@@ -1420,22 +1481,23 @@ var file_muster_api_v1_checkpoint_proto_depIdxs = []int32{
 	3,  // 13: muster.api.v1.ListCheckpointsResponse.checkpoints:type_name -> muster.api.v1.Checkpoint
 	3,  // 14: muster.api.v1.ListCheckpointsResponse.resume:type_name -> muster.api.v1.Checkpoint
 	18, // 15: muster.api.v1.ListCheckpointsResponse.info:type_name -> muster.api.v1.ReadInfo
-	3,  // 16: muster.api.v1.CommitCheckpointRequest.checkpoint:type_name -> muster.api.v1.Checkpoint
-	3,  // 17: muster.api.v1.CommitCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
-	16, // 18: muster.api.v1.CommitCheckpointResponse.revision:type_name -> muster.api.v1.Revision
-	3,  // 19: muster.api.v1.UpdateCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
-	16, // 20: muster.api.v1.UpdateCheckpointResponse.revision:type_name -> muster.api.v1.Revision
-	8,  // 21: muster.api.v1.CheckpointService.ListCheckpoints:input_type -> muster.api.v1.ListCheckpointsRequest
-	10, // 22: muster.api.v1.CheckpointService.CommitCheckpoint:input_type -> muster.api.v1.CommitCheckpointRequest
-	12, // 23: muster.api.v1.CheckpointService.UpdateCheckpoint:input_type -> muster.api.v1.UpdateCheckpointRequest
-	9,  // 24: muster.api.v1.CheckpointService.ListCheckpoints:output_type -> muster.api.v1.ListCheckpointsResponse
-	11, // 25: muster.api.v1.CheckpointService.CommitCheckpoint:output_type -> muster.api.v1.CommitCheckpointResponse
-	13, // 26: muster.api.v1.CheckpointService.UpdateCheckpoint:output_type -> muster.api.v1.UpdateCheckpointResponse
-	24, // [24:27] is the sub-list for method output_type
-	21, // [21:24] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	7,  // 16: muster.api.v1.ListCheckpointsResponse.local:type_name -> muster.api.v1.ResumePoint
+	3,  // 17: muster.api.v1.CommitCheckpointRequest.checkpoint:type_name -> muster.api.v1.Checkpoint
+	3,  // 18: muster.api.v1.CommitCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
+	16, // 19: muster.api.v1.CommitCheckpointResponse.revision:type_name -> muster.api.v1.Revision
+	3,  // 20: muster.api.v1.UpdateCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
+	16, // 21: muster.api.v1.UpdateCheckpointResponse.revision:type_name -> muster.api.v1.Revision
+	8,  // 22: muster.api.v1.CheckpointService.ListCheckpoints:input_type -> muster.api.v1.ListCheckpointsRequest
+	10, // 23: muster.api.v1.CheckpointService.CommitCheckpoint:input_type -> muster.api.v1.CommitCheckpointRequest
+	12, // 24: muster.api.v1.CheckpointService.UpdateCheckpoint:input_type -> muster.api.v1.UpdateCheckpointRequest
+	9,  // 25: muster.api.v1.CheckpointService.ListCheckpoints:output_type -> muster.api.v1.ListCheckpointsResponse
+	11, // 26: muster.api.v1.CheckpointService.CommitCheckpoint:output_type -> muster.api.v1.CommitCheckpointResponse
+	13, // 27: muster.api.v1.CheckpointService.UpdateCheckpoint:output_type -> muster.api.v1.UpdateCheckpointResponse
+	25, // [25:28] is the sub-list for method output_type
+	22, // [22:25] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_checkpoint_proto_init) }

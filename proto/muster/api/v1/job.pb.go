@@ -525,6 +525,10 @@ const (
 	NoticeCause_NOTICE_CAUSE_RESIZE NoticeCause = 4
 	// The job restarts on a replacement for a node that was reported (feature level 9).
 	NoticeCause_NOTICE_CAUSE_REPLACEMENT NoticeCause = 5
+	// A user has asked for a restart in place (feature level 10).
+	NoticeCause_NOTICE_CAUSE_RESTART NoticeCause = 6
+	// The time limit is near. Such a notice is never stored: it follows from Attempt.limit_notice_s.
+	NoticeCause_NOTICE_CAUSE_TIME_LIMIT NoticeCause = 7
 )
 
 // Enum value maps for NoticeCause.
@@ -536,6 +540,8 @@ var (
 		3: "NOTICE_CAUSE_MAINTENANCE",
 		4: "NOTICE_CAUSE_RESIZE",
 		5: "NOTICE_CAUSE_REPLACEMENT",
+		6: "NOTICE_CAUSE_RESTART",
+		7: "NOTICE_CAUSE_TIME_LIMIT",
 	}
 	NoticeCause_value = map[string]int32{
 		"NOTICE_CAUSE_UNSPECIFIED": 0,
@@ -544,6 +550,8 @@ var (
 		"NOTICE_CAUSE_MAINTENANCE": 3,
 		"NOTICE_CAUSE_RESIZE":      4,
 		"NOTICE_CAUSE_REPLACEMENT": 5,
+		"NOTICE_CAUSE_RESTART":     6,
+		"NOTICE_CAUSE_TIME_LIMIT":  7,
 	}
 )
 
@@ -1456,7 +1464,7 @@ func (x Diagnosis_Remedy) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Diagnosis_Remedy.Descriptor instead.
 func (Diagnosis_Remedy) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{81, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{84, 0}
 }
 
 // Kind says what was found.
@@ -1535,7 +1543,7 @@ func (x Evidence_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Evidence_Kind.Descriptor instead.
 func (Evidence_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{82, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{85, 0}
 }
 
 // Kind says what the job waits for.
@@ -1598,7 +1606,7 @@ func (x Intervention_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Intervention_Kind.Descriptor instead.
 func (Intervention_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{86, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{89, 0}
 }
 
 // RecoveryRule sets the action for one class of failures.
@@ -4232,7 +4240,9 @@ type JobStatus struct {
 	// Nodes that the job has left because they kept failing first, oldest first; at most 256 (feature level 10).
 	AvoidedNodes []*AvoidedNode `protobuf:"bytes,63,rep,name=avoided_nodes,json=avoidedNodes,proto3" json:"avoided_nodes,omitempty"`
 	// What a person must do before the job can go on; unset if nothing (feature level 10).
-	Intervention  *Intervention `protobuf:"bytes,64,opt,name=intervention,proto3" json:"intervention,omitempty"`
+	Intervention *Intervention `protobuf:"bytes,64,opt,name=intervention,proto3" json:"intervention,omitempty"`
+	// Seconds that restarts on request and resizes have taken off time_limit_s. Any other restart gives them back (feature level 10).
+	TimeUsedS     uint32 `protobuf:"varint,65,opt,name=time_used_s,json=timeUsedS,proto3" json:"time_used_s,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4658,6 +4668,13 @@ func (x *JobStatus) GetIntervention() *Intervention {
 		return x.Intervention
 	}
 	return nil
+}
+
+func (x *JobStatus) GetTimeUsedS() uint32 {
+	if x != nil {
+		return x.TimeUsedS
+	}
+	return 0
 }
 
 // Obstacle refines the reason of a pending job.
@@ -5413,9 +5430,20 @@ type Attempt struct {
 	// Set if its output showed a failure (feature level 10).
 	BadOutput *BadOutput `protobuf:"bytes,43,opt,name=bad_output,json=badOutput,proto3" json:"bad_output,omitempty"`
 	// How its GPUs were used, on the nodes that have confirmed cleanup; unset if none was measured (feature level 10).
-	GpuUsage      *GpuUsage `protobuf:"bytes,44,opt,name=gpu_usage,json=gpuUsage,proto3" json:"gpu_usage,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	GpuUsage *GpuUsage `protobuf:"bytes,44,opt,name=gpu_usage,json=gpuUsage,proto3" json:"gpu_usage,omitempty"`
+	// The restart that was requested during or after it; unset if none was (feature level 10).
+	Restart *RequestedRestart `protobuf:"bytes,45,opt,name=restart,proto3" json:"restart,omitempty"`
+	// SHA-256 of the script that it ran, for ClusterService.GetBlob; empty if that is JobSpec.script_blob (feature level 10).
+	ScriptBlob string `protobuf:"bytes,46,opt,name=script_blob,json=scriptBlob,proto3" json:"script_blob,omitempty"`
+	// Its newest replicated local checkpoint, reported at most every 10 s; unset if none (feature level 10).
+	LocalCheckpoint *ResumePoint `protobuf:"bytes,47,opt,name=local_checkpoint,json=localCheckpoint,proto3" json:"local_checkpoint,omitempty"`
+	// Seconds before its time limit at which it gets a notice. An exit from then on counts as TIME_LIMIT. 0 unless the job has a rule for
+	// that class (feature level 10).
+	LimitNoticeS uint32 `protobuf:"varint,48,opt,name=limit_notice_s,json=limitNoticeS,proto3" json:"limit_notice_s,omitempty"`
+	// Step of a complete checkpoint that was in the job's directories when the attempt started from nothing (feature level 10).
+	UnusedCheckpointStep *uint64 `protobuf:"varint,49,opt,name=unused_checkpoint_step,json=unusedCheckpointStep,proto3,oneof" json:"unused_checkpoint_step,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *Attempt) Reset() {
@@ -5762,6 +5790,41 @@ func (x *Attempt) GetGpuUsage() *GpuUsage {
 		return x.GpuUsage
 	}
 	return nil
+}
+
+func (x *Attempt) GetRestart() *RequestedRestart {
+	if x != nil {
+		return x.Restart
+	}
+	return nil
+}
+
+func (x *Attempt) GetScriptBlob() string {
+	if x != nil {
+		return x.ScriptBlob
+	}
+	return ""
+}
+
+func (x *Attempt) GetLocalCheckpoint() *ResumePoint {
+	if x != nil {
+		return x.LocalCheckpoint
+	}
+	return nil
+}
+
+func (x *Attempt) GetLimitNoticeS() uint32 {
+	if x != nil {
+		return x.LimitNoticeS
+	}
+	return 0
+}
+
+func (x *Attempt) GetUnusedCheckpointStep() uint64 {
+	if x != nil && x.UnusedCheckpointStep != nil {
+		return *x.UnusedCheckpointStep
+	}
+	return 0
 }
 
 // Observations is what the leader has found by comparing the nodes of a running attempt.
@@ -7385,10 +7448,11 @@ type UpdateJobRequest struct {
 	//	*UpdateJobRequest_StepTimeLimit
 	//	*UpdateJobRequest_Resize
 	//	*UpdateJobRequest_Replace
+	//	*UpdateJobRequest_Restart
 	Change isUpdateJobRequest_Change `protobuf_oneof:"change"`
 	// With requeue: hold the job afterwards.
 	RequeueHold bool `protobuf:"varint,11,opt,name=requeue_hold,json=requeueHold,proto3" json:"requeue_hold,omitempty"`
-	// With requeue or replace, when called from inside the job: the caller's attempt, so that a process of an old attempt is refused. Otherwise 0.
+	// With requeue, replace or restart, when called from inside the job: the caller's attempt, so that a process of an old attempt is refused. Otherwise 0.
 	Attempt uint32 `protobuf:"varint,12,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// Array elements to change, in addition to job_ids.
 	Elements []*ArrayElements `protobuf:"bytes,22,rep,name=elements,proto3" json:"elements,omitempty"`
@@ -7648,6 +7712,15 @@ func (x *UpdateJobRequest) GetReplace() *NodeReport {
 	return nil
 }
 
+func (x *UpdateJobRequest) GetRestart() *RestartRequest {
+	if x != nil {
+		if x, ok := x.Change.(*UpdateJobRequest_Restart); ok {
+			return x.Restart
+		}
+	}
+	return nil
+}
+
 func (x *UpdateJobRequest) GetRequeueHold() bool {
 	if x != nil {
 		return x.RequeueHold
@@ -7790,6 +7863,11 @@ type UpdateJobRequest_Replace struct {
 	Replace *NodeReport `protobuf:"bytes,25,opt,name=replace,proto3,oneof"`
 }
 
+type UpdateJobRequest_Restart struct {
+	// Restart a batch job on the nodes that it has, or a held one where it can (feature level 10).
+	Restart *RestartRequest `protobuf:"bytes,27,opt,name=restart,proto3,oneof"`
+}
+
 func (*UpdateJobRequest_Hold) isUpdateJobRequest_Change() {}
 
 func (*UpdateJobRequest_Requeue) isUpdateJobRequest_Change() {}
@@ -7833,6 +7911,8 @@ func (*UpdateJobRequest_StepTimeLimit) isUpdateJobRequest_Change() {}
 func (*UpdateJobRequest_Resize) isUpdateJobRequest_Change() {}
 
 func (*UpdateJobRequest_Replace) isUpdateJobRequest_Change() {}
+
+func (*UpdateJobRequest_Restart) isUpdateJobRequest_Change() {}
 
 // JobEdit sets fields of a job's specification.
 type JobEdit struct {
@@ -8022,6 +8102,293 @@ func (x *NodeReport) GetImmediately() bool {
 	return false
 }
 
+// RestartRequest ends a job's attempt after a notice, and starts the next one in place. The job keeps its id and its remaining time. The
+// changes take effect when the attempt has ended on all nodes, and add to those of earlier requests. Only the job's owner may set the
+// fields from script to automatic_recovery; what is unset stays as it is.
+type RestartRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The new script, starting with "#!"; base64 in JSON. Its #SBATCH lines are not read.
+	Script []byte `protobuf:"bytes,1,opt,name=script,proto3" json:"script,omitempty"`
+	// SHA-256 of an uploaded script, instead of script.
+	ScriptBlob string `protobuf:"bytes,2,opt,name=script_blob,json=scriptBlob,proto3" json:"script_blob,omitempty"`
+	// The new arguments of the script.
+	Arguments *ScriptArguments `protobuf:"bytes,3,opt,name=arguments,proto3" json:"arguments,omitempty"`
+	// Changes of the environment, in order: "NAME=value" sets a variable, and "NAME" removes it.
+	EnvironmentChanges []string `protobuf:"bytes,4,rep,name=environment_changes,json=environmentChanges,proto3" json:"environment_changes,omitempty"`
+	// SHA-256 of an uploaded environment, which replaces the job's before those changes.
+	EnvironmentBlob string `protobuf:"bytes,5,opt,name=environment_blob,json=environmentBlob,proto3" json:"environment_blob,omitempty"`
+	// Replaces JobSpec.recovery. It must have the same group_size, and be elastic if the job is.
+	Recovery *RecoveryPolicy `protobuf:"bytes,6,opt,name=recovery,proto3" json:"recovery,omitempty"`
+	// Replaces JobSpec.checkpoint.
+	Checkpoint *CheckpointOptions `protobuf:"bytes,7,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	// Sets JobSpec.automatic_recovery.
+	AutomaticRecovery bool `protobuf:"varint,8,opt,name=automatic_recovery,json=automaticRecovery,proto3" json:"automatic_recovery,omitempty"`
+	// Roll back: resume from the checkpoint of this step on shared storage. Later checkpoints are marked as abandoned, and none is deleted.
+	FromStep *uint64 `protobuf:"varint,9,opt,name=from_step,json=fromStep,proto3,oneof" json:"from_step,omitempty"`
+	// Seconds that the job gets to save. Unset means Settings.preempt_grace_s, or 0 with from_step.
+	GraceS *uint32 `protobuf:"varint,10,opt,name=grace_s,json=graceS,proto3,oneof" json:"grace_s,omitempty"`
+	// Why, for the job's history: one line of at most 500 bytes.
+	Reason string `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`
+	// A name of the caller's choice, at most 256 bytes. A request with a key that the job has had changes nothing.
+	IdempotencyKey string `protobuf:"bytes,12,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *RestartRequest) Reset() {
+	*x = RestartRequest{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestartRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestartRequest) ProtoMessage() {}
+
+func (x *RestartRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestartRequest.ProtoReflect.Descriptor instead.
+func (*RestartRequest) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *RestartRequest) GetScript() []byte {
+	if x != nil {
+		return x.Script
+	}
+	return nil
+}
+
+func (x *RestartRequest) GetScriptBlob() string {
+	if x != nil {
+		return x.ScriptBlob
+	}
+	return ""
+}
+
+func (x *RestartRequest) GetArguments() *ScriptArguments {
+	if x != nil {
+		return x.Arguments
+	}
+	return nil
+}
+
+func (x *RestartRequest) GetEnvironmentChanges() []string {
+	if x != nil {
+		return x.EnvironmentChanges
+	}
+	return nil
+}
+
+func (x *RestartRequest) GetEnvironmentBlob() string {
+	if x != nil {
+		return x.EnvironmentBlob
+	}
+	return ""
+}
+
+func (x *RestartRequest) GetRecovery() *RecoveryPolicy {
+	if x != nil {
+		return x.Recovery
+	}
+	return nil
+}
+
+func (x *RestartRequest) GetCheckpoint() *CheckpointOptions {
+	if x != nil {
+		return x.Checkpoint
+	}
+	return nil
+}
+
+func (x *RestartRequest) GetAutomaticRecovery() bool {
+	if x != nil {
+		return x.AutomaticRecovery
+	}
+	return false
+}
+
+func (x *RestartRequest) GetFromStep() uint64 {
+	if x != nil && x.FromStep != nil {
+		return *x.FromStep
+	}
+	return 0
+}
+
+func (x *RestartRequest) GetGraceS() uint32 {
+	if x != nil && x.GraceS != nil {
+		return *x.GraceS
+	}
+	return 0
+}
+
+func (x *RestartRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *RestartRequest) GetIdempotencyKey() string {
+	if x != nil {
+		return x.IdempotencyKey
+	}
+	return ""
+}
+
+// ScriptArguments are the arguments of a batch script.
+type ScriptArguments struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The arguments; may be empty.
+	Args          []string `protobuf:"bytes,1,rep,name=args,proto3" json:"args,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScriptArguments) Reset() {
+	*x = ScriptArguments{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScriptArguments) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScriptArguments) ProtoMessage() {}
+
+func (x *ScriptArguments) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScriptArguments.ProtoReflect.Descriptor instead.
+func (*ScriptArguments) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *ScriptArguments) GetArgs() []string {
+	if x != nil {
+		return x.Args
+	}
+	return nil
+}
+
+// RequestedRestart records the requests for one restart.
+type RequestedRestart struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Their changes of the specification; unset once those have taken effect. Only the job's owner and operators see them.
+	Pending *RestartRequest `protobuf:"bytes,1,opt,name=pending,proto3" json:"pending,omitempty"`
+	// The step to roll back to; unset if the job resumes as usual.
+	FromStep *uint64 `protobuf:"varint,2,opt,name=from_step,json=fromStep,proto3,oneof" json:"from_step,omitempty"`
+	// Who asked for what.
+	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// When the changes took effect.
+	ApplyTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=apply_time,json=applyTime,proto3" json:"apply_time,omitempty"`
+	// Idempotency keys of the last 16 requests.
+	IdempotencyKeys []string `protobuf:"bytes,5,rep,name=idempotency_keys,json=idempotencyKeys,proto3" json:"idempotency_keys,omitempty"`
+	// Seconds that the job gets to save.
+	GraceS        uint32 `protobuf:"varint,6,opt,name=grace_s,json=graceS,proto3" json:"grace_s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequestedRestart) Reset() {
+	*x = RequestedRestart{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequestedRestart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequestedRestart) ProtoMessage() {}
+
+func (x *RequestedRestart) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequestedRestart.ProtoReflect.Descriptor instead.
+func (*RequestedRestart) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *RequestedRestart) GetPending() *RestartRequest {
+	if x != nil {
+		return x.Pending
+	}
+	return nil
+}
+
+func (x *RequestedRestart) GetFromStep() uint64 {
+	if x != nil && x.FromStep != nil {
+		return *x.FromStep
+	}
+	return 0
+}
+
+func (x *RequestedRestart) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *RequestedRestart) GetApplyTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ApplyTime
+	}
+	return nil
+}
+
+func (x *RequestedRestart) GetIdempotencyKeys() []string {
+	if x != nil {
+		return x.IdempotencyKeys
+	}
+	return nil
+}
+
+func (x *RequestedRestart) GetGraceS() uint32 {
+	if x != nil {
+		return x.GraceS
+	}
+	return 0
+}
+
 // StepTimeLimit changes the time limit of steps. The job's own limit still applies.
 type StepTimeLimit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -8035,7 +8402,7 @@ type StepTimeLimit struct {
 
 func (x *StepTimeLimit) Reset() {
 	*x = StepTimeLimit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8048,7 +8415,7 @@ func (*StepTimeLimit) ProtoMessage() {}
 
 func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8061,7 +8428,7 @@ func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepTimeLimit.ProtoReflect.Descriptor instead.
 func (*StepTimeLimit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *StepTimeLimit) GetStepId() uint32 {
@@ -8091,7 +8458,7 @@ type DependencyChange struct {
 
 func (x *DependencyChange) Reset() {
 	*x = DependencyChange{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8104,7 +8471,7 @@ func (*DependencyChange) ProtoMessage() {}
 
 func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8117,7 +8484,7 @@ func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DependencyChange.ProtoReflect.Descriptor instead.
 func (*DependencyChange) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *DependencyChange) GetDependencies() []*Dependency {
@@ -8147,7 +8514,7 @@ type UpdateJobResponse struct {
 
 func (x *UpdateJobResponse) Reset() {
 	*x = UpdateJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8160,7 +8527,7 @@ func (*UpdateJobResponse) ProtoMessage() {}
 
 func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8173,7 +8540,7 @@ func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobResponse.ProtoReflect.Descriptor instead.
 func (*UpdateJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *UpdateJobResponse) GetRefusals() []*ErrorDetail {
@@ -8205,7 +8572,7 @@ type GetJobRequest struct {
 
 func (x *GetJobRequest) Reset() {
 	*x = GetJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8218,7 +8585,7 @@ func (*GetJobRequest) ProtoMessage() {}
 
 func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8231,7 +8598,7 @@ func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRequest.ProtoReflect.Descriptor instead.
 func (*GetJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GetJobRequest) GetJobId() uint32 {
@@ -8274,7 +8641,7 @@ type GetJobResponse struct {
 
 func (x *GetJobResponse) Reset() {
 	*x = GetJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8287,7 +8654,7 @@ func (*GetJobResponse) ProtoMessage() {}
 
 func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8300,7 +8667,7 @@ func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobResponse.ProtoReflect.Descriptor instead.
 func (*GetJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetJobResponse) GetJob() *Job {
@@ -8370,7 +8737,7 @@ type NodeShare struct {
 
 func (x *NodeShare) Reset() {
 	*x = NodeShare{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8383,7 +8750,7 @@ func (*NodeShare) ProtoMessage() {}
 
 func (x *NodeShare) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8396,7 +8763,7 @@ func (x *NodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeShare.ProtoReflect.Descriptor instead.
 func (*NodeShare) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *NodeShare) GetNode() string {
@@ -8497,7 +8864,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8510,7 +8877,7 @@ func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8523,7 +8890,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ListJobsRequest) GetFilter() *JobFilter {
@@ -8585,7 +8952,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8598,7 +8965,7 @@ func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8611,7 +8978,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ListJobsResponse) GetJobs() []*Job {
@@ -8656,7 +9023,7 @@ type WatchJobsRequest struct {
 
 func (x *WatchJobsRequest) Reset() {
 	*x = WatchJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8669,7 +9036,7 @@ func (*WatchJobsRequest) ProtoMessage() {}
 
 func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8682,7 +9049,7 @@ func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsRequest.ProtoReflect.Descriptor instead.
 func (*WatchJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *WatchJobsRequest) GetFilter() *JobFilter {
@@ -8719,7 +9086,7 @@ type WatchJobsResponse struct {
 
 func (x *WatchJobsResponse) Reset() {
 	*x = WatchJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8732,7 +9099,7 @@ func (*WatchJobsResponse) ProtoMessage() {}
 
 func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8745,7 +9112,7 @@ func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsResponse.ProtoReflect.Descriptor instead.
 func (*WatchJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *WatchJobsResponse) GetJobs() []*Job {
@@ -8830,7 +9197,7 @@ type StepSpec struct {
 
 func (x *StepSpec) Reset() {
 	*x = StepSpec{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8843,7 +9210,7 @@ func (*StepSpec) ProtoMessage() {}
 
 func (x *StepSpec) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8856,7 +9223,7 @@ func (x *StepSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepSpec.ProtoReflect.Descriptor instead.
 func (*StepSpec) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *StepSpec) GetName() string {
@@ -8998,7 +9365,7 @@ type StepGroup struct {
 
 func (x *StepGroup) Reset() {
 	*x = StepGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9011,7 +9378,7 @@ func (*StepGroup) ProtoMessage() {}
 
 func (x *StepGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9024,7 +9391,7 @@ func (x *StepGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepGroup.ProtoReflect.Descriptor instead.
 func (*StepGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *StepGroup) GetIndex() uint32 {
@@ -9064,7 +9431,7 @@ type StepUsage struct {
 
 func (x *StepUsage) Reset() {
 	*x = StepUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9077,7 +9444,7 @@ func (*StepUsage) ProtoMessage() {}
 
 func (x *StepUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9090,7 +9457,7 @@ func (x *StepUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepUsage.ProtoReflect.Descriptor instead.
 func (*StepUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *StepUsage) GetTasks() uint32 {
@@ -9215,7 +9582,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[68]
+	mi := &file_muster_api_v1_job_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9228,7 +9595,7 @@ func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[68]
+	mi := &file_muster_api_v1_job_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9241,7 +9608,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{68}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Step) GetJobId() uint32 {
@@ -9482,7 +9849,7 @@ type CreateStepRequest struct {
 
 func (x *CreateStepRequest) Reset() {
 	*x = CreateStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[69]
+	mi := &file_muster_api_v1_job_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9495,7 +9862,7 @@ func (*CreateStepRequest) ProtoMessage() {}
 
 func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[69]
+	mi := &file_muster_api_v1_job_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9508,7 +9875,7 @@ func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepRequest.ProtoReflect.Descriptor instead.
 func (*CreateStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{69}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *CreateStepRequest) GetRequestId() string {
@@ -9568,7 +9935,7 @@ type CreateStepResponse struct {
 
 func (x *CreateStepResponse) Reset() {
 	*x = CreateStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[70]
+	mi := &file_muster_api_v1_job_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9581,7 +9948,7 @@ func (*CreateStepResponse) ProtoMessage() {}
 
 func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[70]
+	mi := &file_muster_api_v1_job_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9594,7 +9961,7 @@ func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepResponse.ProtoReflect.Descriptor instead.
 func (*CreateStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{70}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *CreateStepResponse) GetStep() *Step {
@@ -9643,7 +10010,7 @@ type GetStepRequest struct {
 
 func (x *GetStepRequest) Reset() {
 	*x = GetStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[71]
+	mi := &file_muster_api_v1_job_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9656,7 +10023,7 @@ func (*GetStepRequest) ProtoMessage() {}
 
 func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[71]
+	mi := &file_muster_api_v1_job_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9669,7 +10036,7 @@ func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepRequest.ProtoReflect.Descriptor instead.
 func (*GetStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{71}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *GetStepRequest) GetJobId() uint32 {
@@ -9738,7 +10105,7 @@ type GetStepResponse struct {
 
 func (x *GetStepResponse) Reset() {
 	*x = GetStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[72]
+	mi := &file_muster_api_v1_job_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9751,7 +10118,7 @@ func (*GetStepResponse) ProtoMessage() {}
 
 func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[72]
+	mi := &file_muster_api_v1_job_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9764,7 +10131,7 @@ func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepResponse.ProtoReflect.Descriptor instead.
 func (*GetStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{72}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *GetStepResponse) GetStep() *Step {
@@ -9813,7 +10180,7 @@ type PublishOutputsRequest struct {
 
 func (x *PublishOutputsRequest) Reset() {
 	*x = PublishOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[73]
+	mi := &file_muster_api_v1_job_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9826,7 +10193,7 @@ func (*PublishOutputsRequest) ProtoMessage() {}
 
 func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[73]
+	mi := &file_muster_api_v1_job_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9839,7 +10206,7 @@ func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsRequest.ProtoReflect.Descriptor instead.
 func (*PublishOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{73}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *PublishOutputsRequest) GetRequestId() string {
@@ -9881,7 +10248,7 @@ type PublishOutputsResponse struct {
 
 func (x *PublishOutputsResponse) Reset() {
 	*x = PublishOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[74]
+	mi := &file_muster_api_v1_job_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9894,7 +10261,7 @@ func (*PublishOutputsResponse) ProtoMessage() {}
 
 func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[74]
+	mi := &file_muster_api_v1_job_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9907,7 +10274,7 @@ func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsResponse.ProtoReflect.Descriptor instead.
 func (*PublishOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{74}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *PublishOutputsResponse) GetRevision() *Revision {
@@ -9934,7 +10301,7 @@ type GetOutputsRequest struct {
 
 func (x *GetOutputsRequest) Reset() {
 	*x = GetOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[75]
+	mi := &file_muster_api_v1_job_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9947,7 +10314,7 @@ func (*GetOutputsRequest) ProtoMessage() {}
 
 func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[75]
+	mi := &file_muster_api_v1_job_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9960,7 +10327,7 @@ func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsRequest.ProtoReflect.Descriptor instead.
 func (*GetOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{75}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *GetOutputsRequest) GetJobId() uint32 {
@@ -10006,7 +10373,7 @@ type GetOutputsResponse struct {
 
 func (x *GetOutputsResponse) Reset() {
 	*x = GetOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[76]
+	mi := &file_muster_api_v1_job_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10019,7 +10386,7 @@ func (*GetOutputsResponse) ProtoMessage() {}
 
 func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[76]
+	mi := &file_muster_api_v1_job_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10032,7 +10399,7 @@ func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsResponse.ProtoReflect.Descriptor instead.
 func (*GetOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{76}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *GetOutputsResponse) GetJson() []byte {
@@ -10074,7 +10441,7 @@ type Suspension struct {
 
 func (x *Suspension) Reset() {
 	*x = Suspension{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[77]
+	mi := &file_muster_api_v1_job_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10087,7 +10454,7 @@ func (*Suspension) ProtoMessage() {}
 
 func (x *Suspension) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[77]
+	mi := &file_muster_api_v1_job_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10100,7 +10467,7 @@ func (x *Suspension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspension.ProtoReflect.Descriptor instead.
 func (*Suspension) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{77}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Suspension) GetSince() *timestamppb.Timestamp {
@@ -10144,7 +10511,7 @@ type JobStorage struct {
 
 func (x *JobStorage) Reset() {
 	*x = JobStorage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[78]
+	mi := &file_muster_api_v1_job_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10157,7 +10524,7 @@ func (*JobStorage) ProtoMessage() {}
 
 func (x *JobStorage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[78]
+	mi := &file_muster_api_v1_job_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10170,7 +10537,7 @@ func (x *JobStorage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStorage.ProtoReflect.Descriptor instead.
 func (*JobStorage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{78}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *JobStorage) GetMounts() []string {
@@ -10202,7 +10569,7 @@ type StorageFault struct {
 
 func (x *StorageFault) Reset() {
 	*x = StorageFault{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[79]
+	mi := &file_muster_api_v1_job_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10215,7 +10582,7 @@ func (*StorageFault) ProtoMessage() {}
 
 func (x *StorageFault) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[79]
+	mi := &file_muster_api_v1_job_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10228,7 +10595,7 @@ func (x *StorageFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageFault.ProtoReflect.Descriptor instead.
 func (*StorageFault) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{79}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *StorageFault) GetCode() string {
@@ -10267,7 +10634,7 @@ type PreemptionTimes struct {
 
 func (x *PreemptionTimes) Reset() {
 	*x = PreemptionTimes{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[80]
+	mi := &file_muster_api_v1_job_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10280,7 +10647,7 @@ func (*PreemptionTimes) ProtoMessage() {}
 
 func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[80]
+	mi := &file_muster_api_v1_job_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10293,7 +10660,7 @@ func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreemptionTimes.ProtoReflect.Descriptor instead.
 func (*PreemptionTimes) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{80}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *PreemptionTimes) GetEligibleTime() *timestamppb.Timestamp {
@@ -10353,7 +10720,7 @@ type Diagnosis struct {
 
 func (x *Diagnosis) Reset() {
 	*x = Diagnosis{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[81]
+	mi := &file_muster_api_v1_job_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10366,7 +10733,7 @@ func (*Diagnosis) ProtoMessage() {}
 
 func (x *Diagnosis) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[81]
+	mi := &file_muster_api_v1_job_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10379,7 +10746,7 @@ func (x *Diagnosis) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Diagnosis.ProtoReflect.Descriptor instead.
 func (*Diagnosis) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{81}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Diagnosis) GetSymptom() FailureClass {
@@ -10488,7 +10855,7 @@ type Evidence struct {
 
 func (x *Evidence) Reset() {
 	*x = Evidence{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[82]
+	mi := &file_muster_api_v1_job_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10501,7 +10868,7 @@ func (*Evidence) ProtoMessage() {}
 
 func (x *Evidence) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[82]
+	mi := &file_muster_api_v1_job_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10514,7 +10881,7 @@ func (x *Evidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Evidence.ProtoReflect.Descriptor instead.
 func (*Evidence) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{82}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Evidence) GetKind() Evidence_Kind {
@@ -10552,14 +10919,16 @@ type FailureStreak struct {
 	// Step of the checkpoint that was skipped; 0 if none was. Only a checkpoint beyond it is progress.
 	SkippedStep uint64 `protobuf:"varint,5,opt,name=skipped_step,json=skippedStep,proto3" json:"skipped_step,omitempty"`
 	// Consecutive unexplained failures after runs that were long enough to count as progress, but saved no known checkpoint.
-	UnsavedRuns   uint32 `protobuf:"varint,6,opt,name=unsaved_runs,json=unsavedRuns,proto3" json:"unsaved_runs,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	UnsavedRuns uint32 `protobuf:"varint,6,opt,name=unsaved_runs,json=unsavedRuns,proto3" json:"unsaved_runs,omitempty"`
+	// The part of replaced_suspects that hangs have named.
+	ReplacedStallers uint32 `protobuf:"varint,7,opt,name=replaced_stallers,json=replacedStallers,proto3" json:"replaced_stallers,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *FailureStreak) Reset() {
 	*x = FailureStreak{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[83]
+	mi := &file_muster_api_v1_job_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10572,7 +10941,7 @@ func (*FailureStreak) ProtoMessage() {}
 
 func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[83]
+	mi := &file_muster_api_v1_job_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10585,7 +10954,7 @@ func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureStreak.ProtoReflect.Descriptor instead.
 func (*FailureStreak) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{83}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *FailureStreak) GetStalled() uint32 {
@@ -10630,6 +10999,13 @@ func (x *FailureStreak) GetUnsavedRuns() uint32 {
 	return 0
 }
 
+func (x *FailureStreak) GetReplacedStallers() uint32 {
+	if x != nil {
+		return x.ReplacedStallers
+	}
+	return 0
+}
+
 // AvoidedNode is a node that a job does not return to while it can run on others.
 type AvoidedNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -10643,7 +11019,7 @@ type AvoidedNode struct {
 
 func (x *AvoidedNode) Reset() {
 	*x = AvoidedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[84]
+	mi := &file_muster_api_v1_job_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10656,7 +11032,7 @@ func (*AvoidedNode) ProtoMessage() {}
 
 func (x *AvoidedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[84]
+	mi := &file_muster_api_v1_job_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10669,7 +11045,7 @@ func (x *AvoidedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AvoidedNode.ProtoReflect.Descriptor instead.
 func (*AvoidedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{84}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *AvoidedNode) GetNode() string {
@@ -10699,7 +11075,7 @@ type StoppedGroup struct {
 
 func (x *StoppedGroup) Reset() {
 	*x = StoppedGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[85]
+	mi := &file_muster_api_v1_job_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10712,7 +11088,7 @@ func (*StoppedGroup) ProtoMessage() {}
 
 func (x *StoppedGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[85]
+	mi := &file_muster_api_v1_job_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10725,7 +11101,7 @@ func (x *StoppedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoppedGroup.ProtoReflect.Descriptor instead.
 func (*StoppedGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{85}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *StoppedGroup) GetIndex() uint32 {
@@ -10761,7 +11137,7 @@ type Intervention struct {
 
 func (x *Intervention) Reset() {
 	*x = Intervention{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[86]
+	mi := &file_muster_api_v1_job_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10774,7 +11150,7 @@ func (*Intervention) ProtoMessage() {}
 
 func (x *Intervention) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[86]
+	mi := &file_muster_api_v1_job_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10787,7 +11163,7 @@ func (x *Intervention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Intervention.ProtoReflect.Descriptor instead.
 func (*Intervention) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{86}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Intervention) GetKind() Intervention_Kind {
@@ -10840,7 +11216,7 @@ type ProgressSample struct {
 
 func (x *ProgressSample) Reset() {
 	*x = ProgressSample{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[87]
+	mi := &file_muster_api_v1_job_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10853,7 +11229,7 @@ func (*ProgressSample) ProtoMessage() {}
 
 func (x *ProgressSample) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[87]
+	mi := &file_muster_api_v1_job_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10866,7 +11242,7 @@ func (x *ProgressSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressSample.ProtoReflect.Descriptor instead.
 func (*ProgressSample) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{87}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ProgressSample) GetTime() *timestamppb.Timestamp {
@@ -10905,7 +11281,7 @@ type BadOutput struct {
 
 func (x *BadOutput) Reset() {
 	*x = BadOutput{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[88]
+	mi := &file_muster_api_v1_job_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10918,7 +11294,7 @@ func (*BadOutput) ProtoMessage() {}
 
 func (x *BadOutput) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[88]
+	mi := &file_muster_api_v1_job_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10931,7 +11307,7 @@ func (x *BadOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BadOutput.ProtoReflect.Descriptor instead.
 func (*BadOutput) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{88}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *BadOutput) GetGoodStep() uint64 {
@@ -10972,7 +11348,7 @@ type GpuUsage struct {
 
 func (x *GpuUsage) Reset() {
 	*x = GpuUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[89]
+	mi := &file_muster_api_v1_job_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10985,7 +11361,7 @@ func (*GpuUsage) ProtoMessage() {}
 
 func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[89]
+	mi := &file_muster_api_v1_job_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10998,7 +11374,7 @@ func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GpuUsage.ProtoReflect.Descriptor instead.
 func (*GpuUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{89}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GpuUsage) GetSampledMs() uint64 {
@@ -11058,7 +11434,7 @@ type HangReport struct {
 
 func (x *HangReport) Reset() {
 	*x = HangReport{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[90]
+	mi := &file_muster_api_v1_job_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11071,7 +11447,7 @@ func (*HangReport) ProtoMessage() {}
 
 func (x *HangReport) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[90]
+	mi := &file_muster_api_v1_job_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11084,7 +11460,7 @@ func (x *HangReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HangReport.ProtoReflect.Descriptor instead.
 func (*HangReport) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{90}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *HangReport) GetDeadline() *timestamppb.Timestamp {
@@ -11174,7 +11550,7 @@ type RankProgress struct {
 
 func (x *RankProgress) Reset() {
 	*x = RankProgress{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[91]
+	mi := &file_muster_api_v1_job_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11187,7 +11563,7 @@ func (*RankProgress) ProtoMessage() {}
 
 func (x *RankProgress) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[91]
+	mi := &file_muster_api_v1_job_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11200,7 +11576,7 @@ func (x *RankProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankProgress.ProtoReflect.Descriptor instead.
 func (*RankProgress) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{91}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *RankProgress) GetRank() uint32 {
@@ -11248,7 +11624,7 @@ type StackGroup struct {
 
 func (x *StackGroup) Reset() {
 	*x = StackGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[92]
+	mi := &file_muster_api_v1_job_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11261,7 +11637,7 @@ func (*StackGroup) ProtoMessage() {}
 
 func (x *StackGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[92]
+	mi := &file_muster_api_v1_job_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11274,7 +11650,7 @@ func (x *StackGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackGroup.ProtoReflect.Descriptor instead.
 func (*StackGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *StackGroup) GetNodes() []uint32 {
@@ -11320,7 +11696,7 @@ type Stack struct {
 
 func (x *Stack) Reset() {
 	*x = Stack{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	mi := &file_muster_api_v1_job_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11333,7 +11709,7 @@ func (*Stack) ProtoMessage() {}
 
 func (x *Stack) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	mi := &file_muster_api_v1_job_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11346,7 +11722,7 @@ func (x *Stack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stack.ProtoReflect.Descriptor instead.
 func (*Stack) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Stack) GetFrames() string {
@@ -11646,7 +12022,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\xcd\x13\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xed\x13\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -11719,7 +12095,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\fspecial_exit\x18= \x01(\bR\vspecialExit\x124\n" +
 	"\x06streak\x18> \x01(\v2\x1c.muster.api.v1.FailureStreakR\x06streak\x12?\n" +
 	"\ravoided_nodes\x18? \x03(\v2\x1a.muster.api.v1.AvoidedNodeR\favoidedNodes\x12?\n" +
-	"\fintervention\x18@ \x01(\v2\x1b.muster.api.v1.InterventionR\fintervention\"\xef\x03\n" +
+	"\fintervention\x18@ \x01(\v2\x1b.muster.api.v1.InterventionR\fintervention\x12\x1e\n" +
+	"\vtime_used_s\x18A \x01(\rR\ttimeUsedS\"\xef\x03\n" +
 	"\bObstacle\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.muster.api.v1.Obstacle.KindR\x04kind\x12<\n" +
 	"\bresource\x18\x02 \x01(\x0e2 .muster.api.v1.Obstacle.ResourceR\bresource\"\xa4\x01\n" +
@@ -11786,7 +12163,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"batch_only\x18\x04 \x01(\bR\tbatchOnly\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04full\x12\"\n" +
 	"\fnotification\x18\x06 \x01(\tR\fnotificationB\a\n" +
-	"\x05_step\"\xff\x11\n" +
+	"\x05_step\"\x9e\x14\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -11847,7 +12224,14 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\asamples\x18* \x03(\v2\x1d.muster.api.v1.ProgressSampleR\asamples\x127\n" +
 	"\n" +
 	"bad_output\x18+ \x01(\v2\x18.muster.api.v1.BadOutputR\tbadOutput\x124\n" +
-	"\tgpu_usage\x18, \x01(\v2\x17.muster.api.v1.GpuUsageR\bgpuUsage\"\xbc\x01\n" +
+	"\tgpu_usage\x18, \x01(\v2\x17.muster.api.v1.GpuUsageR\bgpuUsage\x129\n" +
+	"\arestart\x18- \x01(\v2\x1f.muster.api.v1.RequestedRestartR\arestart\x12\x1f\n" +
+	"\vscript_blob\x18. \x01(\tR\n" +
+	"scriptBlob\x12E\n" +
+	"\x10local_checkpoint\x18/ \x01(\v2\x1a.muster.api.v1.ResumePointR\x0flocalCheckpoint\x12$\n" +
+	"\x0elimit_notice_s\x180 \x01(\rR\flimitNoticeS\x129\n" +
+	"\x16unused_checkpoint_step\x181 \x01(\x04H\x00R\x14unusedCheckpointStep\x88\x01\x01B\x19\n" +
+	"\x17_unused_checkpoint_step\"\xbc\x01\n" +
 	"\fObservations\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x128\n" +
 	"\n" +
@@ -11996,7 +12380,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x10submitted_before\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x0fsubmittedBefore\x12\x16\n" +
 	"\x06active\x18\n" +
 	" \x01(\bR\x06active\x128\n" +
-	"\belements\x18\v \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\"\xd4\b\n" +
+	"\belements\x18\v \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\"\x8f\t\n" +
 	"\x10UpdateJobRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x17\n" +
@@ -12027,7 +12411,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04edit\x18\xe8\x02 \x01(\v2\x16.muster.api.v1.JobEditH\x00R\x04edit\x12G\n" +
 	"\x0fstep_time_limit\x18\xe9\x02 \x01(\v2\x1c.muster.api.v1.StepTimeLimitH\x00R\rstepTimeLimit\x122\n" +
 	"\x06resize\x18\x18 \x01(\v2\x18.muster.api.v1.JobResizeH\x00R\x06resize\x125\n" +
-	"\areplace\x18\x19 \x01(\v2\x19.muster.api.v1.NodeReportH\x00R\areplace\x12!\n" +
+	"\areplace\x18\x19 \x01(\v2\x19.muster.api.v1.NodeReportH\x00R\areplace\x129\n" +
+	"\arestart\x18\x1b \x01(\v2\x1d.muster.api.v1.RestartRequestH\x00R\arestart\x12!\n" +
 	"\frequeue_hold\x18\v \x01(\bR\vrequeueHold\x12\x18\n" +
 	"\aattempt\x18\f \x01(\rR\aattempt\x128\n" +
 	"\belements\x18\x16 \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\x12!\n" +
@@ -12044,7 +12429,40 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"NodeReport\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12 \n" +
-	"\vimmediately\x18\x03 \x01(\bR\vimmediately\"[\n" +
+	"\vimmediately\x18\x03 \x01(\bR\vimmediately\"\xaa\x04\n" +
+	"\x0eRestartRequest\x12\x16\n" +
+	"\x06script\x18\x01 \x01(\fR\x06script\x12\x1f\n" +
+	"\vscript_blob\x18\x02 \x01(\tR\n" +
+	"scriptBlob\x12<\n" +
+	"\targuments\x18\x03 \x01(\v2\x1e.muster.api.v1.ScriptArgumentsR\targuments\x12/\n" +
+	"\x13environment_changes\x18\x04 \x03(\tR\x12environmentChanges\x12)\n" +
+	"\x10environment_blob\x18\x05 \x01(\tR\x0fenvironmentBlob\x129\n" +
+	"\brecovery\x18\x06 \x01(\v2\x1d.muster.api.v1.RecoveryPolicyR\brecovery\x12@\n" +
+	"\n" +
+	"checkpoint\x18\a \x01(\v2 .muster.api.v1.CheckpointOptionsR\n" +
+	"checkpoint\x12-\n" +
+	"\x12automatic_recovery\x18\b \x01(\bR\x11automaticRecovery\x12 \n" +
+	"\tfrom_step\x18\t \x01(\x04H\x00R\bfromStep\x88\x01\x01\x12\x1c\n" +
+	"\agrace_s\x18\n" +
+	" \x01(\rH\x01R\x06graceS\x88\x01\x01\x12\x16\n" +
+	"\x06reason\x18\v \x01(\tR\x06reason\x12'\n" +
+	"\x0fidempotency_key\x18\f \x01(\tR\x0eidempotencyKeyB\f\n" +
+	"\n" +
+	"_from_stepB\n" +
+	"\n" +
+	"\b_grace_s\"%\n" +
+	"\x0fScriptArguments\x12\x12\n" +
+	"\x04args\x18\x01 \x03(\tR\x04args\"\x94\x02\n" +
+	"\x10RequestedRestart\x127\n" +
+	"\apending\x18\x01 \x01(\v2\x1d.muster.api.v1.RestartRequestR\apending\x12 \n" +
+	"\tfrom_step\x18\x02 \x01(\x04H\x00R\bfromStep\x88\x01\x01\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x129\n" +
+	"\n" +
+	"apply_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tapplyTime\x12)\n" +
+	"\x10idempotency_keys\x18\x05 \x03(\tR\x0fidempotencyKeys\x12\x17\n" +
+	"\agrace_s\x18\x06 \x01(\rR\x06graceSB\f\n" +
+	"\n" +
+	"_from_step\"[\n" +
 	"\rStepTimeLimit\x12\x1c\n" +
 	"\astep_id\x18\x01 \x01(\rH\x00R\x06stepId\x88\x01\x01\x12 \n" +
 	"\ftime_limit_s\x18\x02 \x01(\rR\n" +
@@ -12292,14 +12710,15 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\vKIND_OUTAGE\x10\x05\x12\x15\n" +
 	"\x11KIND_FAILED_FIRST\x10\x06\x12\x16\n" +
 	"\x12KIND_STALLED_FIRST\x10\a\x12\x13\n" +
-	"\x0fKIND_BAD_OUTPUT\x10\b\"\xdd\x01\n" +
+	"\x0fKIND_BAD_OUTPUT\x10\b\"\x8a\x02\n" +
 	"\rFailureStreak\x12\x18\n" +
 	"\astalled\x18\x01 \x01(\rR\astalled\x12\x18\n" +
 	"\aexcused\x18\x02 \x01(\rR\aexcused\x12+\n" +
 	"\x11replaced_suspects\x18\x03 \x01(\rR\x10replacedSuspects\x12%\n" +
 	"\x0efailed_resumes\x18\x04 \x01(\rR\rfailedResumes\x12!\n" +
 	"\fskipped_step\x18\x05 \x01(\x04R\vskippedStep\x12!\n" +
-	"\funsaved_runs\x18\x06 \x01(\rR\vunsavedRuns\";\n" +
+	"\funsaved_runs\x18\x06 \x01(\rR\vunsavedRuns\x12+\n" +
+	"\x11replaced_stallers\x18\a \x01(\rR\x10replacedStallers\";\n" +
 	"\vAvoidedNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
 	"\aresumes\x18\x02 \x01(\rR\aresumes\">\n" +
@@ -12441,14 +12860,16 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x14RECOVERY_ACTION_HOLD\x10\x02\x12\x1b\n" +
 	"\x17RECOVERY_ACTION_REQUEUE\x10\x03\x12!\n" +
 	"\x1dRECOVERY_ACTION_REQUEUE_FRONT\x10\x04\x12\x1c\n" +
-	"\x18RECOVERY_ACTION_IN_PLACE\x10\x05*\xb5\x01\n" +
+	"\x18RECOVERY_ACTION_IN_PLACE\x10\x05*\xec\x01\n" +
 	"\vNoticeCause\x12\x1c\n" +
 	"\x18NOTICE_CAUSE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17NOTICE_CAUSE_PREEMPTION\x10\x01\x12\x16\n" +
 	"\x12NOTICE_CAUSE_DRAIN\x10\x02\x12\x1c\n" +
 	"\x18NOTICE_CAUSE_MAINTENANCE\x10\x03\x12\x17\n" +
 	"\x13NOTICE_CAUSE_RESIZE\x10\x04\x12\x1c\n" +
-	"\x18NOTICE_CAUSE_REPLACEMENT\x10\x05*\x97\x01\n" +
+	"\x18NOTICE_CAUSE_REPLACEMENT\x10\x05\x12\x18\n" +
+	"\x14NOTICE_CAUSE_RESTART\x10\x06\x12\x1b\n" +
+	"\x17NOTICE_CAUSE_TIME_LIMIT\x10\a*\x97\x01\n" +
 	"\x11ContainerNameMode\x12#\n" +
 	"\x1fCONTAINER_NAME_MODE_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aCONTAINER_NAME_MODE_CREATE\x10\x01\x12\x1c\n" +
@@ -12543,7 +12964,7 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 21)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 96)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 99)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -12621,57 +13042,60 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(*JobEdit)(nil),                // 73: muster.api.v1.JobEdit
 	(*JobResize)(nil),              // 74: muster.api.v1.JobResize
 	(*NodeReport)(nil),             // 75: muster.api.v1.NodeReport
-	(*StepTimeLimit)(nil),          // 76: muster.api.v1.StepTimeLimit
-	(*DependencyChange)(nil),       // 77: muster.api.v1.DependencyChange
-	(*UpdateJobResponse)(nil),      // 78: muster.api.v1.UpdateJobResponse
-	(*GetJobRequest)(nil),          // 79: muster.api.v1.GetJobRequest
-	(*GetJobResponse)(nil),         // 80: muster.api.v1.GetJobResponse
-	(*NodeShare)(nil),              // 81: muster.api.v1.NodeShare
-	(*ListJobsRequest)(nil),        // 82: muster.api.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),       // 83: muster.api.v1.ListJobsResponse
-	(*WatchJobsRequest)(nil),       // 84: muster.api.v1.WatchJobsRequest
-	(*WatchJobsResponse)(nil),      // 85: muster.api.v1.WatchJobsResponse
-	(*StepSpec)(nil),               // 86: muster.api.v1.StepSpec
-	(*StepGroup)(nil),              // 87: muster.api.v1.StepGroup
-	(*StepUsage)(nil),              // 88: muster.api.v1.StepUsage
-	(*Step)(nil),                   // 89: muster.api.v1.Step
-	(*CreateStepRequest)(nil),      // 90: muster.api.v1.CreateStepRequest
-	(*CreateStepResponse)(nil),     // 91: muster.api.v1.CreateStepResponse
-	(*GetStepRequest)(nil),         // 92: muster.api.v1.GetStepRequest
-	(*GetStepResponse)(nil),        // 93: muster.api.v1.GetStepResponse
-	(*PublishOutputsRequest)(nil),  // 94: muster.api.v1.PublishOutputsRequest
-	(*PublishOutputsResponse)(nil), // 95: muster.api.v1.PublishOutputsResponse
-	(*GetOutputsRequest)(nil),      // 96: muster.api.v1.GetOutputsRequest
-	(*GetOutputsResponse)(nil),     // 97: muster.api.v1.GetOutputsResponse
-	(*Suspension)(nil),             // 98: muster.api.v1.Suspension
-	(*JobStorage)(nil),             // 99: muster.api.v1.JobStorage
-	(*StorageFault)(nil),           // 100: muster.api.v1.StorageFault
-	(*PreemptionTimes)(nil),        // 101: muster.api.v1.PreemptionTimes
-	(*Diagnosis)(nil),              // 102: muster.api.v1.Diagnosis
-	(*Evidence)(nil),               // 103: muster.api.v1.Evidence
-	(*FailureStreak)(nil),          // 104: muster.api.v1.FailureStreak
-	(*AvoidedNode)(nil),            // 105: muster.api.v1.AvoidedNode
-	(*StoppedGroup)(nil),           // 106: muster.api.v1.StoppedGroup
-	(*Intervention)(nil),           // 107: muster.api.v1.Intervention
-	(*ProgressSample)(nil),         // 108: muster.api.v1.ProgressSample
-	(*BadOutput)(nil),              // 109: muster.api.v1.BadOutput
-	(*GpuUsage)(nil),               // 110: muster.api.v1.GpuUsage
-	(*HangReport)(nil),             // 111: muster.api.v1.HangReport
-	(*RankProgress)(nil),           // 112: muster.api.v1.RankProgress
-	(*StackGroup)(nil),             // 113: muster.api.v1.StackGroup
-	(*Stack)(nil),                  // 114: muster.api.v1.Stack
-	nil,                            // 115: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 116: muster.api.v1.NodeShare.GresEntry
-	(*timestamppb.Timestamp)(nil),  // 117: google.protobuf.Timestamp
-	(*CheckpointOptions)(nil),      // 118: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 119: muster.api.v1.Revision
-	(*Fence)(nil),                  // 120: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 121: muster.api.v1.ResumePoint
-	(*ErrorDetail)(nil),            // 122: muster.api.v1.ErrorDetail
-	(*ReadOptions)(nil),            // 123: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 124: muster.api.v1.ReadInfo
-	(*Page)(nil),                   // 125: muster.api.v1.Page
-	(*TaskExit)(nil),               // 126: muster.api.v1.TaskExit
+	(*RestartRequest)(nil),         // 76: muster.api.v1.RestartRequest
+	(*ScriptArguments)(nil),        // 77: muster.api.v1.ScriptArguments
+	(*RequestedRestart)(nil),       // 78: muster.api.v1.RequestedRestart
+	(*StepTimeLimit)(nil),          // 79: muster.api.v1.StepTimeLimit
+	(*DependencyChange)(nil),       // 80: muster.api.v1.DependencyChange
+	(*UpdateJobResponse)(nil),      // 81: muster.api.v1.UpdateJobResponse
+	(*GetJobRequest)(nil),          // 82: muster.api.v1.GetJobRequest
+	(*GetJobResponse)(nil),         // 83: muster.api.v1.GetJobResponse
+	(*NodeShare)(nil),              // 84: muster.api.v1.NodeShare
+	(*ListJobsRequest)(nil),        // 85: muster.api.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),       // 86: muster.api.v1.ListJobsResponse
+	(*WatchJobsRequest)(nil),       // 87: muster.api.v1.WatchJobsRequest
+	(*WatchJobsResponse)(nil),      // 88: muster.api.v1.WatchJobsResponse
+	(*StepSpec)(nil),               // 89: muster.api.v1.StepSpec
+	(*StepGroup)(nil),              // 90: muster.api.v1.StepGroup
+	(*StepUsage)(nil),              // 91: muster.api.v1.StepUsage
+	(*Step)(nil),                   // 92: muster.api.v1.Step
+	(*CreateStepRequest)(nil),      // 93: muster.api.v1.CreateStepRequest
+	(*CreateStepResponse)(nil),     // 94: muster.api.v1.CreateStepResponse
+	(*GetStepRequest)(nil),         // 95: muster.api.v1.GetStepRequest
+	(*GetStepResponse)(nil),        // 96: muster.api.v1.GetStepResponse
+	(*PublishOutputsRequest)(nil),  // 97: muster.api.v1.PublishOutputsRequest
+	(*PublishOutputsResponse)(nil), // 98: muster.api.v1.PublishOutputsResponse
+	(*GetOutputsRequest)(nil),      // 99: muster.api.v1.GetOutputsRequest
+	(*GetOutputsResponse)(nil),     // 100: muster.api.v1.GetOutputsResponse
+	(*Suspension)(nil),             // 101: muster.api.v1.Suspension
+	(*JobStorage)(nil),             // 102: muster.api.v1.JobStorage
+	(*StorageFault)(nil),           // 103: muster.api.v1.StorageFault
+	(*PreemptionTimes)(nil),        // 104: muster.api.v1.PreemptionTimes
+	(*Diagnosis)(nil),              // 105: muster.api.v1.Diagnosis
+	(*Evidence)(nil),               // 106: muster.api.v1.Evidence
+	(*FailureStreak)(nil),          // 107: muster.api.v1.FailureStreak
+	(*AvoidedNode)(nil),            // 108: muster.api.v1.AvoidedNode
+	(*StoppedGroup)(nil),           // 109: muster.api.v1.StoppedGroup
+	(*Intervention)(nil),           // 110: muster.api.v1.Intervention
+	(*ProgressSample)(nil),         // 111: muster.api.v1.ProgressSample
+	(*BadOutput)(nil),              // 112: muster.api.v1.BadOutput
+	(*GpuUsage)(nil),               // 113: muster.api.v1.GpuUsage
+	(*HangReport)(nil),             // 114: muster.api.v1.HangReport
+	(*RankProgress)(nil),           // 115: muster.api.v1.RankProgress
+	(*StackGroup)(nil),             // 116: muster.api.v1.StackGroup
+	(*Stack)(nil),                  // 117: muster.api.v1.Stack
+	nil,                            // 118: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 119: muster.api.v1.NodeShare.GresEntry
+	(*timestamppb.Timestamp)(nil),  // 120: google.protobuf.Timestamp
+	(*CheckpointOptions)(nil),      // 121: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 122: muster.api.v1.Revision
+	(*Fence)(nil),                  // 123: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 124: muster.api.v1.ResumePoint
+	(*ErrorDetail)(nil),            // 125: muster.api.v1.ErrorDetail
+	(*ReadOptions)(nil),            // 126: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 127: muster.api.v1.ReadInfo
+	(*Page)(nil),                   // 128: muster.api.v1.Page
+	(*TaskExit)(nil),               // 129: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
@@ -12680,12 +13104,12 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	22,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
 	24,  // 4: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
 	5,   // 5: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	117, // 6: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	117, // 7: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	120, // 6: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	120, // 7: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 8: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	117, // 9: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	117, // 10: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
-	117, // 11: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	120, // 9: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	120, // 10: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	120, // 11: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
 	31,  // 12: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
 	30,  // 13: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
 	29,  // 14: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
@@ -12699,223 +13123,231 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	0,   // 22: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
 	29,  // 23: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
 	32,  // 24: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	117, // 25: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	120, // 25: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
 	38,  // 26: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
 	23,  // 27: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	118, // 28: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	121, // 28: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
 	40,  // 29: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	117, // 30: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	120, // 30: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
 	9,   // 31: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
 	33,  // 32: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
 	10,  // 33: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
 	1,   // 34: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
 	2,   // 35: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	117, // 36: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	117, // 37: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	117, // 38: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	117, // 39: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	117, // 40: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	120, // 36: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	120, // 37: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	120, // 38: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	120, // 39: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	120, // 40: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
 	26,  // 41: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
 	44,  // 42: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	98,  // 43: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	119, // 44: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	99,  // 45: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	100, // 46: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	101, // 47: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	101, // 43: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	122, // 44: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	102, // 45: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	103, // 46: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	104, // 47: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
 	14,  // 48: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
 	35,  // 49: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
 	33,  // 50: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
 	43,  // 51: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
 	59,  // 52: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
 	53,  // 53: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
-	104, // 54: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
-	105, // 55: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
-	107, // 56: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
+	107, // 54: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
+	108, // 55: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
+	110, // 56: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
 	15,  // 57: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
 	16,  // 58: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	119, // 59: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	122, // 59: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
 	39,  // 60: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
 	41,  // 61: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
 	42,  // 62: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
 	46,  // 63: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
 	48,  // 64: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
 	47,  // 65: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	119, // 66: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	120, // 67: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	122, // 66: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	123, // 67: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
 	11,  // 68: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
 	49,  // 69: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
 	50,  // 70: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	117, // 71: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	117, // 72: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	117, // 73: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	120, // 71: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	120, // 72: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	120, // 73: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
 	3,   // 74: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
 	51,  // 75: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
 	1,   // 76: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
 	63,  // 77: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
 	62,  // 78: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
 	63,  // 79: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	117, // 80: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	121, // 81: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	120, // 80: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	124, // 81: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
 	4,   // 82: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	117, // 83: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	120, // 83: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
 	25,  // 84: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
 	27,  // 85: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	117, // 86: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	98,  // 87: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	119, // 88: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	120, // 86: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	101, // 87: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	122, // 88: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
 	61,  // 89: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	121, // 90: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	124, // 90: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
 	55,  // 91: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
 	53,  // 92: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
-	102, // 93: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
-	106, // 94: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
-	111, // 95: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
-	108, // 96: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
-	109, // 97: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
-	110, // 98: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	117, // 99: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
-	54,  // 100: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
-	117, // 101: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
-	59,  // 102: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
-	57,  // 103: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
-	58,  // 104: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
-	56,  // 105: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
-	117, // 106: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
-	17,  // 107: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	117, // 108: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	117, // 109: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	117, // 110: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
-	117, // 111: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
-	60,  // 112: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
-	12,  // 113: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	117, // 114: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	48,  // 115: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	65,  // 116: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	39,  // 117: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	115, // 118: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	67,  // 119: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	119, // 120: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	122, // 121: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	71,  // 122: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	122, // 123: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	119, // 124: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 125: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	117, // 126: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	117, // 127: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	70,  // 128: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	77,  // 129: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	117, // 130: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	117, // 131: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	29,  // 132: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	73,  // 133: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	76,  // 134: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	74,  // 135: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	75,  // 136: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
-	70,  // 137: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	39,  // 138: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	40,  // 139: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	122, // 140: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	119, // 141: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	123, // 142: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	45,  // 143: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	52,  // 144: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	89,  // 145: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	124, // 146: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	81,  // 147: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	116, // 148: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	71,  // 149: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	125, // 150: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	123, // 151: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	45,  // 152: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	89,  // 153: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	124, // 154: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	71,  // 155: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	119, // 156: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	45,  // 157: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	89,  // 158: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	119, // 159: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	29,  // 160: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	32,  // 161: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	86,  // 162: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	38,  // 163: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	87,  // 164: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	119, // 165: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	86,  // 166: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	13,  // 167: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	49,  // 168: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	126, // 169: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	117, // 170: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	117, // 171: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	117, // 172: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	50,  // 173: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	13,  // 174: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	88,  // 175: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	117, // 176: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	117, // 177: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	28,  // 178: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	46,  // 179: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	33,  // 180: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	121, // 181: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
-	102, // 182: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
-	27,  // 183: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
-	86,  // 184: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	89,  // 185: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	81,  // 186: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	119, // 187: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	123, // 188: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	89,  // 189: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	81,  // 190: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	124, // 191: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	119, // 192: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	123, // 193: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	124, // 194: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	117, // 195: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	117, // 196: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	117, // 197: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	117, // 198: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	3,   // 199: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
-	103, // 200: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
-	117, // 201: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
-	3,   // 202: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
-	4,   // 203: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
-	18,  // 204: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
-	104, // 205: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
-	19,  // 206: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
-	20,  // 207: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
-	117, // 208: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
-	117, // 209: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
-	117, // 210: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
-	117, // 211: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
-	117, // 212: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
-	112, // 213: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
-	113, // 214: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
-	117, // 215: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
-	114, // 216: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
-	64,  // 217: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	68,  // 218: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	72,  // 219: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	79,  // 220: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	82,  // 221: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	84,  // 222: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	90,  // 223: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	92,  // 224: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	94,  // 225: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	96,  // 226: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	66,  // 227: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	69,  // 228: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	78,  // 229: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	80,  // 230: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	83,  // 231: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	85,  // 232: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	91,  // 233: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	93,  // 234: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	95,  // 235: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	97,  // 236: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	227, // [227:237] is the sub-list for method output_type
-	217, // [217:227] is the sub-list for method input_type
-	217, // [217:217] is the sub-list for extension type_name
-	217, // [217:217] is the sub-list for extension extendee
-	0,   // [0:217] is the sub-list for field type_name
+	105, // 93: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
+	109, // 94: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
+	114, // 95: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
+	111, // 96: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
+	112, // 97: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
+	113, // 98: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	78,  // 99: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
+	124, // 100: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
+	120, // 101: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	54,  // 102: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
+	120, // 103: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	59,  // 104: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
+	57,  // 105: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
+	58,  // 106: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
+	56,  // 107: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
+	120, // 108: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	17,  // 109: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
+	120, // 110: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	120, // 111: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	120, // 112: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	120, // 113: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	60,  // 114: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
+	12,  // 115: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	120, // 116: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	48,  // 117: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	65,  // 118: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	39,  // 119: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	118, // 120: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	67,  // 121: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	122, // 122: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	125, // 123: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	71,  // 124: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	125, // 125: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	122, // 126: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 127: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	120, // 128: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	120, // 129: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	70,  // 130: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	80,  // 131: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	120, // 132: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	120, // 133: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	29,  // 134: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	73,  // 135: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	79,  // 136: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	74,  // 137: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	75,  // 138: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	76,  // 139: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
+	70,  // 140: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	39,  // 141: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	77,  // 142: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
+	23,  // 143: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	121, // 144: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	76,  // 145: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
+	120, // 146: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
+	40,  // 147: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	125, // 148: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	122, // 149: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	126, // 150: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	45,  // 151: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	52,  // 152: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	92,  // 153: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	127, // 154: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	84,  // 155: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	119, // 156: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	71,  // 157: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	128, // 158: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	126, // 159: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	45,  // 160: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	92,  // 161: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	127, // 162: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	71,  // 163: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	122, // 164: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	45,  // 165: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	92,  // 166: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	122, // 167: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	29,  // 168: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	32,  // 169: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	89,  // 170: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	38,  // 171: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	90,  // 172: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	122, // 173: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	89,  // 174: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	13,  // 175: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	49,  // 176: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	129, // 177: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	120, // 178: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	120, // 179: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	120, // 180: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	50,  // 181: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	13,  // 182: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	91,  // 183: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	120, // 184: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	120, // 185: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	28,  // 186: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	46,  // 187: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	33,  // 188: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	124, // 189: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	105, // 190: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
+	27,  // 191: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
+	89,  // 192: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	92,  // 193: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	84,  // 194: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	122, // 195: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	126, // 196: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	92,  // 197: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	84,  // 198: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	127, // 199: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	122, // 200: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	126, // 201: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	127, // 202: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	120, // 203: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	120, // 204: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	120, // 205: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	120, // 206: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	3,   // 207: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
+	106, // 208: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
+	120, // 209: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	3,   // 210: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
+	4,   // 211: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
+	18,  // 212: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
+	107, // 213: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
+	19,  // 214: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
+	20,  // 215: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
+	120, // 216: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	120, // 217: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
+	120, // 218: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
+	120, // 219: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
+	120, // 220: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
+	115, // 221: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
+	116, // 222: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
+	120, // 223: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
+	117, // 224: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
+	64,  // 225: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	68,  // 226: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	72,  // 227: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	82,  // 228: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	85,  // 229: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	87,  // 230: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	93,  // 231: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	95,  // 232: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	97,  // 233: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	99,  // 234: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	66,  // 235: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	69,  // 236: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	81,  // 237: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	83,  // 238: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	86,  // 239: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	88,  // 240: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	94,  // 241: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	96,  // 242: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	98,  // 243: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	100, // 244: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	235, // [235:245] is the sub-list for method output_type
+	225, // [225:235] is the sub-list for method input_type
+	225, // [225:225] is the sub-list for extension type_name
+	225, // [225:225] is the sub-list for extension extendee
+	0,   // [0:225] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -12932,6 +13364,7 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_job_proto_msgTypes[19].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[23].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[30].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[31].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[38].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[40].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[42].OneofWrappers = []any{}
@@ -12960,19 +13393,22 @@ func file_muster_api_v1_job_proto_init() {
 		(*UpdateJobRequest_StepTimeLimit)(nil),
 		(*UpdateJobRequest_Resize)(nil),
 		(*UpdateJobRequest_Replace)(nil),
+		(*UpdateJobRequest_Restart)(nil),
 	}
 	file_muster_api_v1_job_proto_msgTypes[55].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[71].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[75].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[87].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[57].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[58].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[74].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[78].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[90].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[93].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
 			NumEnums:      21,
-			NumMessages:   96,
+			NumMessages:   99,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

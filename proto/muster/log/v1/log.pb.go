@@ -2832,6 +2832,8 @@ type TaskReport struct {
 	//	*TaskReport_InfrastructureFault
 	//	*TaskReport_HangInspected
 	//	*TaskReport_BadOutput
+	//	*TaskReport_LocalReplicated
+	//	*TaskReport_UnusedCheckpointStep
 	Event         isTaskReport_Event `protobuf_oneof:"event"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2985,6 +2987,24 @@ func (x *TaskReport) GetBadOutput() *v1.BadOutput {
 	return nil
 }
 
+func (x *TaskReport) GetLocalReplicated() *v1.ResumePoint {
+	if x != nil {
+		if x, ok := x.Event.(*TaskReport_LocalReplicated); ok {
+			return x.LocalReplicated
+		}
+	}
+	return nil
+}
+
+func (x *TaskReport) GetUnusedCheckpointStep() uint64 {
+	if x != nil {
+		if x, ok := x.Event.(*TaskReport_UnusedCheckpointStep); ok {
+			return x.UnusedCheckpointStep
+		}
+	}
+	return 0
+}
+
 type isTaskReport_Event interface {
 	isTaskReport_Event()
 }
@@ -3039,6 +3059,16 @@ type TaskReport_BadOutput struct {
 	BadOutput *v1.BadOutput `protobuf:"bytes,11,opt,name=bad_output,json=badOutput,proto3,oneof"`
 }
 
+type TaskReport_LocalReplicated struct {
+	// A local checkpoint is replicated (feature level 10).
+	LocalReplicated *v1.ResumePoint `protobuf:"bytes,12,opt,name=local_replicated,json=localReplicated,proto3,oneof"`
+}
+
+type TaskReport_UnusedCheckpointStep struct {
+	// The attempt has started from nothing, although its directories held a complete checkpoint of this step (feature level 10).
+	UnusedCheckpointStep uint64 `protobuf:"varint,13,opt,name=unused_checkpoint_step,json=unusedCheckpointStep,proto3,oneof"`
+}
+
 func (*TaskReport_StepEnded) isTaskReport_Event() {}
 
 func (*TaskReport_AttemptReaped) isTaskReport_Event() {}
@@ -3058,6 +3088,10 @@ func (*TaskReport_InfrastructureFault) isTaskReport_Event() {}
 func (*TaskReport_HangInspected) isTaskReport_Event() {}
 
 func (*TaskReport_BadOutput) isTaskReport_Event() {}
+
+func (*TaskReport_LocalReplicated) isTaskReport_Event() {}
+
+func (*TaskReport_UnusedCheckpointStep) isTaskReport_Event() {}
 
 // CheckpointSeen reports a checkpoint that the agent found in a directory that the job declared. It is entered under the line's fence.
 type CheckpointSeen struct {
@@ -7416,7 +7450,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x05fence\x18\x03 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12.\n" +
 	"\x05state\x18\x04 \x01(\x0e2\x18.muster.api.v1.StepStateR\x05state\x12\x1a\n" +
 	"\bsentence\x18\x05 \x01(\tR\bsentence\x12\"\n" +
-	"\fnot_prepared\x18\xa4\x03 \x01(\bR\vnotPrepared\"\x94\x06\n" +
+	"\fnot_prepared\x18\xa4\x03 \x01(\bR\vnotPrepared\"\x95\a\n" +
 	"\n" +
 	"TaskReport\x12\x1d\n" +
 	"\n" +
@@ -7437,7 +7471,9 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x0ehang_inspected\x18\n" +
 	" \x01(\v2\x1c.muster.log.v1.HangInspectedH\x00R\rhangInspected\x129\n" +
 	"\n" +
-	"bad_output\x18\v \x01(\v2\x18.muster.api.v1.BadOutputH\x00R\tbadOutputB\a\n" +
+	"bad_output\x18\v \x01(\v2\x18.muster.api.v1.BadOutputH\x00R\tbadOutput\x12G\n" +
+	"\x10local_replicated\x18\f \x01(\v2\x1a.muster.api.v1.ResumePointH\x00R\x0flocalReplicated\x126\n" +
+	"\x16unused_checkpoint_step\x18\r \x01(\x04H\x00R\x14unusedCheckpointStepB\a\n" +
 	"\x05event\"K\n" +
 	"\x0eCheckpointSeen\x129\n" +
 	"\n" +
@@ -8038,121 +8074,122 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	106, // 109: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
 	27,  // 110: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
 	107, // 111: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
-	108, // 112: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	109, // 113: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	71,  // 114: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	110, // 115: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	111, // 116: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	112, // 117: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	90,  // 118: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	113, // 119: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	114, // 120: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
-	71,  // 121: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
-	115, // 122: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
-	116, // 123: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
-	112, // 124: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	117, // 125: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	21,  // 126: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	117, // 127: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	118, // 128: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	116, // 129: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
-	119, // 130: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	117, // 131: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	37,  // 132: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	90,  // 133: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	120, // 134: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	71,  // 135: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	71,  // 136: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	108, // 137: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	121, // 138: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	86,  // 139: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	122, // 140: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	123, // 141: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	124, // 142: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	125, // 143: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	126, // 144: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	127, // 145: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	128, // 146: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
-	92,  // 147: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	90,  // 148: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	129, // 149: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	130, // 150: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	131, // 151: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	52,  // 152: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	51,  // 153: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	86,  // 154: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	132, // 155: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	133, // 156: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	71,  // 157: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	129, // 158: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	134, // 159: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	90,  // 160: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	135, // 161: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	136, // 162: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	137, // 163: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	90,  // 164: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	138, // 165: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	139, // 166: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	140, // 167: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	141, // 168: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	142, // 169: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	143, // 170: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	144, // 171: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	136, // 172: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	145, // 173: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	146, // 174: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	147, // 175: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	148, // 176: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	149, // 177: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	150, // 178: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	151, // 179: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	152, // 180: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	153, // 181: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	154, // 182: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	155, // 183: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	156, // 184: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	157, // 185: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	158, // 186: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	159, // 187: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	160, // 188: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	56,  // 189: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	161, // 190: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	162, // 191: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
-	72,  // 192: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 193: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	71,  // 194: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	71,  // 195: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	90,  // 196: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	92,  // 197: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	90,  // 198: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	71,  // 199: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	90,  // 200: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	71,  // 201: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	7,   // 202: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	9,   // 203: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	38,  // 204: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	68,  // 205: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	64,  // 206: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	163, // 207: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	164, // 208: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	165, // 209: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	166, // 210: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	131, // 211: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	63,  // 212: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	62,  // 213: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	69,  // 214: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	67,  // 215: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	66,  // 216: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	61,  // 217: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	90,  // 218: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	108, // 219: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	90,  // 220: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	90,  // 221: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	222, // [222:222] is the sub-list for method output_type
-	222, // [222:222] is the sub-list for method input_type
-	222, // [222:222] is the sub-list for extension type_name
-	222, // [222:222] is the sub-list for extension extendee
-	0,   // [0:222] is the sub-list for field type_name
+	101, // 112: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
+	108, // 113: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	109, // 114: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	71,  // 115: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	110, // 116: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	111, // 117: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	112, // 118: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	90,  // 119: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	113, // 120: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	114, // 121: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
+	71,  // 122: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
+	115, // 123: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
+	116, // 124: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
+	112, // 125: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	117, // 126: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	21,  // 127: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	117, // 128: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	118, // 129: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	116, // 130: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
+	119, // 131: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	117, // 132: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	37,  // 133: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	90,  // 134: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	120, // 135: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	71,  // 136: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	71,  // 137: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	108, // 138: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	121, // 139: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	86,  // 140: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	122, // 141: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	123, // 142: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	124, // 143: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	125, // 144: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	126, // 145: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	127, // 146: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	128, // 147: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
+	92,  // 148: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	90,  // 149: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	129, // 150: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	130, // 151: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	131, // 152: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	52,  // 153: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	51,  // 154: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	86,  // 155: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	132, // 156: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	133, // 157: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	71,  // 158: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	129, // 159: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	134, // 160: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	90,  // 161: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	135, // 162: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	136, // 163: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	137, // 164: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	90,  // 165: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	138, // 166: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	139, // 167: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	140, // 168: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	141, // 169: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	142, // 170: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	143, // 171: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	144, // 172: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	136, // 173: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	145, // 174: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	146, // 175: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	147, // 176: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	148, // 177: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	149, // 178: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	150, // 179: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	151, // 180: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	152, // 181: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	153, // 182: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	154, // 183: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	155, // 184: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	156, // 185: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	157, // 186: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	158, // 187: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	159, // 188: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	160, // 189: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	56,  // 190: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	161, // 191: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	162, // 192: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
+	72,  // 193: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 194: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	71,  // 195: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	71,  // 196: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	90,  // 197: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	92,  // 198: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	90,  // 199: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	71,  // 200: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	90,  // 201: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	71,  // 202: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	7,   // 203: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	9,   // 204: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	38,  // 205: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	68,  // 206: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	64,  // 207: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	163, // 208: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	164, // 209: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	165, // 210: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	166, // 211: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	131, // 212: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	63,  // 213: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	62,  // 214: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	69,  // 215: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	67,  // 216: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	66,  // 217: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	61,  // 218: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	90,  // 219: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	108, // 220: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	90,  // 221: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	90,  // 222: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	223, // [223:223] is the sub-list for method output_type
+	223, // [223:223] is the sub-list for method input_type
+	223, // [223:223] is the sub-list for extension type_name
+	223, // [223:223] is the sub-list for extension extendee
+	0,   // [0:223] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -8240,6 +8277,8 @@ func file_muster_log_v1_log_proto_init() {
 		(*TaskReport_InfrastructureFault)(nil),
 		(*TaskReport_HangInspected)(nil),
 		(*TaskReport_BadOutput)(nil),
+		(*TaskReport_LocalReplicated)(nil),
+		(*TaskReport_UnusedCheckpointStep)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[23].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[24].OneofWrappers = []any{}

@@ -23,7 +23,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// LocalPart is one node's share of a local checkpoint. The parts of all slots with one attempt and step are a set.
+// LocalPart is one node's share of a local checkpoint. The parts of all slots with one attempt, branch and step are a set.
 type LocalPart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Attempt that saved it.
@@ -37,7 +37,9 @@ type LocalPart struct {
 	// Size of its files.
 	Bytes uint64 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// When it was committed.
-	SaveTime      *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=save_time,json=saveTime,proto3" json:"save_time,omitempty"`
+	SaveTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=save_time,json=saveTime,proto3" json:"save_time,omitempty"`
+	// How often the attempt had gone back to a lower step before (feature level 10).
+	Branch        uint32 `protobuf:"varint,7,opt,name=branch,proto3" json:"branch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -114,6 +116,13 @@ func (x *LocalPart) GetSaveTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *LocalPart) GetBranch() uint32 {
+	if x != nil {
+		return x.Branch
+	}
+	return 0
+}
+
 // LocalManifest is stored beside a part's files.
 type LocalManifest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -123,8 +132,10 @@ type LocalManifest struct {
 	ListingSha256 []byte `protobuf:"bytes,2,opt,name=listing_sha256,json=listingSha256,proto3" json:"listing_sha256,omitempty"`
 	// CRC-32C of their names and contents; unset on the node that saved them.
 	ContentsCrc32C *uint32 `protobuf:"fixed32,3,opt,name=contents_crc32c,json=contentsCrc32c,proto3,oneof" json:"contents_crc32c,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The directory that was committed; empty in a copy.
+	Directory     string `protobuf:"bytes,4,opt,name=directory,proto3" json:"directory,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LocalManifest) Reset() {
@@ -178,6 +189,13 @@ func (x *LocalManifest) GetContentsCrc32C() uint32 {
 	return 0
 }
 
+func (x *LocalManifest) GetDirectory() string {
+	if x != nil {
+		return x.Directory
+	}
+	return ""
+}
+
 // LocalReport tells the first node of an attempt which parts a node holds. The answer is a LocalPlan.
 type LocalReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -196,7 +214,15 @@ type LocalReport struct {
 	// The last part that it could not fetch; unset if none.
 	Failed *LocalPart `protobuf:"bytes,7,opt,name=failed,proto3" json:"failed,omitempty"`
 	// LocalPlan.replicated as it knows it. The answer waits for something new.
-	Replicated    *LocalPart `protobuf:"bytes,8,opt,name=replicated,proto3" json:"replicated,omitempty"`
+	Replicated *LocalPart `protobuf:"bytes,8,opt,name=replicated,proto3" json:"replicated,omitempty"`
+	// LocalPlan.pinned as it knows it; empty if none. Unset from an agent that does not pin.
+	Pinned *LocalPart `protobuf:"bytes,9,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	// The node's block; empty if it has none.
+	Block string `protobuf:"bytes,10,opt,name=block,proto3" json:"block,omitempty"`
+	// Addresses of its agent on faster networks, the fastest first.
+	FastAddresses []string `protobuf:"bytes,11,rep,name=fast_addresses,json=fastAddresses,proto3" json:"fast_addresses,omitempty"`
+	// It is in the middle of a fetch that makes progress, and waits for no plan.
+	IsFetching    bool `protobuf:"varint,12,opt,name=is_fetching,json=isFetching,proto3" json:"is_fetching,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -287,6 +313,34 @@ func (x *LocalReport) GetReplicated() *LocalPart {
 	return nil
 }
 
+func (x *LocalReport) GetPinned() *LocalPart {
+	if x != nil {
+		return x.Pinned
+	}
+	return nil
+}
+
+func (x *LocalReport) GetBlock() string {
+	if x != nil {
+		return x.Block
+	}
+	return ""
+}
+
+func (x *LocalReport) GetFastAddresses() []string {
+	if x != nil {
+		return x.FastAddresses
+	}
+	return nil
+}
+
+func (x *LocalReport) GetIsFetching() bool {
+	if x != nil {
+		return x.IsFetching
+	}
+	return false
+}
+
 // LocalPlan tells a node what to do next.
 type LocalPlan struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -295,7 +349,11 @@ type LocalPlan struct {
 	// Address of the agent that holds it.
 	Source string `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
 	// A part of the newest set of which every part is on two nodes. Older sets can be deleted.
-	Replicated    *LocalPart `protobuf:"bytes,3,opt,name=replicated,proto3" json:"replicated,omitempty"`
+	Replicated *LocalPart `protobuf:"bytes,3,opt,name=replicated,proto3" json:"replicated,omitempty"`
+	// A part of the set that is being replicated, which is not to be evicted; unset if there is none.
+	Pinned *LocalPart `protobuf:"bytes,4,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	// Addresses to try before source.
+	FastSources   []string `protobuf:"bytes,5,rep,name=fast_sources,json=fastSources,proto3" json:"fast_sources,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -351,6 +409,20 @@ func (x *LocalPlan) GetReplicated() *LocalPart {
 	return nil
 }
 
+func (x *LocalPlan) GetPinned() *LocalPart {
+	if x != nil {
+		return x.Pinned
+	}
+	return nil
+}
+
+func (x *LocalPlan) GetFastSources() []string {
+	if x != nil {
+		return x.FastSources
+	}
+	return nil
+}
+
 // CommitLocalRequest hands a directory over as this node's part of a local checkpoint.
 type CommitLocalRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -360,8 +432,10 @@ type CommitLocalRequest struct {
 	Attempt uint32 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// The directory, relative to MUSTER_LOCAL_DIR. It is moved away.
 	Directory string `protobuf:"bytes,3,opt,name=directory,proto3" json:"directory,omitempty"`
-	// Training step. Steps must rise within an attempt.
-	Step          uint64 `protobuf:"varint,4,opt,name=step,proto3" json:"step,omitempty"`
+	// Training step. Steps must rise within an attempt, unless may_go_back is set.
+	Step uint64 `protobuf:"varint,4,opt,name=step,proto3" json:"step,omitempty"`
+	// A step below the last one begins a new branch of the training, instead of being refused. Unset in a call that asks again.
+	MayGoBack     bool `protobuf:"varint,5,opt,name=may_go_back,json=mayGoBack,proto3" json:"may_go_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -424,6 +498,13 @@ func (x *CommitLocalRequest) GetStep() uint64 {
 	return 0
 }
 
+func (x *CommitLocalRequest) GetMayGoBack() bool {
+	if x != nil {
+		return x.MayGoBack
+	}
+	return false
+}
+
 // CommitLocalResponse confirms a commit.
 type CommitLocalResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -474,19 +555,21 @@ var File_muster_node_v1_local_checkpoint_proto protoreflect.FileDescriptor
 
 const file_muster_node_v1_local_checkpoint_proto_rawDesc = "" +
 	"\n" +
-	"%muster/node/v1/local_checkpoint.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xb2\x01\n" +
+	"%muster/node/v1/local_checkpoint.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xca\x01\n" +
 	"\tLocalPart\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\x04R\x04step\x12\x12\n" +
 	"\x04slot\x18\x03 \x01(\rR\x04slot\x12\x14\n" +
 	"\x05slots\x18\x04 \x01(\rR\x05slots\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x127\n" +
-	"\tsave_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\bsaveTime\"\xa7\x01\n" +
+	"\tsave_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\bsaveTime\x12\x16\n" +
+	"\x06branch\x18\a \x01(\rR\x06branch\"\xc5\x01\n" +
 	"\rLocalManifest\x12-\n" +
 	"\x04part\x18\x01 \x01(\v2\x19.muster.node.v1.LocalPartR\x04part\x12%\n" +
 	"\x0elisting_sha256\x18\x02 \x01(\fR\rlistingSha256\x12,\n" +
-	"\x0fcontents_crc32c\x18\x03 \x01(\aH\x00R\x0econtentsCrc32c\x88\x01\x01B\x12\n" +
-	"\x10_contents_crc32c\"\xb7\x02\n" +
+	"\x0fcontents_crc32c\x18\x03 \x01(\aH\x00R\x0econtentsCrc32c\x88\x01\x01\x12\x1c\n" +
+	"\tdirectory\x18\x04 \x01(\tR\tdirectoryB\x12\n" +
+	"\x10_contents_crc32c\"\xc8\x03\n" +
 	"\vLocalReport\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12\x18\n" +
@@ -497,18 +580,27 @@ const file_muster_node_v1_local_checkpoint_proto_rawDesc = "" +
 	"\x06failed\x18\a \x01(\v2\x19.muster.node.v1.LocalPartR\x06failed\x129\n" +
 	"\n" +
 	"replicated\x18\b \x01(\v2\x19.muster.node.v1.LocalPartR\n" +
-	"replicated\"\x8f\x01\n" +
+	"replicated\x121\n" +
+	"\x06pinned\x18\t \x01(\v2\x19.muster.node.v1.LocalPartR\x06pinned\x12\x14\n" +
+	"\x05block\x18\n" +
+	" \x01(\tR\x05block\x12%\n" +
+	"\x0efast_addresses\x18\v \x03(\tR\rfastAddresses\x12\x1f\n" +
+	"\vis_fetching\x18\f \x01(\bR\n" +
+	"isFetching\"\xe5\x01\n" +
 	"\tLocalPlan\x12/\n" +
 	"\x05fetch\x18\x01 \x01(\v2\x19.muster.node.v1.LocalPartR\x05fetch\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x129\n" +
 	"\n" +
 	"replicated\x18\x03 \x01(\v2\x19.muster.node.v1.LocalPartR\n" +
-	"replicated\"w\n" +
+	"replicated\x121\n" +
+	"\x06pinned\x18\x04 \x01(\v2\x19.muster.node.v1.LocalPartR\x06pinned\x12!\n" +
+	"\ffast_sources\x18\x05 \x03(\tR\vfastSources\"\x97\x01\n" +
 	"\x12CommitLocalRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x1c\n" +
 	"\tdirectory\x18\x03 \x01(\tR\tdirectory\x12\x12\n" +
-	"\x04step\x18\x04 \x01(\x04R\x04step\"5\n" +
+	"\x04step\x18\x04 \x01(\x04R\x04step\x12\x1e\n" +
+	"\vmay_go_back\x18\x05 \x01(\bR\tmayGoBack\"5\n" +
 	"\x13CommitLocalResponse\x12\x1e\n" +
 	"\n" +
 	"replicated\x18\x01 \x01(\bR\n" +
@@ -540,21 +632,23 @@ var file_muster_node_v1_local_checkpoint_proto_goTypes = []any{
 	(*v1.Fence)(nil),              // 7: muster.api.v1.Fence
 }
 var file_muster_node_v1_local_checkpoint_proto_depIdxs = []int32{
-	6, // 0: muster.node.v1.LocalPart.save_time:type_name -> google.protobuf.Timestamp
-	0, // 1: muster.node.v1.LocalManifest.part:type_name -> muster.node.v1.LocalPart
-	7, // 2: muster.node.v1.LocalReport.fence:type_name -> muster.api.v1.Fence
-	0, // 3: muster.node.v1.LocalReport.parts:type_name -> muster.node.v1.LocalPart
-	0, // 4: muster.node.v1.LocalReport.failed:type_name -> muster.node.v1.LocalPart
-	0, // 5: muster.node.v1.LocalReport.replicated:type_name -> muster.node.v1.LocalPart
-	0, // 6: muster.node.v1.LocalPlan.fetch:type_name -> muster.node.v1.LocalPart
-	0, // 7: muster.node.v1.LocalPlan.replicated:type_name -> muster.node.v1.LocalPart
-	4, // 8: muster.node.v1.LocalCheckpointService.CommitLocal:input_type -> muster.node.v1.CommitLocalRequest
-	5, // 9: muster.node.v1.LocalCheckpointService.CommitLocal:output_type -> muster.node.v1.CommitLocalResponse
-	9, // [9:10] is the sub-list for method output_type
-	8, // [8:9] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	6,  // 0: muster.node.v1.LocalPart.save_time:type_name -> google.protobuf.Timestamp
+	0,  // 1: muster.node.v1.LocalManifest.part:type_name -> muster.node.v1.LocalPart
+	7,  // 2: muster.node.v1.LocalReport.fence:type_name -> muster.api.v1.Fence
+	0,  // 3: muster.node.v1.LocalReport.parts:type_name -> muster.node.v1.LocalPart
+	0,  // 4: muster.node.v1.LocalReport.failed:type_name -> muster.node.v1.LocalPart
+	0,  // 5: muster.node.v1.LocalReport.replicated:type_name -> muster.node.v1.LocalPart
+	0,  // 6: muster.node.v1.LocalReport.pinned:type_name -> muster.node.v1.LocalPart
+	0,  // 7: muster.node.v1.LocalPlan.fetch:type_name -> muster.node.v1.LocalPart
+	0,  // 8: muster.node.v1.LocalPlan.replicated:type_name -> muster.node.v1.LocalPart
+	0,  // 9: muster.node.v1.LocalPlan.pinned:type_name -> muster.node.v1.LocalPart
+	4,  // 10: muster.node.v1.LocalCheckpointService.CommitLocal:input_type -> muster.node.v1.CommitLocalRequest
+	5,  // 11: muster.node.v1.LocalCheckpointService.CommitLocal:output_type -> muster.node.v1.CommitLocalResponse
+	11, // [11:12] is the sub-list for method output_type
+	10, // [10:11] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_local_checkpoint_proto_init() }

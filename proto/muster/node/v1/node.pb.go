@@ -652,9 +652,12 @@ type ActualAttempt struct {
 	// What the node's preparation waits for, such as "the job's directories"; empty if nothing is being prepared.
 	Awaited string `protobuf:"bytes,411,opt,name=awaited,proto3" json:"awaited,omitempty"`
 	// The newest local checkpoint of which every node holds its part; only on the first node while the attempt prepares.
-	LocalResume   *v1.ResumePoint `protobuf:"bytes,8,opt,name=local_resume,json=localResume,proto3" json:"local_resume,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LocalResume *v1.ResumePoint `protobuf:"bytes,8,opt,name=local_resume,json=localResume,proto3" json:"local_resume,omitempty"`
+	// A node is fetching its part of a local checkpoint, and makes progress. Meanwhile the prepare timeout does not run. Only on the first
+	// node, from feature level 10.
+	FetchesLocalCheckpoint bool `protobuf:"varint,9,opt,name=fetches_local_checkpoint,json=fetchesLocalCheckpoint,proto3" json:"fetches_local_checkpoint,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *ActualAttempt) Reset() {
@@ -755,6 +758,13 @@ func (x *ActualAttempt) GetLocalResume() *v1.ResumePoint {
 		return x.LocalResume
 	}
 	return nil
+}
+
+func (x *ActualAttempt) GetFetchesLocalCheckpoint() bool {
+	if x != nil {
+		return x.FetchesLocalCheckpoint
+	}
+	return false
 }
 
 // PeerQuestion asks the nodes of a gang whether they reach one of them, of which the controllers have not heard for a lease.
@@ -1744,7 +1754,13 @@ type DesiredAttempt struct {
 	// With wants_evidence: the node also runs its ON_REPEATED_FAILURE checks.
 	WantsThoroughEvidence bool `protobuf:"varint,43,opt,name=wants_thorough_evidence,json=wantsThoroughEvidence,proto3" json:"wants_thorough_evidence,omitempty"`
 	// HangReport.number of a hang that the node is to inspect; 0 if there is none (feature level 10).
-	InspectsHang  uint32 `protobuf:"varint,44,opt,name=inspects_hang,json=inspectsHang,proto3" json:"inspects_hang,omitempty"`
+	InspectsHang uint32 `protobuf:"varint,44,opt,name=inspects_hang,json=inspectsHang,proto3" json:"inspects_hang,omitempty"`
+	// The notice of its time limit, which holds from its time on; unset if it gets none (feature level 10).
+	LimitNotice *v1.Notice `protobuf:"bytes,45,opt,name=limit_notice,json=limitNotice,proto3" json:"limit_notice,omitempty"`
+	// While it prepares: it will not resume from a local checkpoint, so none is fetched (feature level 10).
+	SkipsLocalCheckpoints bool `protobuf:"varint,46,opt,name=skips_local_checkpoints,json=skipsLocalCheckpoints,proto3" json:"skips_local_checkpoints,omitempty"`
+	// Manifest hashes of the checkpoints that are skipped or abandoned; only while it prepares, and on its first node (feature level 10).
+	SkippedHashes []string `protobuf:"bytes,47,rep,name=skipped_hashes,json=skippedHashes,proto3" json:"skipped_hashes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2092,6 +2108,27 @@ func (x *DesiredAttempt) GetInspectsHang() uint32 {
 		return x.InspectsHang
 	}
 	return 0
+}
+
+func (x *DesiredAttempt) GetLimitNotice() *v1.Notice {
+	if x != nil {
+		return x.LimitNotice
+	}
+	return nil
+}
+
+func (x *DesiredAttempt) GetSkipsLocalCheckpoints() bool {
+	if x != nil {
+		return x.SkipsLocalCheckpoints
+	}
+	return false
+}
+
+func (x *DesiredAttempt) GetSkippedHashes() []string {
+	if x != nil {
+		return x.SkippedHashes
+	}
+	return nil
 }
 
 // DesiredRetention is what an attempt's first node is told about retention.
@@ -4219,7 +4256,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x0eimage_progress\x18\xc0\x02 \x01(\tR\rimageProgress\"M\n" +
 	"\vStepFailure\x12\x1a\n" +
 	"\bsentence\x18\x01 \x01(\tR\bsentence\x12\"\n" +
-	"\rout_of_memory\x18\x02 \x01(\bR\voutOfMemory\"\xb4\x03\n" +
+	"\rout_of_memory\x18\x02 \x01(\bR\voutOfMemory\"\xee\x03\n" +
 	"\rActualAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12/\n" +
@@ -4231,7 +4268,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\vruns_prolog\x18\x9a\x03 \x01(\bR\n" +
 	"runsProlog\x12\x19\n" +
 	"\aawaited\x18\x9b\x03 \x01(\tR\aawaited\x12=\n" +
-	"\flocal_resume\x18\b \x01(\v2\x1a.muster.api.v1.ResumePointR\vlocalResume\"\xb5\x01\n" +
+	"\flocal_resume\x18\b \x01(\v2\x1a.muster.api.v1.ResumePointR\vlocalResume\x128\n" +
+	"\x18fetches_local_checkpoint\x18\t \x01(\bR\x16fetchesLocalCheckpoint\"\xb5\x01\n" +
 	"\fPeerQuestion\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x16\n" +
@@ -4312,7 +4350,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tnode_list\x18\x01 \x01(\tR\bnodeList\x12\"\n" +
 	"\rcpus_per_node\x18\x02 \x01(\tR\vcpusPerNode\x12$\n" +
 	"\x0etasks_per_node\x18\x03 \x01(\tR\ftasksPerNode\x12\x1b\n" +
-	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\x83\x10\n" +
+	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\x9c\x11\n" +
 	"\x0eDesiredAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12-\n" +
@@ -4369,7 +4407,10 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"lastChange\x12%\n" +
 	"\x0ewants_evidence\x18* \x01(\bR\rwantsEvidence\x126\n" +
 	"\x17wants_thorough_evidence\x18+ \x01(\bR\x15wantsThoroughEvidence\x12#\n" +
-	"\rinspects_hang\x18, \x01(\rR\finspectsHang\"y\n" +
+	"\rinspects_hang\x18, \x01(\rR\finspectsHang\x128\n" +
+	"\flimit_notice\x18- \x01(\v2\x15.muster.api.v1.NoticeR\vlimitNotice\x126\n" +
+	"\x17skips_local_checkpoints\x18. \x01(\bR\x15skipsLocalCheckpoints\x12%\n" +
+	"\x0eskipped_hashes\x18/ \x03(\tR\rskippedHashes\"y\n" +
 	"\x10DesiredRetention\x125\n" +
 	"\bprunable\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\bprunable\x12.\n" +
 	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\xe7\b\n" +
@@ -4722,68 +4763,69 @@ var file_muster_node_v1_node_proto_depIdxs = []int32{
 	12,  // 52: muster.node.v1.DesiredAttempt.watched_peers:type_name -> muster.node.v1.Peer
 	54,  // 53: muster.node.v1.DesiredAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
 	70,  // 54: muster.node.v1.DesiredAttempt.last_change:type_name -> muster.api.v1.NodeChange
-	65,  // 55: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
-	49,  // 56: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
-	18,  // 57: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
-	15,  // 58: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
-	50,  // 59: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
-	48,  // 60: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
-	71,  // 61: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
-	9,   // 62: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
-	11,  // 63: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
-	47,  // 64: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
-	72,  // 65: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
-	73,  // 66: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
-	74,  // 67: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
-	71,  // 68: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
-	75,  // 69: muster.node.v1.SyncResponse.repair:type_name -> muster.api.v1.NodeRepair
-	1,   // 70: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	22,  // 71: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,   // 72: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,   // 73: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	76,  // 74: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	76,  // 75: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	8,   // 76: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	46,  // 77: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	71,  // 78: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	33,  // 79: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	66,  // 80: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	71,  // 81: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	71,  // 82: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	71,  // 83: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,   // 84: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	77,  // 85: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
-	13,  // 86: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	20,  // 87: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	3,   // 88: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	13,  // 89: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	43,  // 90: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	35,  // 91: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	37,  // 92: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	21,  // 93: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	24,  // 94: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	26,  // 95: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	28,  // 96: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	30,  // 97: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	32,  // 98: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	39,  // 99: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	5,   // 100: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	20,  // 101: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	44,  // 102: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	36,  // 103: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	38,  // 104: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	23,  // 105: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	25,  // 106: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	27,  // 107: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	29,  // 108: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	31,  // 109: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	34,  // 110: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	40,  // 111: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	100, // [100:112] is the sub-list for method output_type
-	88,  // [88:100] is the sub-list for method input_type
-	88,  // [88:88] is the sub-list for extension type_name
-	88,  // [88:88] is the sub-list for extension extendee
-	0,   // [0:88] is the sub-list for field type_name
+	66,  // 55: muster.node.v1.DesiredAttempt.limit_notice:type_name -> muster.api.v1.Notice
+	65,  // 56: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
+	49,  // 57: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
+	18,  // 58: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
+	15,  // 59: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
+	50,  // 60: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
+	48,  // 61: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
+	71,  // 62: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
+	9,   // 63: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
+	11,  // 64: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
+	47,  // 65: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
+	72,  // 66: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
+	73,  // 67: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
+	74,  // 68: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
+	71,  // 69: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
+	75,  // 70: muster.node.v1.SyncResponse.repair:type_name -> muster.api.v1.NodeRepair
+	1,   // 71: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	22,  // 72: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,   // 73: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,   // 74: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	76,  // 75: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	76,  // 76: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	8,   // 77: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	46,  // 78: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	71,  // 79: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	33,  // 80: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	66,  // 81: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	71,  // 82: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	71,  // 83: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	71,  // 84: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,   // 85: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	77,  // 86: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
+	13,  // 87: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	20,  // 88: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	3,   // 89: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	13,  // 90: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	43,  // 91: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	35,  // 92: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	37,  // 93: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	21,  // 94: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	24,  // 95: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	26,  // 96: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	28,  // 97: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	30,  // 98: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	32,  // 99: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	39,  // 100: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	5,   // 101: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	20,  // 102: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	44,  // 103: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	36,  // 104: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	38,  // 105: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	23,  // 106: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	25,  // 107: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	27,  // 108: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	29,  // 109: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	31,  // 110: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	34,  // 111: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	40,  // 112: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	101, // [101:113] is the sub-list for method output_type
+	89,  // [89:101] is the sub-list for method input_type
+	89,  // [89:89] is the sub-list for extension type_name
+	89,  // [89:89] is the sub-list for extension extendee
+	0,   // [0:89] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }

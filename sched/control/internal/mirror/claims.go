@@ -114,7 +114,7 @@ func keepOf(v *fsm.View, j *apiv1.Job) *sched.Keep {
 	}
 	k := &sched.Keep{Partition: j.Status.Partition, Until: Time(a.KeepUntil), Proven: !j.Spec.AutomaticRecovery}
 	k.Elastic, k.Shrinks = j.Spec.Recovery.GetElastic() != nil, len(fsm.NoticeOf(a).GetLeaving()) > 0
-	k.Undecided = a.Diagnosis.GetDeadline() != nil
+	k.Undecided = a.Diagnosis.GetDeadline() != nil || a.Restart.GetPending() != nil
 	if tally.Holds(j) {
 		k.Counted = useOf(tally.UseOf(a))
 	}

@@ -1,0 +1,64 @@
+package fsm
+
+import (
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/level"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
+)
+
+const (
+	classTimeLimit = apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT
+	// minLimitAfterResizeS is the least time limit that a resize leaves, because a limit of 0 is none.
+	minLimitAfterResizeS = 60
+	// signalSlack allows for the nodes' measure of an attempt's time, which begins a little after the controllers'.
+	signalSlack = 2 * time.Second
+)
+
+// carryTimeLimit sets the time limit for the attempt after one that has ended. A resize or a restart on request gives no new time, or a
+// job could live for ever, and delay the backfill reservations on its nodes.
+func carryTimeLimit(clusterLevel uint32, s *apiv1.JobStatus, a *apiv1.Attempt) {
+	isResize := a.Failure == classPreemption && isOwnRestart(a)
+	isRestart := a.Failure == classRequeued && a.Action == actionInPlace
+	limit, least := int64(s.TimeLimitS), int64(minLimitAfterResizeS)
+	switch {
+	case s.TimeLimitS == Unlimited || limit == 0:
+	case clusterLevel < level.TimeLimitNotices:
+		if isResize {
+			s.TimeLimitS = uint32(max(limit-ranS(a, a.EndTime), min(limit, least)))
+		}
+	case a.StartTime == nil && (a.Failure != classRequeued || isRestart):
+	case isResize || isRestart:
+		if isRestart {
+			least = 1
+		}
+		s.TimeLimitS = uint32(max(limit-max(1, ranS(a, a.EndTime)), min(limit, least)))
+		s.TimeUsedS += uint32(limit) - s.TimeLimitS
+	default:
+		giveTimeBack(s)
+	}
+}
+
+// giveTimeBack restores the whole time limit of a job that is queued again.
+func giveTimeBack(s *apiv1.JobStatus) { s.TimeLimitS, s.TimeUsedS = s.TimeLimitS+s.TimeUsedS, 0 }
+
+// limitNoticeS returns Attempt.limit_notice_s. A job without a rule gets no notice: if it left on one, it would count as completed.
+func limitNoticeS(v *View, spec *apiv1.JobSpec, limitS uint32) uint32 {
+	switch {
+	case v.Level() < level.TimeLimitNotices || !diagnosis.HasTimeLimitRule(spec, v.Settings()):
+		return 0
+	case spec.WarnSignal != nil:
+		return max(1, spec.WarnSignal.LeadS)
+	}
+	return min(v.Settings().GetPreemptGraceS(), limitS/2)
+}
+
+// isNearTimeLimit reports whether an attempt may have had the notice or the signal of its time limit by then.
+func isNearTimeLimit(a *apiv1.Attempt, at *timestamppb.Timestamp) bool {
+	n := suspension.LimitNotice(a)
+	return n != nil && !at.AsTime().Add(signalSlack).Before(n.Time.AsTime())
+}
