@@ -25,11 +25,15 @@ func (a *Agent) actual() []*nodev1.ActualAttempt {
 		var looked, isDecided bool
 		actual.Resume, looked = a.resumable(at, orders[key])
 		actual.LocalResume, isDecided = a.localChoice(orders[key])
+		actual.FetchesLocalCheckpoint = !isDecided && a.localSets.IsFetching(key.job, at.record.GetFence())
 		if looked = looked && isDecided; !looked && actual.State == nodev1.WorkState_WORK_STATE_PREPARED {
 			actual.State = nodev1.WorkState_WORK_STATE_PREPARING
 		}
 		if orders[key].GetFeatureLevel() >= awaitedLevel {
 			actual.RunsProlog, actual.Awaited = at.slowPrologs+at.storageWaits > 0, at.describeAwaited(actual.State, looked)
+		}
+		if actual.FetchesLocalCheckpoint {
+			actual.Awaited = "another node's fetch of a local checkpoint"
 		}
 		for _, s := range at.steps {
 			if s.phase.over() && s.reported && s.settled != 0 {

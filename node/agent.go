@@ -235,6 +235,8 @@ type attempt struct {
 	admitted *nodev1.DesiredAttempt
 	// started is the order with which it was started; nil if that was in an earlier life of the agent.
 	started *nodev1.DesiredAttempt
+	// limitTimer wakes the agent for the notice of its time limit; nil if it gets none.
+	limitTimer *time.Timer
 	// reaping: a goroutine makes sure that nothing is left.
 	reaping bool
 	// reapingSince is on the boot-time clock.

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/localsets"
 	"github.com/muster-hpc/muster/node/rights"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
@@ -31,7 +32,20 @@ func (a *Agent) openLocalSets() error {
 			return fmt.Errorf("link to the jobs' local directories: %w", err)
 		}
 	}
-	config := localsets.Config{Address: a.cfg.Spec.GetAgentAddress(), TLS: a.cfg.PeerTLS, Changed: a.news.Notify, Log: a.log}
+	config := localsets.Config{
+		Address: a.cfg.Spec.GetAgentAddress(), FastAddresses: localsets.FastAddresses(a.cfg.Spec), TLS: a.cfg.PeerTLS, Changed: a.news.Notify, Log: a.log,
+		IsLeaseLate: func() bool { // A Sync is held for a third of the lease, so on time at least a third is left.
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			length := a.peerBook.LeaseLength()
+			left, isKnown := a.lease.RemainingOnNode(length)
+			return isKnown && left < length*3/10
+		},
+		Replicated: func(ctx context.Context, order *nodev1.DesiredAttempt, set *apiv1.ResumePoint) {
+			a.append(ctx, &logv1.TaskReport{JobId: order.GetJob().GetId(), Fence: order.GetFence(), Event: &logv1.TaskReport_LocalReplicated{LocalReplicated: set}})
+			a.news.Notify()
+		},
+	}
 	a.localSets = localsets.New(config, localsets.OpenDirectories(a.cfg.Dir, a.rebooted, a.log))
 	return nil
 }
@@ -47,7 +61,8 @@ func (a *Agent) followLocalSets(ctx context.Context) {
 		timeout := cmp.Or(time.Duration(a.control.settings.GetPrepareTimeoutMs())*time.Millisecond, defaultPrepareTimeout)
 		attempts = append(attempts, localsets.Attempt{
 			Order: order, Slots: uint32(environ.CountNodes(order.GetNodeList())), Patience: timeout / 2,
-			User: func() (rights.User, error) { return a.userOf(order.GetJob().GetOwner()) },
+			Block: a.block.Find(a.cfg.Spec, a.control.settings),
+			User:  func() (rights.User, error) { return a.userOf(order.GetJob().GetOwner()) },
 		})
 	}
 	a.localSets.Follow(ctx, attempts)

@@ -106,8 +106,8 @@ func (a *Agent) finish(ctx context.Context, s *step, state *supervisorv1.StepSta
 	hasFailed := func(t *supervisorv1.TaskState) bool {
 		return t.GetExit().GetCode() != 0 || t.GetExit().GetSignal() != 0
 	}
-	if s.id == environ.BatchStep && !slices.ContainsFunc(state.GetTasks(), hasFailed) { // Its last line may show a failure.
-		a.observed.catchUp(ctx, nameOf(s.record.GetOrder()))
+	if s.id == environ.BatchStep && !reported && !slices.ContainsFunc(state.GetTasks(), hasFailed) { // Its last line may show a failure.
+		a.observed.afterScript(ctx, s.record.GetOrder())
 	}
 	return reported || a.reportEnd(ctx, s)
 }

@@ -44,7 +44,8 @@ func (a *Agent) openRecovery() {
 	}
 	a.progress = progress.New(progress.Config{Report: a.append, Remember: a.rememberProgress, Log: a.log})
 	a.observed = &jobObserver{
-		progress: a.progress, usage: a.Usage, userOf: a.userOf, spawn: a.wg.Go, log: a.log, attempts: map[string]*observedAttempt{},
+		progress: a.progress, usage: a.Usage, userOf: a.userOf, spawn: a.wg.Go, log: a.log, noticeFile: a.records.noticeFile,
+		attempts: map[string]*observedAttempt{},
 		report: func(ctx context.Context, report *logv1.TaskReport) {
 			a.append(ctx, report)
 			a.news.Notify()
@@ -132,9 +133,12 @@ func (a *Agent) forgetRecovery(at *attempt) {
 	if a.ledger != nil {
 		a.ledger.Forget(attemptFile(at.record))
 	}
+	if at.limitTimer != nil {
+		at.limitTimer.Stop()
+	}
 	path := a.records.noticeFile(at.record.GetJobId(), at.record.GetFence().GetAttempt())
 	a.records.write("cannot remove the notice file of a finished job", at.record.GetJobId(), func() error {
-		return errors.Join(notice.Withdraw(path), notice.Withdraw(path+environ.MembersSuffix))
+		return errors.Join(notice.Withdraw(path), notice.Withdraw(path+environ.MembersSuffix), notice.Withdraw(path+offsetsSuffix))
 	})
 }
 
@@ -233,7 +237,8 @@ func (a *Agent) Heartbeat(uid uint32, req *nodev1.HeartbeatRequest) (*apiv1.Noti
 		a.progress.Tend(p)
 		a.progress.Hear(p.Name, req.Rank, req.GetStep())
 		at.meter.NoteBusy(a.boot(), req.GetRank(), req.GetBusyUs())
-		return order.GetNotice(), nil
+		n, _ := notice.InForce(order, clustertime.Now())
+		return n, nil
 	}
 	if a.control.holds == nil {
 		return nil, a.checkEarlyHeartbeat(uid, req)
@@ -262,7 +267,13 @@ const never = 10 * 365 * 24 * time.Hour
 // giveNotice writes down that an attempt is about to be ended, or that it is not any more, and sees to the job's warning signal: it comes as long
 // before the end as the job asked for, or at once if the end is closer. a.mu is held.
 func (a *Agent) giveNotice(at *attempt, order *nodev1.DesiredAttempt) {
-	n := order.GetNotice()
+	n, wait := notice.InForce(order, clustertime.Now())
+	if wait > 0 {
+		if at.limitTimer != nil {
+			at.limitTimer.Stop()
+		}
+		at.limitTimer = time.AfterFunc(wait, a.work.Notify)
+	}
 	if proto.Equal(at.notice, n) {
 		return
 	}
@@ -277,7 +288,8 @@ func (a *Agent) giveNotice(at *attempt, order *nodev1.DesiredAttempt) {
 			return notice.Write(path, job.GetOwner().GetUid(), job.GetOwner().GetGid(), n)
 		})
 		lead := time.Duration(job.GetSpec().GetWarnSignal().GetLeadS()) * time.Second
-		if !notice.ReplacesOwnSignal(n, job.GetSpec().GetWarnSignal()) {
+		isOfLimit := order.GetNotice() == nil // The supervisors send that signal anyway.
+		if !isOfLimit && !notice.ReplacesOwnSignal(n, job.GetSpec().GetWarnSignal()) {
 			at.signalAt = a.boot() + max(0, time.Until(clustertime.ToLocal(notice.End(n)))-lead)
 		}
 	}

@@ -48,13 +48,15 @@ func (r Request) components(v *vars) {
 		number("SLURM_MEM_PER_GPU", asks[i].GetMemoryPerGpuMb())
 		number("SLURM_GPUS", uint64(asks[i].GetGpusTotal()))
 	}
+	own := all[0]
 	for i, c := range all {
 		if nodes, _ := notation.Expand(c.GetNodeList()); slices.Contains(nodes, r.Node) { // The controllers wrote the list.
+			own = c
 			v.setIf("SLURM_JOB_PARTITION", asks[i].GetComponentPartition())
 			v.setIf("SLURM_JOB_NAME", asks[i].GetComponentName())
 		}
 	}
-	v.set("SLURM_JOB_NODELIST", all[0].GetNodeList())
-	v.setNumber("SLURM_JOB_NUM_NODES", CountNodes(all[0].GetNodeList()))
-	v.set("SLURM_JOB_CPUS_PER_NODE", all[0].GetCpusPerNode())
+	v.set("SLURM_JOB_NODELIST", own.GetNodeList())
+	v.setNumber("SLURM_JOB_NUM_NODES", CountNodes(own.GetNodeList()))
+	v.set("SLURM_JOB_CPUS_PER_NODE", own.GetCpusPerNode())
 }

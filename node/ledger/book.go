@@ -65,7 +65,7 @@ func (b *book) attempt() Attempt {
 func (b *book) tend(ctx context.Context) {
 	timer := time.NewTimer(b.attempt().interval())
 	defer timer.Stop()
-	for {
+	for hasStarted := false; ; {
 		due := false
 		select {
 		case <-ctx.Done():
@@ -80,6 +80,10 @@ func (b *book) tend(ctx context.Context) {
 			b.prepare(ctx)
 		case due && a.declared():
 			b.lookNow(ctx, a)
+		}
+		if a.Started && a.declared() && !hasStarted {
+			hasStarted = true
+			b.reportUnused(ctx, a)
 		}
 		if a.Started && a.declared() {
 			b.prune(ctx, b.attempt())

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/store"
 	"github.com/muster-hpc/muster/node/internal/storage"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -52,6 +53,31 @@ func (b *book) prepare(ctx context.Context) {
 	b.check, b.checked, b.failed, b.asked = check, true, failed, signature(a.Order)
 	b.k.mu.Unlock()
 	b.k.cfg.Changed()
+}
+
+// unusedLevel is the feature level from which controllers accept the report of an unused checkpoint.
+const unusedLevel = 10
+
+// reportUnused tells the controllers if an attempt has started from nothing beside a complete checkpoint.
+func (b *book) reportUnused(ctx context.Context, a Attempt) {
+	started := a.Order.GetJob().GetStatus().GetStartTime()
+	if a.Order.GetResume() != nil || a.Order.GetLocalResume() != nil || a.Order.GetFeatureLevel() < unusedLevel || started == nil {
+		return
+	}
+	r, err := a.request()
+	if err != nil {
+		return
+	}
+	r.Since, r.Limit = time.Time{}, lookTimeout
+	found, _ := b.k.cfg.Files.Scan(ctx, r) // The regular scans report what cannot be read.
+	found = slices.DeleteFunc(found, func(f checkpoint.Found) bool {
+		return f.Verdict != complete || f.OtherUser || !f.Last.Before(started.AsTime())
+	})
+	if len(found) > 0 {
+		best := slices.MaxFunc(found, func(x, y checkpoint.Found) int { return cmp.Compare(x.Step, y.Step) })
+		b.k.cfg.Report(ctx, &logv1.TaskReport{JobId: a.job(), Fence: a.Order.GetFence(), Event: &logv1.TaskReport_UnusedCheckpointStep{UnusedCheckpointStep: best.Step}})
+		b.k.cfg.Changed()
+	}
 }
 
 // mustCatchUp reports whether a scan is due. A cut-off node saves until it self-fences, so a scan made before that is repeated.
@@ -152,6 +178,9 @@ func (b *book) catchUp(ctx context.Context, a Attempt) error {
 // was written over one of those. (What is behind was told by an earlier attempt, or does not matter.)
 func untold(c *apiv1.Checkpoint, a Attempt, found []*apiv1.Checkpoint) bool {
 	if c.GetVerdict() != complete && (c.GetVerdict() != unknown || !a.options().GetAcceptUnknown()) {
+		return false
+	}
+	if slices.Contains(a.Order.GetSkippedHashes(), c.GetManifestHash()) { // They would never offer it.
 		return false
 	}
 	highest := uint64(0)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/atomicfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
 // Variable names the file in the environment of tasks. It is there as soon as a notice is.
@@ -19,7 +20,7 @@ const Variable = "MUSTER_NOTICE_FILE"
 
 // content is what a task reads.
 type content struct {
-	// Cause is "preemption", "drain", "maintenance" or "resize".
+	// Cause is "preemption", "drain", "maintenance", "resize", "replacement", "restart" or "time_limit".
 	Cause string `json:"cause"`
 	// Sentence is for people.
 	Sentence string `json:"sentence"`
@@ -31,6 +32,17 @@ type content struct {
 // End is when the job will be ended, by the controllers' clock.
 func End(n *apiv1.Notice) time.Time {
 	return n.GetTime().AsTime().Add(time.Duration(n.GetLeadS()) * time.Second)
+}
+
+// InForce returns the notice that an attempt has now, or nil. If it has none yet, wait is the time until that of its time limit.
+func InForce(order *nodev1.DesiredAttempt, now time.Time) (n *apiv1.Notice, wait time.Duration) {
+	if order.GetNotice() != nil || order.GetLimitNotice() == nil {
+		return order.GetNotice(), 0
+	}
+	if wait = order.LimitNotice.Time.AsTime().Sub(now); wait > 0 {
+		return nil, wait
+	}
+	return order.LimitNotice, 0
 }
 
 // Path is the file for an attempt's notice in a directory of this package's own.

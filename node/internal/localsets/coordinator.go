@@ -16,6 +16,7 @@ const holdReport = 30 * time.Second
 type policy interface {
 	// take replaces a slot's report, and returns whether the plan of every slot may have changed. Otherwise only that of its holder has.
 	take(*nodev1.LocalReport) (affectsAll bool)
+	holderOf(slot uint32) uint32
 	// plan is called only for a slot that has reported.
 	plan(slot uint32) *nodev1.LocalPlan
 }
@@ -46,7 +47,8 @@ func (c *coordinator) exchange(ctx context.Context, report *nodev1.LocalReport) 
 		c.mu.Lock()
 		plan, isReplaced := c.policy.plan(report.Slot), c.changed[report.Slot] != changed
 		c.mu.Unlock()
-		isNew := plan.Fetch != nil || setOf(plan.Replicated).compare(setOf(report.Replicated)) > 0
+		hasOtherPin := report.Pinned != nil && setOf(plan.Pinned) != setOf(report.Pinned)
+		isNew := plan.Fetch != nil || hasOtherPin || setOf(plan.Replicated).compare(setOf(report.Replicated)) > 0
 		if isNew || isReplaced || !changed.Wait(ctx) {
 			return plan
 		}
@@ -64,7 +66,7 @@ func (c *coordinator) take(report *nodev1.LocalReport) wake.Signal {
 			signal.Notify()
 		}
 	} else {
-		c.changed[holderOf(report.Slot, uint32(len(c.changed)))].Notify()
+		c.changed[c.policy.holderOf(report.Slot)].Notify()
 	}
 	return c.changed[report.Slot]
 }

@@ -13,16 +13,18 @@ type election struct {
 	missing int
 	// rejected are the sets of which a part could not be fetched.
 	rejected map[setID]bool
+	// rejectsAll is set if the controllers would accept no set.
+	rejectsAll bool
 	// sources has the chosen set's parts by slot; nil while none is chosen.
 	sources []source
 	// decide is called once, with nil if there is no set. The election is over then.
 	decide func(*apiv1.ResumePoint)
 }
 
-// source is a part and the address of an agent that holds it.
+// source is a part, and the report of a node that holds it.
 type source struct {
-	part    part
-	address string
+	part part
+	node *nodev1.LocalReport
 }
 
 func newElection(slots uint32, decide func(*apiv1.ResumePoint)) *election {
@@ -52,23 +54,25 @@ func (e *election) take(report *nodev1.LocalReport) (hasChosen bool) {
 
 func (e *election) chosen() setID { return setOf(e.sources[0].part) }
 
-// findNewestSet returns nil if no set covers all slots. A set of another size does not.
+// findNewestSet returns nil if no set covers all slots. A set of another size does not, and one that the job has gone back from is no choice.
 func (e *election) findNewestSet() (newest []source) {
 	slots := uint32(len(e.reports))
 	sets := map[setID]map[uint32]source{}
+	lastBranch := map[uint32]uint32{}
 	for _, report := range e.reports {
 		for _, p := range report.Parts {
-			if p.Slots != slots || p.Slot >= slots || e.rejected[setOf(p)] {
+			lastBranch[p.Attempt] = max(lastBranch[p.Attempt], p.Branch)
+			if p.Slots != slots || p.Slot >= slots || e.rejectsAll || e.rejected[setOf(p)] {
 				continue
 			}
 			if sets[setOf(p)] == nil {
 				sets[setOf(p)] = map[uint32]source{}
 			}
-			sets[setOf(p)][p.Slot] = source{p, report.Address}
+			sets[setOf(p)][p.Slot] = source{p, report}
 		}
 	}
 	for id, bySlot := range sets {
-		if len(bySlot) < int(slots) || (newest != nil && id.compare(setOf(newest[0].part)) < 0) {
+		if len(bySlot) < int(slots) || id.branch < lastBranch[id.attempt] || (newest != nil && id.compare(setOf(newest[0].part)) < 0) {
 			continue
 		}
 		newest = make([]source, slots)
@@ -97,7 +101,7 @@ func (e *election) resumePoint() *apiv1.ResumePoint {
 	if e.sources == nil {
 		return nil
 	}
-	point := &apiv1.ResumePoint{Attempt: e.chosen().attempt, Step: e.chosen().step, SaveTime: e.sources[0].part.SaveTime}
+	point := pointOf(e.sources[0].part)
 	for _, s := range e.sources {
 		if s.part.SaveTime.AsTime().Before(point.SaveTime.AsTime()) {
 			point.SaveTime = s.part.SaveTime
@@ -110,5 +114,9 @@ func (e *election) plan(slot uint32) *nodev1.LocalPlan {
 	if e.sources == nil || !e.lacksOwnPart(slot) {
 		return &nodev1.LocalPlan{}
 	}
-	return &nodev1.LocalPlan{Fetch: e.sources[slot].part, Source: e.sources[slot].address}
+	from := e.sources[slot]
+	return &nodev1.LocalPlan{Fetch: from.part, Source: from.node.Address, FastSources: from.node.FastAddresses}
 }
+
+// holderOf returns the slot itself: no report changes only another slot's plan.
+func (e *election) holderOf(slot uint32) uint32 { return slot }

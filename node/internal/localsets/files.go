@@ -9,6 +9,9 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"regexp"
+	"strconv"
+	"strings"
 	"syscall"
 
 	"google.golang.org/protobuf/proto"
@@ -16,7 +19,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// A part is the directory setsDir/ATTEMPT.STEP.SLOT of a job's directory. It counts once it has dataDir, which arrives last, by a rename.
+// A part is the directory setsDir/ATTEMPT.STEP.SLOT[.BRANCH] of a job's directory. It counts once it has dataDir, which arrives last, by a rename.
 const (
 	setsDir      = ".muster"
 	manifestFile = "manifest"
@@ -142,4 +145,24 @@ func makePartDir(root *os.Root, p part) error {
 		return err
 	}
 	return root.MkdirAll(dirOf(p), 0o700)
+}
+
+// removeInterruptedSaves deletes the directories that are named like a part's committed one, but with a higher step. Others may be a
+// library's own.
+func removeInterruptedSaves(root *os.Root, manifest *nodev1.LocalManifest) (err error) {
+	parent, name := path.Dir(manifest.Directory), path.Base(manifest.Directory)
+	around := regexp.MustCompile(fmt.Sprintf(`^(.*\D|)0*%d(\D.*|)$`, manifest.Part.Step)).FindStringSubmatch(name)
+	if around == nil {
+		return nil
+	}
+	entries, _ := fs.ReadDir(root.FS(), parent) // It may be gone.
+	for _, e := range entries {
+		rest, hasPrefix := strings.CutPrefix(e.Name(), around[1])
+		digits, hasSuffix := strings.CutSuffix(rest, around[2])
+		step, notNumber := strconv.ParseUint(digits, 10, 64)
+		if e.IsDir() && hasPrefix && hasSuffix && notNumber == nil && step > manifest.Part.Step {
+			err = errors.Join(err, root.RemoveAll(path.Join(parent, e.Name())))
+		}
+	}
+	return err
 }

@@ -260,7 +260,7 @@ func BenchmarkCopy(b *testing.B) {
 		dir := b.TempDir()
 		warmUp(dir)
 		began := time.Now()
-		must(b, source.peers.fetch(b.Context(), source.Address, testJob, wanted, &store{dir: dir, user: testUser, limit: 2 * size}))
+		must(b, source.peers.fetch(b.Context(), source.Address, testJob, wanted, &store{dir: dir, user: testUser, limit: 2 * size}, func() {}))
 		agents += time.Since(began)
 		must(b, os.RemoveAll(filepath.Join(dir, setsDir)))
 		warmUp(dir)

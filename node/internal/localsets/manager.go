@@ -23,6 +23,12 @@ var (
 type Config struct {
 	// Address is where other agents reach this one.
 	Address string
+	// FastAddresses are where they may reach it on faster networks, the fastest first.
+	FastAddresses []string
+	// IsLeaseLate reports whether the node's lease should have been renewed by now. It may be nil.
+	IsLeaseLate func() bool
+	// Replicated tells the controllers of an attempt's newest replicated set. It may be nil.
+	Replicated func(context.Context, *nodev1.DesiredAttempt, *apiv1.ResumePoint)
 	// TLS is for calls to other agents.
 	TLS *tls.Config
 	// Changed is called when Choice has something new. It must not block.
@@ -34,8 +40,9 @@ type Config struct {
 type Manager struct {
 	Config
 	*Directories
-	peers peers
-	wg    sync.WaitGroup
+	peers    peers
+	courtesy *courtesy
+	wg       sync.WaitGroup
 
 	mu sync.Mutex
 	// sessions has the latest session of each job until that is done. live has those that are not being stopped.
@@ -44,7 +51,10 @@ type Manager struct {
 
 // New returns a manager that follows no attempt yet.
 func New(config Config, directories *Directories) *Manager {
-	return &Manager{Config: config, Directories: directories, peers: newPeers(config.TLS), sessions: map[uint32]*session{}}
+	return &Manager{
+		Config: config, Directories: directories, peers: newPeers(config.TLS), courtesy: &courtesy{isLeaseLate: config.IsLeaseLate},
+		sessions: map[uint32]*session{},
+	}
 }
 
 // Close waits for the sessions, whose context must have ended.
@@ -113,6 +123,17 @@ func (m *Manager) Choice(job uint32, fence *apiv1.Fence) (choice *apiv1.ResumePo
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.choice, s.isDecided
+}
+
+// IsFetching reports whether the election of a preparing attempt waits for a fetch that makes progress. Only its first node learns that.
+func (m *Manager) IsFetching(job uint32, fence *apiv1.Fence) bool {
+	s := m.sessionOf(job)
+	if s == nil || !s.serves(fence, false) {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.isFetching && !s.isDecided
 }
 
 // ResumeDir returns the directory with this node's part of the set from which an attempt resumes.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
@@ -12,15 +13,20 @@ type part = *nodev1.LocalPart
 
 // setID names a set. The zero value is before all others.
 type setID struct {
-	attempt uint32
-	step    uint64
+	attempt, branch uint32
+	step            uint64
 }
 
-func setOf(p part) setID { return setID{p.GetAttempt(), p.GetStep()} }
+func setOf(p part) setID { return setID{p.GetAttempt(), p.GetBranch(), p.GetStep()} }
 
-// compare puts older sets first. A later attempt's set is newer whatever its step, because that attempt may have been rolled back.
+// pointOf is a part's set as the controllers know it.
+func pointOf(p part) *apiv1.ResumePoint {
+	return &apiv1.ResumePoint{Attempt: p.Attempt, Branch: p.Branch, Step: p.Step, SaveTime: p.SaveTime}
+}
+
+// compare puts older sets first. A set of a later attempt or branch is newer whatever its step.
 func (s setID) compare(other setID) int {
-	return cmp.Or(cmp.Compare(s.attempt, other.attempt), cmp.Compare(s.step, other.step))
+	return cmp.Or(cmp.Compare(s.attempt, other.attempt), cmp.Compare(s.branch, other.branch), cmp.Compare(s.step, other.step))
 }
 
 func compareParts(a, b part) int {
@@ -39,13 +45,10 @@ func findPart(parts []part, set setID, slot uint32) part {
 
 // partName is the name of a part's directory, and its name in a request.
 func partName(set setID, slot uint32) string {
+	if set.branch > 0 {
+		return fmt.Sprintf("%d.%d.%d.%d", set.attempt, set.step, slot, set.branch)
+	}
 	return fmt.Sprintf("%d.%d.%d", set.attempt, set.step, slot)
 }
 
 func nameOf(p part) string { return partName(setOf(p), p.GetSlot()) }
-
-// holderOf returns the slot that copies a slot's parts. Neighbouring slots tend to share a block and fail together, so it is the opposite one.
-func holderOf(slot, slots uint32) uint32 { return (slot + slots/2) % slots }
-
-// wardOf inverts holderOf.
-func wardOf(holder, slots uint32) uint32 { return (holder + slots - slots/2) % slots }

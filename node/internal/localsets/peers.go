@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -23,6 +24,8 @@ const Route = "/local-checkpoints/"
 const (
 	// stallTimeout is how long another agent may be silent, beyond the time for which it holds a report.
 	stallTimeout = 20 * time.Second
+	// dialTimeout allows for two lost packets.
+	dialTimeout = 5 * time.Second
 	// maxMessageBytes is far above a report of maxParts.
 	maxMessageBytes = 64 << 10
 )
@@ -47,7 +50,7 @@ func newPeers(config *tls.Config) peers {
 }
 
 func dial(ctx context.Context, network, address string) (net.Conn, error) {
-	conn, err := (&net.Dialer{Timeout: stallTimeout}).DialContext(ctx, network, address)
+	conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
@@ -101,8 +104,14 @@ func (p peers) exchange(ctx context.Context, address string, report *nodev1.Loca
 	return plan, readMessage(body, maxMessageBytes, plan)
 }
 
-// fetch copies a part from another agent into a store.
-func (p peers) fetch(ctx context.Context, address string, job uint32, wanted part, into *store) error {
+// isUnreachable reports whether a call has failed because no connection could be made.
+func isUnreachable(err error) bool {
+	failure, isOfNetwork := errors.AsType[*net.OpError](err)
+	return isOfNetwork && failure.Op == "dial"
+}
+
+// fetch copies a part from another agent into a store. It calls progressed whenever bytes have arrived.
+func (p peers) fetch(ctx context.Context, address string, job uint32, wanted part, into *store, progressed func()) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stall := time.AfterFunc(stallTimeout, cancel)
@@ -112,18 +121,24 @@ func (p peers) fetch(ctx context.Context, address string, job uint32, wanted par
 		return err
 	}
 	defer body.Close()
-	return into.receive(watchedReader{body, stall}, wanted)
+	return into.receive(watchedReader{body, func() {
+		stall.Reset(stallTimeout)
+		progressed()
+	}}, wanted)
 }
 
-// watchedReader puts a timer off whenever it is read.
+// watchedReader calls progressed after each read that has returned bytes.
 type watchedReader struct {
 	io.Reader
-	stall *time.Timer
+	progressed func()
 }
 
 func (r watchedReader) Read(buffer []byte) (int, error) {
-	r.stall.Reset(stallTimeout)
-	return r.Reader.Read(buffer)
+	n, err := r.Reader.Read(buffer)
+	if n > 0 {
+		r.progressed()
+	}
+	return n, err
 }
 
 // Handler answers other agents. caller returns the name of the node that makes a request; false if it is no node of the cluster.
@@ -164,7 +179,7 @@ func (s *session) serveReport(w http.ResponseWriter, r *http.Request, report *no
 		http.Error(w, "this node has another order for the job; try again", http.StatusConflict)
 		return
 	}
-	encoded, err := proto.Marshal(s.coordinator.exchange(r.Context(), report))
+	encoded, err := proto.Marshal(s.coordinate(r.Context(), report))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
@@ -175,7 +190,7 @@ func (s *session) serveReport(w http.ResponseWriter, r *http.Request, report *no
 func (s *session) servePart(w http.ResponseWriter, r *http.Request) {
 	store, err := s.awaitStore(r.Context())
 	if err == nil {
-		err = store.send(w, r.PathValue("part"))
+		err = store.send(yieldingWriter{w, s.manager.courtesy.begin(r.Context())}, r.PathValue("part"))
 	}
 	if err != nil {
 		s.log.Warn("cannot send a part of a local checkpoint", "part", r.PathValue("part"), "err", err)

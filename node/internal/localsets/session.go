@@ -1,6 +1,7 @@
 package localsets
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -22,6 +23,15 @@ import (
 // retryFirst and retryMost bound the pause after a failed report. The first node usually gets its order within milliseconds of the others.
 const retryFirst, retryMost = 20 * time.Millisecond, 2 * time.Second
 
+const (
+	// featuresLevel is the feature level from which controllers know of branches, replicated sets and slow fetches.
+	featuresLevel = 10
+	// maxElection bounds the wait for a fetch that trickles: 180 GB at 100 MB/s.
+	maxElection = 30 * time.Minute
+	// announceEvery bounds the log entries that local checkpoints cost.
+	announceEvery = 10 * time.Second
+)
+
 // Attempt is a live attempt of a job with a local directory.
 type Attempt struct {
 	Order *nodev1.DesiredAttempt
@@ -29,8 +39,10 @@ type Attempt struct {
 	Slots uint32
 	// User finds out whose rights count, which may take long.
 	User func() (rights.User, error)
-	// Patience is how long a restart waits for a local checkpoint.
+	// Patience is how long a restart waits for a local checkpoint while no fetch makes progress.
 	Patience time.Duration
+	// Block is the node's; empty if it has none.
+	Block string
 }
 
 func (a Attempt) job() uint32  { return a.Order.GetJob().GetId() }
@@ -39,9 +51,12 @@ func (a Attempt) isRunning() bool {
 	return a.Order.GetWant() == nodev1.WorkState_WORK_STATE_RUNNING
 }
 
+func (a Attempt) hasFeatures() bool { return a.Order.GetFeatureLevel() >= featuresLevel }
+
 // resumed is the set from which a running attempt has started; the zero value if none.
 func (a Attempt) resumed() setID {
-	return setID{a.Order.GetLocalResume().GetAttempt(), a.Order.GetLocalResume().GetStep()}
+	from := a.Order.GetLocalResume()
+	return setID{from.GetAttempt(), from.GetBranch(), from.GetStep()}
 }
 
 // wants reports whether a part may still be needed. What a running attempt has not resumed from is an abandoned branch of the training.
@@ -61,6 +76,11 @@ type session struct {
 	loaded, done chan struct{}
 	store        *store
 	committed    wake.Signal
+	// progressed tells the first node of a fetch that makes progress, or of a newly replicated set.
+	progressed wake.Signal
+	// failedAt has when fast addresses could last not be reached. It belongs to run, and so does pinned.
+	failedAt map[string]time.Time
+	pinned   part
 	// nodes returns the attempt's node names, sorted.
 	nodes func() []string
 
@@ -69,12 +89,15 @@ type session struct {
 	// choice is final once isDecided is set.
 	choice    *apiv1.ResumePoint
 	isDecided bool
+	// isFetching is set once a fetch has been slow enough to be announced.
+	isFetching bool
 }
 
 func newSession(m *Manager, a Attempt) *session {
 	s := &session{
 		Attempt: a, manager: m, log: m.Log.With("job", a.job(), "attempt", a.Order.GetFence().GetAttempt()),
-		loaded: make(chan struct{}), done: make(chan struct{}), committed: wake.NewSignal(),
+		loaded: make(chan struct{}), done: make(chan struct{}), committed: wake.NewSignal(), progressed: wake.NewSignal(),
+		failedAt: map[string]time.Time{},
 	}
 	s.nodes = sync.OnceValue(func() []string {
 		names, _ := notation.Expand(a.Order.GetNodeList()) // the controllers have written it
@@ -86,7 +109,9 @@ func newSession(m *Manager, a Attempt) *session {
 	case a.isRunning():
 		s.coordinator = newCoordinator(newReplication(a.Slots), a.Slots)
 	default:
-		s.coordinator = newCoordinator(newElection(a.Slots, func(choice *apiv1.ResumePoint) { s.decide(choice) }), a.Slots)
+		e := newElection(a.Slots, func(choice *apiv1.ResumePoint) { s.decide(choice) })
+		e.rejectsAll = a.Order.GetSkipsLocalCheckpoints()
+		s.coordinator = newCoordinator(e, a.Slots)
 	}
 	return s
 }
@@ -115,12 +140,14 @@ func (s *session) decide(choice *apiv1.ResumePoint) bool {
 // run takes part until ctx ends. previous is closed when the job's last session has left its files alone.
 func (s *session) run(ctx context.Context, previous <-chan struct{}) {
 	defer close(s.done)
-	if s.coordinator != nil && !s.isRunning() {
-		defer time.AfterFunc(s.Patience, func() {
-			if s.decide(nil) {
-				s.log.Warn("the nodes did not assemble a local checkpoint in time; the job resumes from shared storage", "waited", s.Patience)
-			}
-		}).Stop()
+	var helper sync.WaitGroup
+	defer helper.Wait()
+	switch {
+	case s.coordinator == nil:
+	case !s.isRunning():
+		helper.Go(func() { s.limitElection(ctx) })
+	case s.hasFeatures() && s.manager.Replicated != nil:
+		helper.Go(func() { s.announceSets(ctx) })
 	}
 	<-previous
 	for err := s.open(); err != nil; err = s.open() {
@@ -140,15 +167,43 @@ func (s *session) run(ctx context.Context, previous <-chan struct{}) {
 			continue
 		}
 		pause = retryFirst
-		s.advance(plan.GetReplicated())
+		if plan != nil {
+			s.pinned = plan.Pinned
+			s.store.pin(setOf(plan.Pinned))
+			s.advance(plan.Replicated)
+		}
 		if plan.GetFetch() == nil {
 			continue
 		}
-		if err := s.manager.peers.fetch(ctx, plan.Source, s.job(), plan.Fetch, s.store); err != nil && ctx.Err() == nil {
+		if err := s.fetch(ctx, plan); err != nil && ctx.Err() == nil {
 			s.log.Warn("cannot copy a part of a local checkpoint", "step", plan.Fetch.Step, "slot", plan.Fetch.Slot, "from", plan.Source, "err", err)
 			failed = plan.Fetch
 			wake.Sleep(ctx, retryFirst)
 		}
+	}
+}
+
+// limitElection ends an election in which nothing moves.
+func (s *session) limitElection(ctx context.Context) {
+	for began := time.Now(); time.Since(began) < maxElection; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.progressed:
+			continue
+		case <-time.After(s.Patience):
+		}
+		break
+	}
+	if s.decide(nil) {
+		s.log.Warn("the nodes did not assemble a local checkpoint in time; the job resumes from shared storage")
+	}
+}
+
+func (s *session) announceSets(ctx context.Context) {
+	for s.progressed.Wait(ctx) {
+		s.manager.Replicated(ctx, s.Order, pointOf(s.lastReplicated()))
+		wake.Sleep(ctx, announceEvery)
 	}
 }
 
@@ -162,7 +217,7 @@ func (s *session) open() error {
 	}
 	limit := s.Order.GetJob().GetSpec().GetCheckpoint().GetLocalDirMb() << 20
 	s.store = &store{dir: s.manager.Dir(s.job()), user: user, limit: limit, protected: s.resumed()}
-	if err := s.store.load(s.wants); err != nil {
+	if err := s.store.load(s.Attempt); err != nil {
 		s.log.Warn("cannot remove unusable parts of local checkpoints", "err", err)
 	}
 	return nil
@@ -178,18 +233,42 @@ func (s *session) report(ctx context.Context, failed part) (*nodev1.LocalPlan, e
 		s.committed.Wait(ctx)
 		cancel()
 	})
-	report := &nodev1.LocalReport{
-		JobId: s.job(), Fence: s.Order.GetFence(), Running: s.isRunning(), Slot: s.slot(), Address: s.manager.Address,
-		Parts: s.store.list(), Failed: failed, Replicated: s.lastReplicated(),
-	}
-	if s.coordinator != nil {
-		return s.coordinator.exchange(ctx, report), nil
-	}
-	plan, err := s.manager.peers.exchange(ctx, s.Order.GetFirstAgentAddress(), report)
-	if ctx.Err() != nil {
+	plan, err := s.exchange(ctx, s.describe(failed))
+	if ctx.Err() != nil && err != nil {
 		return nil, nil
 	}
 	return plan, err
+}
+
+func (s *session) describe(failed part) *nodev1.LocalReport {
+	return &nodev1.LocalReport{
+		JobId: s.job(), Fence: s.Order.GetFence(), Running: s.isRunning(), Slot: s.slot(), Block: s.Block,
+		Address: s.manager.Address, FastAddresses: s.manager.FastAddresses,
+		Parts: s.store.list(), Failed: failed, Replicated: s.lastReplicated(), Pinned: cmp.Or(s.pinned, &nodev1.LocalPart{}),
+	}
+}
+
+// exchange brings a report to the first node.
+func (s *session) exchange(ctx context.Context, report *nodev1.LocalReport) (*nodev1.LocalPlan, error) {
+	if s.coordinator != nil {
+		return s.coordinate(ctx, report), nil
+	}
+	return s.manager.peers.exchange(ctx, s.Order.GetFirstAgentAddress(), report)
+}
+
+// coordinate answers a report on the first node.
+func (s *session) coordinate(ctx context.Context, report *nodev1.LocalReport) *nodev1.LocalPlan {
+	if !report.IsFetching || s.isRunning() {
+		return s.coordinator.exchange(ctx, report)
+	}
+	s.progressed.Notify()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.isFetching {
+		s.isFetching = true
+		s.manager.Changed()
+	}
+	return &nodev1.LocalPlan{}
 }
 
 func (s *session) lastReplicated() part {
@@ -209,6 +288,7 @@ func (s *session) advance(replicated part) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.replicated = replicated
+	s.progressed.Notify()
 }
 
 // awaitStore returns ErrNotReady if the session or ctx ends first.
@@ -229,11 +309,10 @@ func (s *session) commit(ctx context.Context, request *nodev1.CommitLocalRequest
 		return false, err
 	}
 	p := &nodev1.LocalPart{Attempt: request.Attempt, Step: request.Step, Slot: s.slot(), Slots: s.Slots, SaveTime: timestamppb.New(clustertime.Now())}
-	isRepeated := findPart(store.list(), setOf(p), p.Slot) != nil
-	if err := store.commit(request.Directory, p); err != nil {
+	if err := store.commit(request.Directory, p, request.MayGoBack && s.hasFeatures()); err != nil {
 		return false, err
 	}
-	if !isRepeated {
+	if isNew := slices.Contains(store.list(), p); isNew {
 		s.committed.Notify()
 	}
 	return setOf(s.lastReplicated()).compare(setOf(p)) >= 0, nil

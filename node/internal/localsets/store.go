@@ -30,8 +30,10 @@ type store struct {
 	parts []part
 	// incoming is the size of the part that is being received.
 	incoming uint64
-	// protected is the set that is not evicted. Older ones are deleted.
-	protected setID
+	// protected is the set that a restart would use, and pinned the one that is being replicated. Neither is evicted.
+	protected, pinned setID
+	// latest is the last set that the job has tried to commit here. Failed commits count, so that all nodes see the same branches.
+	latest setID
 }
 
 // asUser calls f with the job's directory and its user's rights.
@@ -44,8 +46,8 @@ func (s *store) asUser(f func(*os.Root) error) error {
 	return s.user.Do(func() error { return f(root) })
 }
 
-// load finds the parts that are intact and wanted, and deletes all others.
-func (s *store) load(isWanted func(part) bool) error {
+// load finds the parts that are intact and wanted, and deletes all others. Between two attempts it deletes interrupted saves too.
+func (s *store) load(a Attempt) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.asUser(func(root *os.Root) error {
@@ -53,13 +55,21 @@ func (s *store) load(isWanted func(part) bool) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
+		var newestOwn *nodev1.LocalManifest
 		for _, e := range entries {
 			dir := path.Join(setsDir, e.Name())
-			if manifest, _, unusable := readPart(root, dir); unusable == nil && isWanted(manifest.Part) && len(s.parts) < maxParts {
-				s.add(manifest.Part)
-			} else {
+			manifest, _, unusable := readPart(root, dir)
+			if unusable != nil || !a.wants(manifest.Part) || len(s.parts) == maxParts {
 				err = errors.Join(err, root.RemoveAll(dir))
+				continue
 			}
+			s.add(manifest.Part)
+			if isOwn := manifest.ContentsCrc32C == nil; isOwn && setOf(manifest.Part).compare(s.latest) > 0 {
+				newestOwn, s.latest = manifest, setOf(manifest.Part)
+			}
+		}
+		if newestOwn != nil && !a.isRunning() {
+			err = errors.Join(err, removeInterruptedSaves(root, newestOwn))
 		}
 		return err
 	})
@@ -97,8 +107,14 @@ func (s *store) protect(set setID) error {
 	})
 }
 
-// makeRoom evicts the oldest parts between the protected set and that of a new part. Refusing the new part instead could leave every
-// node full of sets that another node lacks. It needs s.mu.
+func (s *store) pin(set setID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pinned = set
+}
+
+// makeRoom evicts the oldest parts that nothing needs. Refusing the new part instead could leave every node full of sets that another
+// node lacks. It needs s.mu.
 func (s *store) makeRoom(root *os.Root, next part) error {
 	for {
 		needed := next.Bytes + s.incoming
@@ -108,7 +124,7 @@ func (s *store) makeRoom(root *os.Root, next part) error {
 		if needed <= s.limit && len(s.parts) < maxParts {
 			return nil
 		}
-		oldest := slices.IndexFunc(s.parts, func(p part) bool { return setOf(p) != s.protected && setOf(p).compare(setOf(next)) < 0 })
+		oldest := slices.IndexFunc(s.parts, func(p part) bool { return !slices.Contains([]setID{s.protected, s.pinned, setOf(next)}, setOf(p)) })
 		if oldest < 0 {
 			return fmt.Errorf("a part of %d KiB does not fit in --local-dir=%dM beside %d KiB of parts and copies that are still needed; "+
 				"allow six times a part's size", next.Bytes>>10, s.limit>>20, (needed-next.Bytes)>>10)
@@ -119,18 +135,27 @@ func (s *store) makeRoom(root *os.Root, next part) error {
 	}
 }
 
-// commit moves a directory of the user's into the store. It sets the part's size. A part that is there already is no error if the
-// directory is gone, because the call is then a repeated one.
-func (s *store) commit(dir string, p part) error {
+// commit moves a directory of the user's into the store. It sets the part's branch and size. A part that is there already is no
+// error if the directory is gone, because the call is then a repeated one.
+func (s *store) commit(dir string, p part, mayGoBack bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	dir = path.Clean(dir)
 	if top, _, _ := strings.Cut(dir, "/"); !fs.ValidPath(dir) || dir == "." || top == setsDir {
 		return errors.New("it must be a directory that the job has made below $MUSTER_LOCAL_DIR")
 	}
-	later := slices.IndexFunc(s.parts, func(other part) bool { return other.Slot == p.Slot && compareParts(other, p) >= 0 })
 	return s.asUser(func(root *os.Root) error {
 		info, err := root.Lstat(dir)
+		if s.latest.attempt == p.Attempt {
+			p.Branch = s.latest.branch
+			if err == nil && mayGoBack && p.Step < s.latest.step {
+				p.Branch++
+			}
+		}
+		if err == nil && setOf(p).compare(s.latest) > 0 {
+			s.latest = setOf(p)
+		}
+		later := slices.IndexFunc(s.parts, func(other part) bool { return other.Slot == p.Slot && compareParts(other, p) >= 0 })
 		switch {
 		case later >= 0 && errors.Is(err, fs.ErrNotExist):
 			return nil
@@ -152,7 +177,7 @@ func (s *store) commit(dir string, p part) error {
 		if err := makePartDir(root, p); err != nil {
 			return err
 		}
-		if err := sealPart(root, &nodev1.LocalManifest{Part: p, ListingSha256: l.sha256}, dir); err != nil {
+		if err := sealPart(root, &nodev1.LocalManifest{Part: p, ListingSha256: l.sha256, Directory: dir}, dir); err != nil {
 			return errors.Join(err, root.RemoveAll(dirOf(p)))
 		}
 		s.add(p)
