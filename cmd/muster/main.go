@@ -66,7 +66,7 @@ func newRoot(a *cli.App) *cobra.Command {
 		jobs.ListCommand, jobs.ShowCommand, jobs.WhyCommand, jobs.EventsCommand, jobs.LogsCommand, jobs.OutputCommand,
 		jobs.CancelCommand, jobs.HoldCommand, jobs.ReleaseCommand, jobs.RequeueCommand, containers.Command)
 	group("recovery", "Checkpoints and recovery (for users):",
-		checkpoints.Command, checkpoints.HeartbeatCommand, checkpoints.NoticeCommand, jobs.ReplaceCommand,
+		checkpoints.Command, checkpoints.HeartbeatCommand, checkpoints.NoticeCommand, jobs.RestartCommand, jobs.ReplaceCommand,
 		reports.GoodputCommand, reports.UsageCommand, reports.PostmortemCommand, reports.FailuresCommand)
 	group("access", "Access from outside the cluster (for users):",
 		access.ConsoleCommand, access.TokenCommand, access.LoginCommand, access.LogoutCommand, access.WhoamiCommand)

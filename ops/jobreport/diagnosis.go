@@ -24,6 +24,8 @@ func Evidence(d *apiv1.Diagnosis) (lines []string) {
 func Decision(attempt *apiv1.Attempt) string {
 	d := attempt.Diagnosis
 	switch {
+	case isRestartedOnRequest(attempt) && attempt.Action == apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE:
+		return "restarted in place"
 	case d == nil:
 		return ActionTaken(attempt.Action)
 	case d.Deadline != nil:

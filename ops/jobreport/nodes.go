@@ -6,18 +6,34 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-hpc/muster/checkpoint"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Outcome names why an attempt ended: its failure class, or "resize" or "replacement" if it restarted for its own sake. It is empty if
+// Outcome names why an attempt ended: its failure class, or "restart", "resize" or "replacement" if it restarted for its own sake. It is empty if
 // the attempt did not fail.
 func Outcome(attempt *apiv1.Attempt) string {
+	if isRestartedOnRequest(attempt) {
+		return "restart"
+	}
 	cause := attempt.Notice.GetCause()
 	isOwnRestart := cause == apiv1.NoticeCause_NOTICE_CAUSE_RESIZE || cause == apiv1.NoticeCause_NOTICE_CAUSE_REPLACEMENT
 	if attempt.Failure == apiv1.FailureClass_FAILURE_CLASS_PREEMPTION && isOwnRestart {
 		return optionWord(cause.String(), "NOTICE_CAUSE_")
 	}
 	return className(attempt.Failure)
+}
+
+func isRestartedOnRequest(attempt *apiv1.Attempt) bool {
+	return attempt.Restart != nil && attempt.Failure == apiv1.FailureClass_FAILURE_CLASS_REQUEUED
+}
+
+// EndMessage says how an attempt ended, and who has restarted the job if that did not end it.
+func EndMessage(attempt *apiv1.Attempt) string {
+	if restart := attempt.Restart.GetMessage(); restart != "" && restart != attempt.EndSentence {
+		return strings.TrimPrefix(attempt.EndSentence+"; "+restart, "; ")
+	}
+	return attempt.EndSentence
 }
 
 // NodeChange says why a node left a running attempt, and what followed.
@@ -38,6 +54,9 @@ func NodeChange(c *apiv1.NodeChange) string {
 
 // Warnings returns what slows an attempt, or did when it ended.
 func Warnings(attempt *apiv1.Attempt) (warnings []string) {
+	if attempt.UnusedCheckpointStep != nil {
+		warnings = append(warnings, checkpoint.DescribeUnused(attempt.GetUnusedCheckpointStep()))
+	}
 	var slow []string
 	for _, s := range attempt.Observations.GetStragglers() {
 		slow = append(slow, fmt.Sprintf("%s (rank %d) by %d %%", s.Node, s.Rank, s.ExcessPercent))

@@ -51,6 +51,7 @@ func (s checkpointService) ListCheckpoints(ctx context.Context, request *apiv1.L
 	if best := checkpoint.Candidates(stored, job.Spec.GetCheckpoint()); len(best) > 0 {
 		response.Resume = ledger[slices.Index(stored, best[0])]
 	}
+	response.Local, response.LocalSkipMessage = fsm.LocalCheckpointOf(view, job)
 	return response, nil
 }
 

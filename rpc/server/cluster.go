@@ -412,6 +412,11 @@ func refersTo(view *fsm.View, job *apiv1.Job, sha256 string) bool {
 	if job.Spec.GetScriptBlob() == sha256 || job.Spec.GetEnvironmentBlob() == sha256 {
 		return true
 	}
+	for attempt := range view.Attempts(job.Id) {
+		if attempt.ScriptBlob == sha256 || attempt.Restart.GetPending().GetScriptBlob() == sha256 {
+			return true
+		}
+	}
 	for step := range view.Steps(job.Id) {
 		if step.Spec.GetEnvironmentBlob() == sha256 {
 			return true

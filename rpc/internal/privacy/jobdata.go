@@ -61,16 +61,19 @@ func withoutVariables(args []string) []string {
 	return rest
 }
 
-// Attempt returns an attempt of a job without its stacks and losses, and with only the step and time of its checkpoint, unless the caller
+// Attempt returns an attempt of a job without its stacks, losses and pending changes, and with only the step and time of its checkpoint, unless the caller
 // may read the job's data.
 func Attempt(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job, attempt *apiv1.Attempt) *apiv1.Attempt {
-	hasJobData := attempt.Resume != nil || attempt.Hang != nil || len(attempt.Samples) > 0
+	hasJobData := attempt.Resume != nil || attempt.Hang != nil || len(attempt.Samples) > 0 || attempt.Restart.GetPending() != nil
 	if !hasJobData || mayReadJobData(view, caller, job) {
 		return attempt
 	}
 	shown := state.CopyAttempt(attempt)
 	if resume := attempt.Resume; resume != nil {
 		shown.Resume = &apiv1.ResumePoint{Step: resume.Step, Attempt: resume.Attempt, SaveTime: resume.SaveTime}
+	}
+	if shown.Restart = proto.CloneOf(attempt.Restart); shown.Restart.GetPending() != nil {
+		shown.Restart.Pending = &apiv1.RestartRequest{}
 	}
 	shown.Hang, shown.Samples = proto.CloneOf(attempt.Hang), nil
 	for _, group := range shown.Hang.GetGroups() {

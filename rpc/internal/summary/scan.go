@@ -44,7 +44,8 @@ func newScan(view *fsm.View, version string, now time.Time) *Scan {
 		}
 	}
 	for job := range view.ScanActiveJobs(0) {
-		isInFirstAttempt := job.Status.Attempt == 1 && job.Status.State != apiv1.JobState_JOB_STATE_PENDING && !job.Status.Completing
+		isInFirstAttempt := job.Status.Attempt == 1 && job.Status.State != apiv1.JobState_JOB_STATE_PENDING && !job.Status.Completing &&
+			job.Status.NodeChange == nil
 		if job.Status.Attempt == 0 || isInFirstAttempt {
 			continue
 		}
@@ -59,7 +60,7 @@ func newScan(view *fsm.View, version string, now time.Time) *Scan {
 	return scan
 }
 
-// listRestarts returns the job's attempts that failed after since, newest first.
+// listRestarts returns the job's attempts and replica groups that failed after since, newest first.
 func listRestarts(job *apiv1.Job, attempts []*apiv1.Attempt, since time.Time) []*queryv1.JobRestart {
 	var restarts []*queryv1.JobRestart
 	var nextStarted *apiv1.Attempt
@@ -69,6 +70,14 @@ func listRestarts(job *apiv1.Job, attempts []*apiv1.Attempt, since time.Time) []
 				JobId: job.Id, JobName: job.Spec.GetName(), Attempt: attempt.Number, Failure: attempt.Failure, FaultNode: attempt.FaultNode,
 				FaultTime: attempt.FaultTime, EndTime: attempt.EndTime, RestartTime: nextStarted.GetStartTime(), Held: job.Status.GetHeld() != 0,
 			})
+		}
+		for _, change := range slices.Backward(attempt.Membership.GetChanges()) {
+			if change.Slot != nil && change.Cause == apiv1.NodeChange_CAUSE_FAILED && change.Time.AsTime().After(since) {
+				restarts = append(restarts, &queryv1.JobRestart{
+					JobId: job.Id, JobName: job.Spec.GetName(), Attempt: attempt.Number, Failure: apiv1.FailureClass_FAILURE_CLASS_HARDWARE, FaultNode: change.Node,
+					FaultTime: change.FaultTime, EndTime: change.Time, RestartTime: cmp.Or(change.RestartTime, nextStarted.GetStartTime()),
+				})
+			}
 		}
 		if attempt.StartTime != nil {
 			nextStarted = attempt

@@ -141,6 +141,34 @@ class Client:
             if refusal.read("reason", str) != "JOB_ENDED":
                 raise MusterError(refusal.read("reason", str), refusal.read("sentence", str))
 
+    def restart(
+        self,
+        key: str,
+        job_id: int,
+        *,
+        script: str | None = None,
+        args: Sequence[str] | None = None,
+        env: Mapping[str, str | None] | None = None,
+        from_step: int | None = None,
+        reason: str = "",
+        options: Mapping[str, JSON] | None = None,
+    ) -> None:
+        """Lets a batch job save, and restarts it on its nodes. A key that the job has had before changes nothing.
+
+        `env` changes variables, and None removes one. `from_step` rolls back to that checkpoint. The script's #SBATCH lines are not read:
+        `options` sets further fields of the API's RestartRequest, such as `recovery`, by their JSON names.
+        """
+        if not key:
+            raise ValueError("a restart needs a key, such as 'new-loader', so that a retry cannot restart the job twice")
+        changes: list[JSON] = [name if value is None else f"{name}={value}" for name, value in (env or {}).items()]
+        restart: dict[str, JSON] = {"idempotencyKey": key, "environmentChanges": changes, "fromStep": from_step, "reason": reason, **(options or {})}
+        if script is not None:
+            restart["script"] = base64.b64encode(script.encode() or b" ").decode()  # An empty one would mean no change.
+        if args is not None:
+            restart["arguments"] = {"args": list(args)}
+        for refusal in self._transport.call("JobService/UpdateJob", {"jobIds": [job_id], "restart": restart}).children("refusals"):
+            raise MusterError(refusal.read("reason", str), refusal.read("sentence", str))
+
     def outputs(self, job_id: int, *, array_index: int | None = None) -> Mapping[str, JSON]:
         """Returns what a completed job has published with `muster output set`."""
         encoded = self._transport.call("JobService/GetOutputs", {"jobId": job_id, "arrayIndex": array_index}).read("json", str)

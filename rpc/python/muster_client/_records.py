@@ -81,7 +81,7 @@ class Outcome:
 
 @dataclass(frozen=True)
 class Checkpoint:
-    """An entry of a job's checkpoint ledger. `usable` means complete, and neither torn, pruned nor another job's."""
+    """An entry of a job's checkpoint ledger. `usable` means complete, and neither torn, pruned, skipped, abandoned nor another job's."""
 
     step: int
     path: str
@@ -115,7 +115,7 @@ def read_outcome(message: Message) -> Outcome:
 
 
 def read_checkpoint(message: Message) -> Checkpoint:
-    is_spoiled = any(message.read(flag, bool) for flag in ("torn", "pruned", "excluded"))
+    is_spoiled = any(message.read(flag, bool) for flag in ("torn", "pruned", "excluded", "skipped", "abandoned"))
     return Checkpoint(
         step=message.read("step", int),
         path=message.read("path", str),

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -109,6 +110,8 @@ type Options struct {
 	Abandon <-chan struct{}
 	// Leaving, if set, is closed when the caller was told to end: silent nodes are waited for less after the step's end.
 	Leaving <-chan struct{}
+	// IsEndedByCaller, if set, reports whether the caller has cancelled the step by itself, and said why.
+	IsEndedByCaller func() bool
 	// Launcher tells the nodes that the caller began the step and stays to its end.
 	Launcher bool
 	// Quiet leaves out the messages about how tasks ended.
@@ -406,12 +409,18 @@ func (a *attachment) tellNotice(notice string) {
 	a.notice = notice
 	switch {
 	case ended(a.step): // its record says the rest
+	case a.isOwnCancellation(notice):
 	case notice == "":
 		a.printer.message("step %d.%d: all its nodes are responding again", a.options.Job, a.options.Step)
 	default:
 		a.noticed[notice] = true
 		a.printer.message("error: step %d.%d: %s", a.options.Job, a.options.Step, notice)
 	}
+}
+
+// isOwnCancellation reports whether a message would only blame the job's user for what the caller has done.
+func (a *attachment) isOwnCancellation(message string) bool {
+	return a.options.IsEndedByCaller != nil && a.options.IsEndedByCaller() && strings.HasPrefix(message, "cancelled by ")
 }
 
 // tellImageProgress prints how far the nodes are with the step's image, if that differs from the last record.

@@ -125,7 +125,8 @@ func (a *attachment) explain(ctx context.Context) {
 			a.step = answer.GetStep()
 		}
 	}
-	if sentence := a.step.GetEndSentence(); !said[sentence] && !a.noticed[sentence] && a.step.GetState() != apiv1.StepState_STEP_STATE_COMPLETED {
+	sentence := a.step.GetEndSentence()
+	if isNew := !said[sentence] && !a.noticed[sentence] && !a.isOwnCancellation(sentence); isNew && a.step.GetState() != apiv1.StepState_STEP_STATE_COMPLETED {
 		a.printer.message("error: step %d.%d: %s", a.options.Job, a.options.Step, sentence)
 	}
 }

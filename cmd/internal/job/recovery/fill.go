@@ -40,13 +40,34 @@ type reader struct {
 	checkpoint *apiv1.CheckpointOptions
 	// replaces is set by the rule hardware:replace.
 	replaces bool
+	// ruled has the classes for which a rule was read.
+	ruled []apiv1.FailureClass
 }
 
 // Fill reads the options into a specification that has its working directory. given returns the values of an option, one for each time that
 // it was given. A job of mode OnRequest whose rules let it begin again is made one that may. Who asks for a restart after a failure of
 // hardware, for spares, groups or an elastic size does not want to wait until a silent node is proven dead: that opts into automatic recovery.
 func Fill(spec *apiv1.JobSpec, mode Mode, given func(name string) []string) error {
-	r := &reader{spec: spec, policy: &apiv1.RecoveryPolicy{}, checkpoint: &apiv1.CheckpointOptions{}}
+	return (&reader{spec: spec, policy: &apiv1.RecoveryPolicy{}, checkpoint: &apiv1.CheckpointOptions{}}).fill(mode, given)
+}
+
+// Change is Fill for a batch job that has such options already. It changes those that are given, and for --on-failure the given classes.
+func Change(spec *apiv1.JobSpec, given func(name string) []string) error {
+	r := &reader{spec: spec, policy: cmp.Or(spec.Recovery, &apiv1.RecoveryPolicy{}), checkpoint: cmp.Or(spec.Checkpoint, &apiv1.CheckpointOptions{})}
+	if len(given("checkpoint-dir")) > 0 {
+		r.checkpoint.Directories = nil
+	}
+	if len(given("checkpoint-accept")) > 0 {
+		r.checkpoint.AcceptOlder, r.checkpoint.AcceptUnknown = false, false
+	}
+	if len(given("spares")) > 0 {
+		r.policy.Spares, r.policy.SparePercent = 0, 0
+	}
+	return r.fill(Usual, given)
+}
+
+func (r *reader) fill(mode Mode, given func(name string) []string) error {
+	spec := r.spec
 	for _, o := range Options {
 		for _, text := range given(o.Name) {
 			if err := o.read(r, text); err != nil {
@@ -164,9 +185,11 @@ func (r *reader) onFailure(text string) error {
 				return err
 			}
 		}
-		if slices.ContainsFunc(r.policy.Rules, func(other *apiv1.RecoveryRule) bool { return other.Failure == rule.Failure }) {
+		if slices.Contains(r.ruled, rule.Failure) {
 			return fmt.Errorf("there are two rules for %s: omit one of them", class)
 		}
+		r.ruled = append(r.ruled, rule.Failure)
+		r.policy.Rules = slices.DeleteFunc(r.policy.Rules, func(other *apiv1.RecoveryRule) bool { return other.Failure == rule.Failure })
 		r.policy.Rules = append(r.policy.Rules, rule)
 		if rule.Failure == apiv1.FailureClass_FAILURE_CLASS_HANG && r.policy.Hang == nil {
 			r.policy.Hang = &apiv1.HangDetection{} // a hang that nobody looks for is never found
@@ -270,6 +293,13 @@ func (r *reader) accept(text string) error {
 		default:
 			return fmt.Errorf("%q is not a kind of checkpoint: use older, unknown or both", word)
 		}
+	}
+	return nil
+}
+
+func (r *reader) fromJob(text string) (err error) {
+	if r.checkpoint.FromJobId, err = count(text); err != nil {
+		return errors.New("give the id of the job whose run this one continues")
 	}
 	return nil
 }

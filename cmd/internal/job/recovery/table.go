@@ -17,6 +17,8 @@ type Option struct {
 	// Restarts marks an option that only matters if the job can be restarted.
 	Restarts bool
 
+	// IsFixed marks an option that a restart cannot change.
+	IsFixed bool
 	// IsFlag marks an option without a value.
 	IsFlag bool
 	// Implied is the value of an option that may be given without one.
@@ -33,11 +35,11 @@ var Options = []Option{
 		Help: "failure policy; classes: hardware, hang, preemption, user-code, out-of-memory, time-limit; actions: in-place, requeue, requeue-front, hold, fail; with --group-size also hardware:replace"},
 	{Name: "spares", Meta: "N|P%", Restarts: true, read: (*reader).spares,
 		Help: "spare nodes to allocate, which replace failed nodes at once"},
-	{Name: "elastic", IsFlag: true, Restarts: true, read: (*reader).elastic,
+	{Name: "elastic", IsFlag: true, IsFixed: true, Restarts: true, read: (*reader).elastic,
 		Help: "restart at any size within --nodes=MIN-MAX, instead of waiting for a node or being preempted, and grow again"},
 	{Name: "grow-interval", Meta: "TIME", Restarts: true, read: (*reader).growInterval,
 		Help: "with --elastic, how long the job runs before it restarts to grow (default: 30m)"},
-	{Name: "group-size", Meta: "N", Restarts: true, read: (*reader).groupSize,
+	{Name: "group-size", Meta: "N", IsFixed: true, Restarts: true, read: (*reader).groupSize,
 		Help: "divide the nodes into replica groups of N; a failed node is replaced while the job runs, and only its group restarts"},
 	{Name: "stalled-tries", Meta: "N", Restarts: true, read: (*reader).stalledTries,
 		Help: "hold the job after N consecutive restarts without progress"},
@@ -49,6 +51,8 @@ var Options = []Option{
 		Help: "complete checkpoints to keep; older ones are deleted"},
 	{Name: "checkpoint-accept", Meta: "older,unknown", Restarts: true, read: (*reader).accept,
 		Help: "also resume from checkpoints that are older than the job, or whose completeness is unknown"},
+	{Name: "from-job", Meta: "JOB", IsFixed: true, read: (*reader).fromJob,
+		Help: "continue the run of an earlier job: wait for its end, and resume from its checkpoints"},
 	{Name: "local-dir", Meta: "SIZE", read: (*reader).localDir,
 		Help: "give each node $MUSTER_LOCAL_DIR, which outlasts a restart in place, with SIZE for local checkpoints"},
 	{Name: "resume-args", Meta: "\"ARGUMENTS\"", Restarts: true, read: (*reader).resumeArgs,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -38,6 +39,9 @@ type control struct {
 	abandon func() // stops waiting for nodes that do not answer; nil if nobody waits
 	leaving func() // tells, once, that srun was told to end
 
+	// isOwnDecision is set when srun ends the step without anybody's asking.
+	isOwnDecision atomic.Bool
+
 	calls  sync.WaitGroup // orders of an end on their way
 	mu     sync.Mutex
 	last   time.Time      // last Ctrl-C
@@ -56,6 +60,7 @@ func (c *control) listen(ctx context.Context) (stop func()) {
 			select {
 			case <-stopped:
 				stopped = nil
+				c.isOwnDecision.Store(true)
 				c.leaving()
 				c.calls.Go(func() { c.end(ctx) })
 			case s := <-c.run.heard:
@@ -260,6 +265,7 @@ func (c *control) endAfter(ctx context.Context, d time.Duration) {
 			c.run.s.Line("First task exited %ds ago", int(d/time.Second))
 			c.states()
 			c.run.s.Line("Terminating StepId=%d.%d", c.step.GetJobId(), c.step.GetId())
+			c.isOwnDecision.Store(true)
 			c.end(ctx)
 		}
 	}()

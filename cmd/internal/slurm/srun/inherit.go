@@ -248,3 +248,22 @@ func (r *run) warnWithoutAutoResume(ctx context.Context, cluster session.Cluster
 		r.s.Line("warning: job %d does not resume by itself: give --auto-resume to sbatch", r.job)
 	}
 }
+
+// followReplacements puts the replacements of nodes in the place of their names in --nodelist, which a script may have taken from its
+// variables. It reports whether it did.
+func (r *run) followReplacements(ctx context.Context, cluster session.Cluster, ask *apiv1.ResourceRequest) (hasChanged bool) {
+	if len(ask.GetNodeList()) == 0 {
+		return false
+	}
+	answer, _ := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: r.job}) // Without it, the step's refusal stands.
+	if len(answer.GetAttempts()) == 0 {
+		return false
+	}
+	for _, change := range answer.Attempts[len(answer.Attempts)-1].Membership.GetChanges() {
+		if i := slices.Index(ask.NodeList, change.Node); i >= 0 && change.Replacement != "" {
+			r.s.Line("node %s has left the job; using %s, which took its place", change.Node, change.Replacement)
+			ask.NodeList[i], hasChanged = change.Replacement, true
+		}
+	}
+	return hasChanged
+}

@@ -115,6 +115,9 @@ func (r *run) create(ctx context.Context, cluster session.Cluster, spec *apiv1.S
 	if rpc.Reason(err) == "STEP_IMPOSSIBLE" && r.fitToRemainingNodes(ctx, cluster, spec.GetResources()) {
 		answer, err = ask()
 	}
+	if rpc.Reason(err) == "STEP_IMPOSSIBLE" && r.followReplacements(ctx, cluster, spec.GetResources()) {
+		answer, err = ask()
+	}
 	if err == nil {
 		return answer, 0
 	}
@@ -231,6 +234,7 @@ func (r *run) follow(ctx context.Context, cluster session.Cluster, step *apiv1.S
 		NoStdout: r.streams.noStdout, NoStderr: r.streams.noStderr, OnlyStdout: r.streams.onlyStdout, OnlyStderr: r.streams.onlyStderr,
 		TaskOutput: f.ofTask, Unbuffered: r.options.Has("unbuffered"), HideImageProgress: r.options.Has("quiet"),
 		Launcher: true, Created: step, Shares: shares, Trace: r.trace, Progress: &r.progress, Abandon: abandoned, Leaving: leaving,
+		IsEndedByCaller: control.isOwnDecision.Load,
 	}
 	if r.streams.stdin {
 		options.Stdin = f.stdin

@@ -176,14 +176,13 @@ func (r *run) readPty(v option.Value) error {
 		return refused("--pty=%s is not supported yet: the terminal of task 0 is shown on that of srun (--pty)", v.Text)
 	}
 	t := r.spec.GetTaskOptions()
-	t.Pty, t.Label = true, false
 	t.NoRendezvousEnvironment = t.NoRendezvousEnvironment || r.isInteractiveShell()
-	r.terminal = launch.OpenTerminal(r.s.Stdin)
-	size := r.terminal
-	if size == nil {
-		size = launch.OpenTerminal(r.s.Stdout) // its input comes from elsewhere
+	if r.terminal = launch.OpenTerminal(r.s.Stdin); r.terminal == nil { // As in Slurm. A terminal would not pass the end of the input on.
+		r.s.Errorf("standard input is not a terminal, so --pty is ignored")
+		return nil
 	}
-	t.PtyRows, t.PtyColumns = size.Size()
+	t.Pty, t.Label = true, false
+	t.PtyRows, t.PtyColumns = r.terminal.Size()
 	return nil
 }
 

@@ -50,16 +50,24 @@ func listCheckpoints(ctx context.Context, a *cli.App, api *client.Client, job ui
 	if a.JSON {
 		return a.PrintJSON(answer)
 	}
-	if len(answer.Checkpoints) == 0 {
+	if len(answer.Checkpoints) == 0 && answer.Local == nil {
 		fmt.Fprintf(a.ErrOut, "muster: job %d has no recorded checkpoints; files count only below --checkpoint-dir, if saved since submission and "+
 			"named like ckpt_step100.pt or last.pt; `muster checkpoint verify DIRECTORY/` gives each file's verdict\n", job)
 		return nil
 	}
 	t := cli.Table{Header: []string{"STEP", "STATE", "SIZE", "SAVED", "TOOK", "ATTEMPT", "FORMAT", "PATH"}, Right: map[int]bool{0: true, 2: true, 4: true, 5: true}}
+	resumesLocally := answer.Local != nil && answer.LocalSkipMessage == ""
 	for i, regressed := range checkpoint.Regressed(answer.Checkpoints) {
 		e := answer.Checkpoints[i]
 		e.Regressed = regressed
-		t.Add(checkpointRow(e, answer.Resume.GetPath() == e.Path)...)
+		t.Add(checkpointRow(e, answer.Resume.GetPath() == e.Path && !resumesLocally)...)
+	}
+	if local := answer.Local; local != nil {
+		state := "replicated, resume"
+		if !resumesLocally {
+			state = "replicated, skipped (" + value.Safe(answer.LocalSkipMessage) + ")"
+		}
+		t.Add(strconv.FormatUint(local.Step, 10), state, "", describe.Timestamp(local.SaveTime), "", strconv.Itoa(int(local.Attempt)), "local", "on the job's nodes")
 	}
 	t.Write(a.Out, a.Colour)
 	return nil
@@ -83,7 +91,7 @@ func checkpointState(e *apiv1.Checkpoint, resume bool) string {
 		set  bool
 		word string
 	}{{e.Torn, "torn"}, {e.Pruned, "removed"}, {e.Pinned, "pinned"}, {e.Regressed, "older step again"},
-		{e.WeightsOnly, "weights only"}, {e.Excluded, "not resumed from"}, {e.Skipped, "skipped: the job failed from it, or just after it"}, {resume, "resume"}} {
+		{e.WeightsOnly, "weights only"}, {e.Excluded, "not resumed from"}, {e.Skipped, "skipped"}, {e.Abandoned, "abandoned"}, {resume, "resume"}} {
 		if mark.set {
 			words = append(words, mark.word)
 		}
@@ -92,8 +100,10 @@ func checkpointState(e *apiv1.Checkpoint, resume bool) string {
 		words = append(words, origin)
 	}
 	text := strings.Join(words, ", ")
-	if e.Reason != "" {
-		text += " (" + value.Safe(e.Reason) + ")"
+	for _, why := range []string{e.SkipMessage, e.Reason} {
+		if why != "" {
+			text += " (" + value.Safe(why) + ")"
+		}
 	}
 	return text
 }
@@ -140,7 +150,7 @@ Use it for layouts that Muster does not recognize, and for paths outside --check
 Without PATH, --final applies to the newest checkpoint of this attempt.
 
 With --local, PATH is a directory below $MUSTER_LOCAL_DIR with this node's part of a local checkpoint. Call it once on each node.
-The directory is moved away, and another node of the job keeps a copy.`,
+The directory is moved away, and another node of the job keeps a copy. If the commit fails, the directory is deleted.`,
 		Example: "  muster checkpoint commit /data/run7/step-12000 --step 12000",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

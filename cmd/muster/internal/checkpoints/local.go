@@ -3,10 +3,12 @@ package checkpoints
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect/v2"
@@ -28,14 +30,21 @@ const (
 )
 
 // commitLocal is `muster checkpoint commit --local`.
-func commitLocal(ctx context.Context, a *cli.App, in recovery.Inside, dir string, step uint64, wait bool) error {
+func commitLocal(ctx context.Context, a *cli.App, in recovery.Inside, dir string, step uint64, wait bool) (err error) {
 	relative, err := belowLocalDir(dir)
 	if err != nil {
 		return err
 	}
+	isCommitted := false
+	defer func() {
+		if !isCommitted && err != nil {
+			discard(os.Getenv("MUSTER_LOCAL_DIR"), relative)
+		}
+	}()
 	request := &nodev1.CommitLocalRequest{JobId: in.Job, Attempt: in.Attempt, Directory: relative, Step: step}
 	began, patience := time.Now(), cmp.Or(a.Timeout, replicationPatience)
-	for answered, isCommitted := began, false; ; {
+	for answered := began; ; {
+		request.MayGoBack = !isCommitted
 		callCtx, cancel := context.WithTimeout(ctx, agentPatience)
 		answer, err := client.CommitLocal(callCtx, client.Config{Socket: a.Socket}, request)
 		cancel()
@@ -57,6 +66,18 @@ func commitLocal(ctx context.Context, a *cli.App, in recovery.Inside, dir string
 		if !wake.Sleep(ctx, askAgainAfter) {
 			return ctx.Err()
 		}
+	}
+}
+
+// discard deletes a directory whose commit has failed, because nothing else would before the job leaves the node. It moves it away first:
+// a call that is still on its way must not commit half of it.
+func discard(root, relative string) {
+	dir := filepath.Join(root, relative)
+	if info, err := os.Lstat(dir); err != nil || !info.IsDir() || strings.HasPrefix(relative, ".muster") {
+		return
+	}
+	if trash := dir + ".failed-" + rand.Text(); os.Rename(dir, trash) == nil {
+		_ = os.RemoveAll(trash) // The commit's error is the one to report.
 	}
 }
 

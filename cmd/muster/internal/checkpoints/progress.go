@@ -90,7 +90,8 @@ func NoticeCommand(a *cli.App) *cobra.Command {
 	var wait bool
 	c := &cobra.Command{
 		Use: "notice [JOB]", Short: "Show whether a job is about to be stopped, why and when",
-		Long: `Show a job's termination notice. A job gets one before it is preempted, or ended by a drain or a maintenance reservation.
+		Long: `Show a job's termination notice. A job gets one before it is preempted, restarted on request, or ended by a drain or a maintenance
+reservation. With an --on-failure rule for time-limit, it also gets one before its time limit.
 Inside a job, JOB defaults to the current job.
 
 Exit codes: 0 there is a notice, 4 there is none; 1, 2 and 3 as for every command.`,
@@ -133,8 +134,8 @@ func findNotice(ctx context.Context, a *cli.App, job uint32, file string, wait b
 				return nil, false, err
 			}
 			for _, at := range answer.Attempts {
-				if at.Number == answer.Job.Status.Attempt && at.EndTime == nil && at.Notice.GetWithdrawTime() == nil {
-					return at.Notice, false, nil
+				if notice := describe.NoticeOf(at, time.Now()); notice != nil {
+					return notice, false, nil
 				}
 			}
 			return nil, describe.HasEnded(answer.Job), nil

@@ -97,3 +97,15 @@ func Notice(job uint32, n *apiv1.Notice, now time.Time) string {
 	}
 	return text + ": " + value.Safe(n.Sentence)
 }
+
+// NoticeOf returns the notice that an attempt has now, or nil.
+func NoticeOf(at *apiv1.Attempt, now time.Time) *apiv1.Notice {
+	switch limit := suspension.LimitNotice(at); {
+	case at.EndTime != nil:
+	case at.Notice != nil && at.Notice.WithdrawTime == nil:
+		return at.Notice
+	case limit != nil && !now.Before(limit.Time.AsTime()):
+		return limit
+	}
+	return nil
+}

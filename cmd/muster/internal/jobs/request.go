@@ -28,15 +28,19 @@ type request struct {
 func newRequest(command submit.Command, flags *pflag.FlagSet) *request {
 	r := &request{command: command}
 	for _, f := range command.Flags(&r.Set) {
-		flag := flags.VarPF(f, f.Name, f.Short, f.Help)
-		if f.Boolean {
-			flag.NoOptDefVal = "true"
-		}
-		if f.SlurmName != f.Name {
-			flags.AddFlag(&pflag.Flag{Name: f.SlurmName, Value: f, NoOptDefVal: flag.NoOptDefVal, Hidden: true})
-		}
+		addFlag(flags, f)
 	}
 	return r
+}
+
+func addFlag(flags *pflag.FlagSet, f *submit.Flag) {
+	flag := flags.VarPF(f, f.Name, f.Short, f.Help)
+	if f.Boolean {
+		flag.NoOptDefVal = "true"
+	}
+	if f.SlurmName != f.Name {
+		flags.AddFlag(&pflag.Flag{Name: f.SlurmName, Value: f, NoOptDefVal: flag.NoOptDefVal, Hidden: true})
+	}
 }
 
 // spec turns the options into a job specification, and prints warnings to errOut.

@@ -29,7 +29,7 @@ import (
 
 // ShowCommand is `muster show`.
 func ShowCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "show job|step|node|partition NAME", Short: "Show details of a job, step, node or partition", Args: cli.NoArguments,
+	c := &cobra.Command{Use: "show job|step|script|node|partition NAME", Short: "Show details of a job, step, node or partition", Args: cli.NoArguments,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return cli.Usagef("show needs the kind of object: %s", c.UseLine())
 		}}
@@ -38,6 +38,7 @@ func ShowCommand(a *cli.App) *cobra.Command {
 			RunE: func(c *cobra.Command, args []string) error { return showJob(c.Context(), a, args[0]) }},
 		&cobra.Command{Use: "step JOB.STEP", Short: "Show a step (JOB.batch: the batch script)", Args: cli.ExactlyOne("a step id such as 17.0"),
 			RunE: func(c *cobra.Command, args []string) error { return showStep(c.Context(), a, args[0]) }},
+		showScriptCommand(a),
 		&cobra.Command{Use: "node NODE", Short: "Show a node", Args: cli.ExactlyOne("a node name"),
 			RunE: a.Connected(func(ctx context.Context, api *client.Client, args []string) error {
 				return nodes.PrintNode(ctx, a, api, args[0])
@@ -47,6 +48,35 @@ func ShowCommand(a *cli.App) *cobra.Command {
 				return nodes.PrintPartition(ctx, a, api, args[0])
 			})},
 	)
+	return c
+}
+
+func showScriptCommand(a *cli.App) *cobra.Command {
+	var number uint32
+	c := &cobra.Command{
+		Use: "script [JOB]", Short: "Print a job's script, or the one that an attempt ran",
+		RunE: jobselect.OnJob(a, func(ctx context.Context, api *client.Client, id uint32) error {
+			answer, err := api.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id})
+			if err != nil {
+				return err
+			}
+			hash := answer.Job.Spec.GetScriptBlob()
+			switch i := slices.IndexFunc(answer.Attempts, func(at *apiv1.Attempt) bool { return at.Number == number }); {
+			case hash == "":
+				return fmt.Errorf("job %d is not a batch job, and has no script", id)
+			case i >= 0:
+				hash = cmp.Or(answer.Attempts[i].ScriptBlob, hash)
+			case number != 0:
+				return fmt.Errorf("job %d has no record of attempt %d: its latest attempt is %d", id, number, answer.Job.Status.Attempt)
+			}
+			script, err := api.Cluster().GetBlob(ctx, &apiv1.GetBlobRequest{JobId: id, Sha256: hash})
+			if err != nil {
+				return err
+			}
+			return a.Report(script, "%s", script.Data)
+		}),
+	}
+	c.Flags().Uint32Var(&number, "attempt", 0, "`number` of the attempt, from 1")
 	return c
 }
 
@@ -88,10 +118,17 @@ func printJob(ctx context.Context, a *cli.App, c *client.Client, text string, id
 	}
 	if len(answer.Attempts) > 0 {
 		t := cli.Table{Header: []string{"ATTEMPT", "STATE", "STARTED", "ENDED", "RESUMED FROM", "THEN", "END"}, Right: map[int]bool{0: true}, Paint: cli.PaintStates(1)}
+		hasSeveralScripts := answer.Attempts[0].ScriptBlob != ""
+		if hasSeveralScripts {
+			t.Header = slices.Insert(t.Header, 2, "SCRIPT")
+		}
 		for _, at := range answer.Attempts {
-			state := strings.TrimPrefix(at.State.String(), "ATTEMPT_STATE_")
-			t.Add(strconv.Itoa(int(at.Number)), state, describe.Timestamp(at.StartTime), describe.Timestamp(at.EndTime),
-				resumedFrom(at), recovery.Action(at.Action), attemptEnd(at))
+			row := []string{strconv.Itoa(int(at.Number)), strings.TrimPrefix(at.State.String(), "ATTEMPT_STATE_"), describe.Timestamp(at.StartTime),
+				describe.Timestamp(at.EndTime), resumedFrom(at), recovery.Action(at.Action), attemptEnd(at)}
+			if hasSeveralScripts {
+				row = slices.Insert(row, 2, fmt.Sprintf("%.8s", cmp.Or(at.ScriptBlob, answer.Job.Spec.ScriptBlob)))
+			}
+			t.Add(row...)
 		}
 		fmt.Fprintln(a.Out)
 		t.Write(a.Out, a.Colour)
@@ -127,8 +164,8 @@ func writeNodeChanges(a *cli.App, attempts []*apiv1.Attempt) {
 
 // attemptFields adds what is to be known of the last attempt: its notice, and nodes that are kept for the job.
 func attemptFields(ctx context.Context, c *client.Client, f *cli.Fields, spec *apiv1.JobSpec, at *apiv1.Attempt, now time.Time) error {
-	if at.Notice != nil && at.Notice.WithdrawTime == nil && at.EndTime == nil {
-		f.Add("Notice", "%s", describe.Notice(at.JobId, at.Notice, now))
+	if notice := describe.NoticeOf(at, now); notice != nil {
+		f.Add("Notice", "%s", describe.Notice(at.JobId, notice, now))
 	}
 	for _, warning := range jobreport.Warnings(at) {
 		f.Add("Warning", "%s", value.Safe(warning))
@@ -187,11 +224,11 @@ func resumedFrom(at *apiv1.Attempt) string {
 }
 
 func attemptEnd(at *apiv1.Attempt) string {
-	class := jobreport.Outcome(at)
-	if class == "" || at.EndSentence == "" {
-		return cmp.Or(class, at.EndSentence)
+	class, message := jobreport.Outcome(at), jobreport.EndMessage(at)
+	if class == "" || message == "" {
+		return cmp.Or(class, message)
 	}
-	return class + ": " + at.EndSentence
+	return class + ": " + message
 }
 
 // startSkew is the time between the first and the last node that began a step, by the nodes' own clocks; empty until two nodes have told.

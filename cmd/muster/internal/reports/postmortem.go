@@ -32,7 +32,8 @@ func PostmortemCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "postmortem [JOB]", Short: "Explain why a job's attempts failed, what was lost and what happens next",
 		Long: `For each failed attempt of a job, show the evidence, what failed first, its last lines of output, the work lost, and what
-happens next and why. It also lists the nodes and replica groups that attempts outlived. Attempts that a user cancelled or requeued are shown only with --attempt.
+happens next and why. It also lists restarts on request, and the nodes, steps and replica groups that attempts outlived.
+Attempts that a user cancelled or requeued are shown only with --attempt.
 Inside a job, JOB defaults to the current job.`,
 		RunE: jobselect.OnJob(a, func(ctx context.Context, api *client.Client, job uint32) error {
 			return printPostmortem(ctx, a, api, job, attempt)
@@ -173,7 +174,7 @@ func (q *inquest) attempts(only uint32) ([]*failure, error) {
 	found := []*failure{}
 	for i, at := range q.detail.Attempts {
 		isEventful := jobreport.Failed(at) || len(at.Membership.GetChanges()) > 0 || at.Observations.GetGpusIdleSince() != nil ||
-			len(q.groupFailures(at)) > 0 || q.job.Status.Intervention.GetAttempt() == at.Number
+			len(q.groupFailures(at)) > 0 || q.job.Status.Intervention.GetAttempt() == at.Number || at.Restart != nil || q.outlivedFailedStep(at)
 		if at.Number == only || (only == 0 && isEventful) {
 			found = append(found, q.examine(i))
 		}
@@ -184,10 +185,15 @@ func (q *inquest) attempts(only uint32) ([]*failure, error) {
 	return found, nil
 }
 
+// outlivedFailedStep reports whether a script has gone on after a failed step, which a pipe or a missing check can hide.
+func (q *inquest) outlivedFailedStep(at *apiv1.Attempt) bool {
+	return at.Failure == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED && q.firstTask(at) != nil
+}
+
 func (q *inquest) examine(i int) *failure {
 	at := q.detail.Attempts[i]
 	f := &failure{
-		Attempt: at.Number, Class: recovery.Class(at.Failure), Sentence: at.EndSentence, Failed: instant(at.FaultTime), Ended: instant(at.EndTime),
+		Attempt: at.Number, Class: recovery.Class(at.Failure), Sentence: jobreport.EndMessage(at), Failed: instant(at.FaultTime), Ended: instant(at.EndTime),
 		Node: at.FaultNode, Task: q.firstTask(at), Action: recovery.Action(at.Action), actionTaken: jobreport.Decision(at),
 		Warnings: jobreport.Warnings(at), outcome: jobreport.Outcome(at), GroupFailures: q.groupFailures(at),
 		Evidence: jobreport.Evidence(at.Diagnosis), BlamedNodes: slices.Clone(at.Diagnosis.GetBlamedNodes()), ActionReason: at.Diagnosis.GetActionMessage(),
@@ -275,6 +281,8 @@ func (q *inquest) next(at, next *apiv1.Attempt, from string) string {
 		return "that depends on what the checks find"
 	case job.Status.State == apiv1.JobState_JOB_STATE_CANCELLED:
 		return "no restart: the job was cancelled"
+	case job.Status.State == apiv1.JobState_JOB_STATE_COMPLETED:
+		return "the job has completed"
 	case describe.HasEnded(job):
 		return strings.TrimSuffix("no restart: the job ended as "+describe.JobState(job)+"; "+jobreport.RemedyFor(job, at.Failure), "; ")
 	case job.Status.Intervention != nil && job.Status.Held == 0:

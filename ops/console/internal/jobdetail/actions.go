@@ -30,7 +30,9 @@ type action struct {
 	consequence func(*record) string
 	// stopsJob marks a change that ends a running attempt.
 	stopsJob bool
-	send     page.JobChange
+	// fields returns further inputs of the form. It may be nil.
+	fields func(*page.Request, *record) g.Node
+	send   page.JobChange
 }
 
 func actions() []action {
@@ -47,6 +49,7 @@ func actions() []action {
 			consequence: func(*record) string { return "The job competes for nodes again, and may start at once." },
 			send:        page.HoldJobs(false),
 		},
+		{verb: "restart", applies: mayRestart, consequence: describeRestart, stopsJob: true, fields: restartFields, send: sendRestart},
 		{
 			verb: "requeue", applies: mayRequeue, consequence: describeRequeue, stopsJob: true,
 			send: page.UpdateJobs(&apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Requeue{Requeue: true}}),
@@ -114,9 +117,12 @@ func (a action) confirm(r *page.Request) (page.Response, error) {
 	if losesWork {
 		details = append(details, ui.Notice(ui.Warning, g.Text(describeUnsavedWork(r, job))))
 	}
-	verb := ui.Capitalize(a.verb)
+	verb, fields := ui.Capitalize(a.verb), g.Group{ui.HiddenField(elementsField, job.elements)}
+	if a.fields != nil {
+		fields = append(fields, a.fields(r, job))
+	}
 	return r.Confirm(page.Confirmation{
-		Title: verb + " job " + job.name + "?", Details: details, Fields: ui.HiddenField(elementsField, job.elements),
+		Title: verb + " job " + job.name + "?", Details: details, Fields: fields,
 		Action: job.path + "/" + a.verb, Button: verb + " job", Back: job.path, Danger: a.stopsJob && !job.hasEnded(),
 	}), nil
 }

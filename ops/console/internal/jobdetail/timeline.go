@@ -205,7 +205,7 @@ func (v *view) checkpointMarks(axis ui.Axis) g.Node {
 		events = append(events, event{at, fmt.Sprintf("Checkpoint of step %s at %s", ui.Number(point.Step), v.clock.Format(at))})
 	}
 	for _, entry := range v.ledger.GetCheckpoints() {
-		if entry.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE && !entry.Torn && !entry.Excluded && !entry.Skipped {
+		if entry.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE && !entry.Torn && !entry.Excluded && !entry.Skipped && !entry.Abandoned {
 			add(checkpoint.Point(entry))
 		}
 	}

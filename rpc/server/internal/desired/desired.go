@@ -16,6 +16,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/suspension"
 )
 
 // maxCandidates bounds the checkpoints that an attempt may resume from, and those that are removed at a time, as the protocol says.
@@ -122,6 +123,7 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 		NoRendezvousEnvironment: job.Spec.GetTaskOptions().GetNoRendezvousEnvironment() ||
 			view.Settings().GetNoRendezvousEnvironment(),
 	}
+	d.LimitNotice = suspension.LimitNotice(attempt)
 	d.WantsEvidence = attempt.Diagnosis.GetDeadline() != nil && attempt.Failure != apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT
 	d.WantsThoroughEvidence = d.WantsEvidence && attempt.Diagnosis.IsThorough
 	if attempt.Hang.GetDeadline() != nil && slices.Contains(attempt.Hang.Unanswered, number) {
@@ -140,6 +142,8 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 	}
 	if job.Spec.GetCheckpoint().GetLocalDirMb() > 0 {
 		d.FirstAgentAddress = view.Node(nodeAt(attempt.Placement, 0)).GetSpec().GetAgentAddress()
+		state, hasAllJobs := view.(*fsm.View)
+		d.SkipsLocalCheckpoints = hasAllJobs && d.Want == nodev1.WorkState_WORK_STATE_PREPARED && fsm.SkipsLocalCheckpoints(state, attempt)
 	}
 	if spot.index == 0 {
 		d.Publications, d.Committed = attempt.Publications, bestCommitted(view, job.Id)
@@ -163,11 +167,16 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 // out whether the tasks hang.
 func lookAfter(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.Attempt) {
 	options := d.Job.Spec.GetCheckpoint()
-	orderRetention(view, d)
+	orderRetention(view, d, attempt)
 	switch d.Want {
 	case nodev1.WorkState_WORK_STATE_PREPARED:
 		candidates := checkpoint.Candidates(view.Ledger(d.Job.Id), options)
 		d.ResumeCandidates = candidates[:min(len(candidates), maxCandidates)]
+		for _, c := range view.Ledger(d.Job.Id) {
+			if c.Skipped || c.Abandoned {
+				d.SkippedHashes = append(d.SkippedHashes, c.ManifestHash)
+			}
+		}
 		d.Alone = true
 		for before := range view.Unconcluded(d.Job.Id) {
 			d.Alone = d.Alone && before.Number >= attempt.Number

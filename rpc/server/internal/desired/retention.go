@@ -11,7 +11,7 @@ import (
 )
 
 // orderRetention tells the first node of an attempt what to report of checkpoints, and which ones to remove.
-func orderRetention(view desiredView, d *nodev1.DesiredAttempt) {
+func orderRetention(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.Attempt) {
 	options := d.Job.Spec.GetCheckpoint()
 	if options == nil {
 		return
@@ -20,6 +20,9 @@ func orderRetention(view desiredView, d *nodev1.DesiredAttempt) {
 	d.Retention = &nodev1.DesiredRetention{ReportWeightsOnly: hasAllJobs && state.Level() >= level.CheckpointOrigins}
 	if hasAllJobs && fsm.OpenRestore(state) != nil {
 		return // jobs that the restored state lacks may resume from these checkpoints
+	}
+	if attempt.Restart != nil && attempt.Restart.FromStep != nil {
+		return // the job is about to go back to one of the older checkpoints
 	}
 	if d.Want != nodev1.WorkState_WORK_STATE_RUNNING || !exceedsKeep(view.Ledger(d.Job.Id), options.Keep) {
 		return

@@ -83,7 +83,7 @@ func CheckPrintableIn(message proto.Message, encoded []byte) error {
 }
 
 // mayControl are the fields that programs take as they are.
-var mayControl = map[protoreflect.Name]bool{"args": true, "command_line": true, "ca_pem": true}
+var mayControl = map[protoreflect.Name]bool{"args": true, "command_line": true, "environment_changes": true, "ca_pem": true}
 
 // DetailOf returns the detail in an error, or one made of it.
 func DetailOf(err error, subject string) *apiv1.ErrorDetail {

@@ -121,7 +121,7 @@ func SortElements(all []*apiv1.ArrayElements) []*apiv1.ArrayElements {
 func CheckpointAtLevel(clusterLevel uint32, c *apiv1.Checkpoint) *apiv1.Checkpoint {
 	bare := proto.CloneOf(c)
 	bare.Origin, bare.OtherJobId, bare.Shared, bare.Excluded = apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_UNSPECIFIED, 0, false, false
-	bare.Skipped = false
+	bare.Skipped, bare.Abandoned, bare.SkipMessage = false, false, ""
 	bare.WeightsOnly = bare.WeightsOnly && clusterLevel >= level.CheckpointOrigins
 	return bare
 }

@@ -139,6 +139,8 @@ func hookAction(request *apiv1.UpdateJobRequest) string {
 		return "release"
 	case *apiv1.UpdateJobRequest_Requeue:
 		return "requeue"
+	case *apiv1.UpdateJobRequest_Restart:
+		return "restart"
 	case *apiv1.UpdateJobRequest_Top:
 		return "top"
 	default:

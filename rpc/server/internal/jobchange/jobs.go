@@ -88,7 +88,11 @@ func (s *Service) UpdateJob(ctx context.Context, request *apiv1.UpdateJobRequest
 	if _, throttle := request.Change.(*apiv1.UpdateJobRequest_ArrayThrottle); throttle && len(request.Elements) > 0 {
 		return nil, intake.Malformed("elements", "the throttle applies to a whole array: name the array without an index")
 	}
-	command, err := intake.Accept(ctx, request.RequestId, request)
+	id := request.RequestId
+	if id == "" && request.GetRestart().GetIdempotencyKey() != "" { // The key makes it safe to repeat.
+		id = requestid.New()
+	}
+	command, err := intake.Accept(ctx, id, request)
 	if err != nil {
 		return nil, err
 	}

@@ -163,12 +163,16 @@ func (s *Service) prepare(ctx context.Context, view *fsm.View, newest func() (*f
 			continue
 		}
 		if len(b.content) > b.limit {
-			return refuse(rpc.Refuse(connect.CodeInvalidArgument, rpc.ReasonTooLarge, b.name, fmt.Sprintf(
-				"the %s has %d bytes; the limit is %d bytes (%d MiB)", b.name, len(b.content), b.limit, b.limit>>20)))
+			return refuse(tooLarge(b.name, len(b.content), b.limit))
 		}
 		content := blobOf(b.content)
 		*b.blob(spec) = content.Sha256
 		sub.blobs = append(sub.blobs, content)
+	}
+	if earlier := spec.Checkpoint.GetFromJobId(); earlier != 0 {
+		if err := s.RecallJob(ctx, earlier); err != nil {
+			return nil, err
+		}
 	}
 	if spec.Array != "" {
 		spec.Array = intake.SortIndexes(spec.Array)
@@ -182,7 +186,7 @@ func (s *Service) prepare(ctx context.Context, view *fsm.View, newest func() (*f
 	if view.Level() < level.NodeSharing {
 		sub.warnings = append(sub.warnings, advisory.DropForLevel8(spec)...)
 	}
-	sub.spec = spec
+	sub.spec, sub.warnings = spec, append(sub.warnings, warnOfFewCPUs(view, spec)...)
 	if s.checkSpec(ctx, view, spec) != nil {
 		newer, err := newest()
 		if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -160,4 +161,23 @@ func (s *Service) stepUmask(ctx context.Context, request *apiv1.CreateStepReques
 		return 0, err
 	}
 	return view.Job(request.JobId).GetSpec().GetUmask(), nil
+}
+
+// warnOfFewCPUs warns of a job that would feed several GPUs from one CPU, as a launcher's single task does by default.
+func warnOfFewCPUs(view *fsm.View, spec *apiv1.JobSpec) []string {
+	partition := view.DefaultPartition()
+	if len(spec.Partitions) > 0 {
+		partition = view.Partition(spec.Partitions[0])
+	}
+	for _, r := range shape.Components(spec.Resources) {
+		need := shape.Of(r)
+		nodes := max(1, need.NodesMin)
+		tasks := max(need.Tasks, nodes*max(1, need.PerNode))
+		gpus := max(need.GPUsTotal, nodes*need.GPUsPerNode, tasks*need.GPUsPerTask)
+		cpus := max(tasks*uint64(max(1, r.GetCpusPerTask())), nodes*uint64(r.GetMinCpusPerNode()))
+		if cpus < gpus && r.GetCpusPerGpu()+r.GetNtasksPerGpu() == 0 && !r.GetExclusive() && !partition.GetExclusive() {
+			return []string{fmt.Sprintf("the job gets fewer CPUs (%d) than GPUs (%d), which slows a process for each GPU; add --cpus-per-gpu, --cpus-per-task or --exclusive", cpus, gpus)}
+		}
+	}
+	return nil
 }

@@ -47,6 +47,9 @@ func (s *Service) reviewUpdate(ctx context.Context, request *apiv1.UpdateJobRequ
 	if err == nil && changesFit(request) {
 		view, err = s.recordOwnersGroups(ctx, view, request)
 	}
+	if err == nil {
+		request, err = s.uploadRestart(ctx, view, request)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
@@ -75,7 +78,7 @@ func (s *Service) reviewUpdate(ctx context.Context, request *apiv1.UpdateJobRequ
 func changesFit(request *apiv1.UpdateJobRequest) bool {
 	switch request.Change.(type) {
 	case *apiv1.UpdateJobRequest_Resources, *apiv1.UpdateJobRequest_Partition, *apiv1.UpdateJobRequest_Reservation,
-		*apiv1.UpdateJobRequest_Resize, *apiv1.UpdateJobRequest_Replace:
+		*apiv1.UpdateJobRequest_Resize, *apiv1.UpdateJobRequest_Replace, *apiv1.UpdateJobRequest_Restart:
 		return true
 	default:
 		return false
