@@ -9,6 +9,7 @@ import argparse
 import io
 import os
 import pathlib
+import pickle
 import socket
 import socketserver
 import threading
@@ -61,7 +62,7 @@ class Peers:
                     data = connection.makefile("rb").read()
                 if data and group != self.group:
                     states.append(torch.load(io.BytesIO(data)))
-            except (OSError, RuntimeError):  # That group has not started, or is restarting.
+            except (OSError, RuntimeError, ValueError, pickle.UnpicklingError):  # That group is down, or died while it sent its state.
                 continue
         return states
 
