@@ -4,6 +4,7 @@
 #SBATCH --group-size=2
 #SBATCH --ntasks-per-node=1
 #SBATCH --gpus-per-node=1
+#SBATCH --cpus-per-task=2
 #SBATCH --mem=4G
 #SBATCH --time=00:10:00
 #SBATCH --output=%x-%j.out
