@@ -2,7 +2,6 @@ package checkpoint
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -109,10 +108,4 @@ func saveTime(c *apiv1.Checkpoint) *timestamppb.Timestamp {
 		return entered
 	}
 	return changed
-}
-
-// DescribeUnused is the warning for a job that has started from nothing beside a checkpoint of a step.
-func DescribeUnused(step uint64) string {
-	return fmt.Sprintf("the job was given no checkpoint to resume from, although its --checkpoint-dir holds step %d; "+
-		"to continue an earlier job's run, submit with --from-job=JOB or --checkpoint-accept=older", step)
 }

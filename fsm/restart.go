@@ -3,7 +3,6 @@ package fsm
 import (
 	"slices"
 
-	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/blobs"
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/records"
@@ -11,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/resumecheck"
 )
 
 // This file restarts a job in place on request. The request is recorded in the last attempt, a notice ends that attempt, and the changes
@@ -105,6 +105,6 @@ func (m *Machine) noteUnusedCheckpoint(a *apiv1.Attempt, step uint64) {
 	}
 	a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.UnusedCheckpointStep = &step })
 	if job := m.s.Job(a.JobId); job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH {
-		_ = m.signal(&logv1.CancelJobs{Notification: checkpoint.DescribeUnused(step)}, job) // The record says it also if there were too many signals.
+		_ = m.signal(&logv1.CancelJobs{Notification: resumecheck.DescribeUnused(step)}, job) // The record says it also if there were too many signals.
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-hpc/muster/checkpoint"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/resumecheck"
 )
 
 // Outcome names why an attempt ended: its failure class, or "restart", "resize" or "replacement" if it restarted for its own sake. It is empty if
@@ -55,7 +55,7 @@ func NodeChange(c *apiv1.NodeChange) string {
 // Warnings returns what slows an attempt, or did when it ended.
 func Warnings(attempt *apiv1.Attempt) (warnings []string) {
 	if attempt.UnusedCheckpointStep != nil {
-		warnings = append(warnings, checkpoint.DescribeUnused(attempt.GetUnusedCheckpointStep()))
+		warnings = append(warnings, resumecheck.DescribeUnused(attempt.GetUnusedCheckpointStep()))
 	}
 	var slow []string
 	for _, s := range attempt.Observations.GetStragglers() {
