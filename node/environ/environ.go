@@ -289,7 +289,7 @@ func (r Request) step(v *vars) {
 	v.set("SLURM_STEP_TASKS_PER_NODE", perNode)
 	v.set("SLURM_TASKS_PER_NODE", perNode)
 	v.set("SLURM_NODELIST", r.Order.GetNodeList())
-	if len(r.Order.GetComponents()) > 0 { // the job's list has the nodes of other components too
+	if len(r.Order.GetComponents()) > 0 || spec.GetGroup() != nil { // the job's list has the nodes of other components or groups too
 		v.set("SLURM_NODELIST", step.GetNodeList())
 	}
 	v.setNumber("SLURM_NNODES", nodes)
