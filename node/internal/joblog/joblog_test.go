@@ -2,6 +2,7 @@ package joblog
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -102,7 +103,7 @@ func TestOnlyWholeLinesOfThisAttemptCount(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		return f.readAll(context.Background(), user)
+		return f.readAll(context.Background(), user, false)
 	}
 	const earlier = "step: 9  loss: nan\n"
 	for _, text := range []string{earlier, earlier + "step: 5  loss: 1\r\nstep: 6", earlier + "step: 5  loss: 1\r\nstep: 60  loss: 1\n", "step: 7  loss: 1\n"} {
@@ -112,5 +113,26 @@ func TestOnlyWholeLinesOfThisAttemptCount(t *testing.T) {
 	}
 	if bad := read("step: 7  loss: 1\ndiverged: secret\n"); fmt.Sprint(steps) != "[5 60 7]" || bad.GetGoodStep() != 7 || strings.Contains(bad.Message, "secret") {
 		t.Errorf("the steps are %v, and the failure is %v", steps, bad)
+	}
+}
+
+func TestTheNextAgentReadsWhatWasPrintedWhileNoneRanAlsoWithoutALineBreak(t *testing.T) {
+	dir, user := t.TempDir(), rights.User{UID: uint32(os.Geteuid())}
+	path := filepath.Join(dir, "out")
+	readAsNewAgent := func(text string) *apiv1.BadOutput {
+		f, err := New(Config{Policy: autoResumed(&apiv1.HangDetection{}), Memory: filepath.Join(dir, "memory"), Progressed: func(uint64, *int64) {}})
+		if err = errors.Join(err, os.WriteFile(path, []byte(text), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		f.recall()
+		f.Add(path)
+		return f.readAll(t.Context(), user, true)
+	}
+	const earlier = "step: 9  loss: nan\n"
+	if bad := readAsNewAgent(earlier); bad != nil {
+		t.Fatalf("an earlier attempt's line counts: %v", bad)
+	}
+	if bad := readAsNewAgent(earlier + "step: 5  loss: 1\nstep: 6  loss: nan"); bad.GetGoodStep() != 5 {
+		t.Errorf("the failure is %v", bad)
 	}
 }

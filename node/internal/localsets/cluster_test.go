@@ -11,6 +11,8 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -31,6 +33,9 @@ type gang struct {
 	nodes   []*Manager
 	attempt uint32
 	limitMB uint64
+	// patience is that of elections, and throttle is called before each write of a part to another node, unless it is nil.
+	patience time.Duration
+	throttle atomic.Pointer[func()]
 }
 
 func must(t testing.TB, err error) {
@@ -41,7 +46,7 @@ func must(t testing.TB, err error) {
 }
 
 func newGang(t testing.TB, size int) *gang {
-	g := &gang{t: t, limitMB: 1}
+	g := &gang{t: t, limitMB: 1, patience: time.Minute}
 	for range size {
 		g.nodes = append(g.nodes, g.newNode())
 	}
@@ -57,7 +62,13 @@ func (g *gang) newNode() *Manager {
 	roots.AddCert(server.Certificate())
 	config := Config{Address: server.Listener.Addr().String(), TLS: &tls.Config{RootCAs: roots}, Changed: func() {}, Log: log}
 	m := New(config, OpenDirectories(g.t.TempDir(), false, log))
-	mux.Handle(Route, m.Handler(func(*http.Request) (string, bool) { return "n0", true }))
+	handler := m.Handler(func(*http.Request) (string, bool) { return "n0", true })
+	mux.HandleFunc(Route, func(w http.ResponseWriter, r *http.Request) {
+		if throttle := g.throttle.Load(); throttle != nil && r.Method == http.MethodGet {
+			w = throttledAnswer{w, *throttle}
+		}
+		handler.ServeHTTP(w, r)
+	})
 	g.t.Cleanup(func() {
 		m.Close()
 		server.Close()
@@ -65,18 +76,36 @@ func (g *gang) newNode() *Manager {
 	return m
 }
 
+// throttledAnswer sends 16 KiB at a time.
+type throttledAnswer struct {
+	http.ResponseWriter
+	wait func()
+}
+
+func (w throttledAnswer) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func (w throttledAnswer) Write(data []byte) (int, error) {
+	for piece := range slices.Chunk(data, 16<<10) {
+		w.wait()
+		if _, err := w.ResponseWriter.Write(piece); err != nil {
+			return 0, err
+		}
+	}
+	return len(data), nil
+}
+
 func (g *gang) order(slot int, want nodev1.WorkState, resume *apiv1.ResumePoint) *nodev1.DesiredAttempt {
 	return &nodev1.DesiredAttempt{
 		Job:   &apiv1.Job{Id: testJob, Owner: &apiv1.JobOwner{Uid: testUser.UID}, Spec: &apiv1.JobSpec{Checkpoint: &apiv1.CheckpointOptions{LocalDirMb: g.limitMB}}},
 		Fence: &apiv1.Fence{Attempt: g.attempt}, Want: want, NodeList: fmt.Sprintf("n[0-%d]", len(g.nodes)-1), NodeIndex: uint32(slot),
-		FirstAgentAddress: g.nodes[0].Address, LocalResume: resume,
+		FirstAgentAddress: g.nodes[0].Address, LocalResume: resume, FeatureLevel: featuresLevel,
 	}
 }
 
 func (g *gang) follow(want nodev1.WorkState, resume *apiv1.ResumePoint) {
 	for slot, m := range g.nodes {
 		m.Follow(g.t.Context(), []Attempt{{
-			Order: g.order(slot, want, resume), Slots: uint32(len(g.nodes)), Patience: time.Minute, User: lookUpTestUser,
+			Order: g.order(slot, want, resume), Slots: uint32(len(g.nodes)), Patience: g.patience, User: lookUpTestUser,
 		}})
 	}
 }
@@ -138,7 +167,7 @@ func (g *gang) write(slot int, step uint64, padding int) {
 }
 
 func (g *gang) commit(slot int, step uint64) (isReplicated bool, _ error) {
-	return g.nodes[slot].Commit(g.t.Context(), testUser.UID, &nodev1.CommitLocalRequest{JobId: testJob, Attempt: g.attempt, Directory: "part", Step: step})
+	return g.nodes[slot].Commit(g.t.Context(), testUser.UID, &nodev1.CommitLocalRequest{JobId: testJob, Attempt: g.attempt, Directory: "part", Step: step, MayGoBack: true})
 }
 
 func (g *gang) save(step uint64, padding int, slots ...int) {

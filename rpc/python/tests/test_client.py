@@ -45,6 +45,20 @@ class ClientTest(unittest.TestCase):
         self.client.cancel(second)
         self.assertEqual(self.client.wait(second, PATIENCE_S).state, "CANCELLED")
 
+    def test_a_restart_runs_the_new_script_once_for_each_key(self) -> None:
+        job_id = self.submit("a", "#SBATCH --requeue\necho first; muster notice --wait")
+        pieces = self.client.logs(job_id, follow=True)
+        self.assertEqual(next(pieces), "first\n")
+        script = '#!/bin/sh\necho "$MUSTER_ATTEMPT $SEED $1"; until [ -e restarted ]; do sleep 0.1; done'
+        self.client.restart("fix", job_id, script=script, args=["a b"], env={"SEED": "2"})
+        self.assertIn("2 2 a b\n", (piece[-8:] for piece in pieces))
+        self.client.restart("fix", job_id, script=script)
+        with self.assertRaisesRegex(MusterError, "no complete checkpoint of step 5"):
+            self.client.restart("back", job_id, from_step=5)
+        Path(DIRECTORY, "restarted").touch()
+        self.assertTrue(self.client.wait(job_id, PATIENCE_S).succeeded)
+        self.assertNotIn("3 2 a b", "".join(pieces))
+
     def test_logs_follow_a_restart_that_overwrites_the_file(self) -> None:
         first = "echo first; until [ -e requeue ]; do sleep 0.1; done; scontrol requeue $SLURM_JOB_ID; exec sleep 600"
         job_id = self.submit("a", f'#SBATCH --open-mode=truncate\n[ -n "$SLURM_RESTART_COUNT" ] || {{ {first}; }}\necho the second attempt')

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"html"
 	"math"
+	"net/url"
 	"regexp"
 	"strings"
 	"testing"
@@ -39,6 +40,7 @@ type fakeAPI struct {
 	isExplaining bool
 	isForeign    bool
 	cancelled    *apiv1.JobFilter
+	updated      *apiv1.UpdateJobRequest
 }
 
 var followedURL = regexp.MustCompile(`data-follow="([^"]*)"`)
@@ -58,6 +60,11 @@ func (c *fakeAPI) ListJobs(context.Context, *apiv1.ListJobsRequest) (*apiv1.List
 func (c *fakeAPI) CancelJobs(_ context.Context, request *apiv1.CancelJobsRequest) (*apiv1.CancelJobsResponse, error) {
 	c.cancelled = request.Filter
 	return &apiv1.CancelJobsResponse{}, nil
+}
+
+func (c *fakeAPI) UpdateJob(_ context.Context, request *apiv1.UpdateJobRequest) (*apiv1.UpdateJobResponse, error) {
+	c.updated = request
+	return &apiv1.UpdateJobResponse{}, nil
 }
 
 func (c *fakeAPI) ListCheckpoints(context.Context, *apiv1.ListCheckpointsRequest) (*apiv1.ListCheckpointsResponse, error) {
@@ -237,6 +244,16 @@ func TestCancellingAnElementWithTheArraysIDLeavesTheOthers(t *testing.T) {
 		if result := c.console(t).Post(path+"/cancel", nil); result.Location != path || !proto.Equal(c.cancelled, want) {
 			t.Errorf("%s cancelled %v and led to %q", path, c.cancelled, result.Location)
 		}
+	}
+}
+
+func TestTheRestartFormRollsBackToTheChosenStep(t *testing.T) {
+	c := longRun()
+	c.job.Job.Spec.Requeue, c.job.Job.Spec.Kind = true, apiv1.JobKind_JOB_KIND_BATCH
+	mustContain(t, c.console(t).Get("/jobs/12/restart").Body, "Resume from", "its newest checkpoint", `name="record" value="12"`)
+	c.console(t).Post("/jobs/12/restart", url.Values{"record": {"12"}, "from_step": {"0"}, "reason": {" loss spike "}})
+	if want := (&apiv1.RestartRequest{FromStep: new(uint64(0)), Reason: "loss spike"}); !proto.Equal(c.updated.GetRestart(), want) {
+		t.Errorf("the form sent %v", c.updated)
 	}
 }
 
