@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -117,10 +118,24 @@ for word; do
 done
 number=${name#n}
 exec nsenter --net=/run/netns/muster-%d-$name %s/muster-agent "$@" \
-	--listen 0.0.0.0:$port --advertise %s$number:$port ${MUSTER_TEST_AGENT_OPTION:---task-address=%s$number}
-`, os.Getpid(), real, managementNet, trainingNet)
+	--listen 0.0.0.0:$port --advertise %s$number:$port %s
+`, os.Getpid(), real, managementNet, cmp.Or(os.Getenv("MUSTER_TEST_AGENT_OPTION"), "--task-address="+trainingNet+"$number"))
 	fatal.On(t, os.WriteFile(filepath.Join(dir, "muster-agent"), []byte(script), 0o755))
 	return dir
+}
+
+// Limit lets a network carry so many megabytes a second to and from a node. Its switch port queues for half a second, as a congested one does.
+func (n *Networks) Limit(node, network string, megabytes int) {
+	n.t.Helper()
+	shape := fmt.Sprintf("root tbf rate %dmbit burst 1mb latency 500ms", 8*megabytes)
+	for _, line := range []string{
+		fmt.Sprintf("qdisc add dev %.5s-%s %s", network, node, shape),
+		fmt.Sprintf("-n muster-%d-%s qdisc add dev %.5s %s", os.Getpid(), node, network, shape),
+	} {
+		if out, err := exec.Command("tc", strings.Fields(line)...).CombinedOutput(); err != nil {
+			n.t.Skipf("this kernel cannot limit a link: tc %s: %v: %s", line, err, out)
+		}
+	}
 }
 
 // Cut takes a node off networks ("management", "training") without a word to anybody.

@@ -193,6 +193,7 @@ func (s *sim) observeAttempt(v *fsm.View, a *apiv1.Attempt) {
 		s.checkAccounted(a)
 	}
 	s.checkEnding(a)
+	s.observeRestart(a)
 	s.recovered.note(v, a)
 	if a.Failure == apiv1.FailureClass_FAILURE_CLASS_REQUEUED && !s.requeued[attemptKey{a.JobId, a.Number}] {
 		s.requeued[attemptKey{a.JobId, a.Number}] = true
@@ -232,7 +233,7 @@ func (s *sim) observeStep(step *apiv1.Step) {
 
 // asked notes a new request.
 func (s *sim) asked(r *request) {
-	if r.cmd.GetUpdateJobs().GetRequest().GetRequeue() {
+	if update := r.cmd.GetUpdateJobs().GetRequest(); update.GetRequeue() || update.GetRestart() != nil {
 		s.requeues[r.job]++
 		s.everAsked[r.job] = true
 		delete(s.cancelled, r.job)

@@ -225,7 +225,7 @@ func (p *supervisor) trainLocally(o *nodev1.DesiredAttempt) {
 	s.members.current[p.job] = nil
 	if r := o.LocalResume; r != nil {
 		set := localSet{r.Attempt, r.Step, slots}
-		if !slices.Contains(before, set) || r.Step <= p.trained {
+		if !slices.Contains(before, set) || r.Step <= p.trained || len(s.targetsBetween(p.job, r.Attempt, p.fence.Attempt)) > 0 {
 			s.fail("local sets: attempt %d of job %d resumes on %d nodes from %v; shared storage has step %d", p.fence.Attempt, p.job, slots, r, p.trained)
 		}
 		p.trained, s.members.current[p.job] = r.Step, []localSet{set}

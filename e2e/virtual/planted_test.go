@@ -78,6 +78,21 @@ func TestPlantedBugsOfSlotsAndLocalCheckpointsAreNoticed(t *testing.T) {
 	}
 }
 
+func TestPlantedBugsOfRollbacksAreNoticed(t *testing.T) {
+	for comment, violation := range map[string]string{"planted-no-rollback": "which was rolled back", "planted-local-undoes-rollback": "local sets"} {
+		t.Run(comment, func(t *testing.T) {
+			t.Parallel()
+			var err error
+			for seed := uint64(1); seed <= plantedSeeds && err == nil; seed++ {
+				err = steeringDay(seed, bugs{comment: comment}).run()
+			}
+			if err == nil || !strings.Contains(err.Error(), violation) {
+				t.Errorf("%d days noticed %v", plantedSeeds, err)
+			}
+		})
+	}
+}
+
 // TestPlantedBugsAreNoticedOverRaft plants bugs in the real duties of the leader.
 func TestPlantedBugsAreNoticedOverRaft(t *testing.T) {
 	for _, c := range []struct {

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"google.golang.org/protobuf/types/known/timestamppb"
 	"slices"
 	"time"
 
@@ -34,6 +35,8 @@ type file struct {
 	whole, gone bool
 	// known: the user was told that it is in the ledger.
 	known bool
+	// modified is set only on days with rollbacks, which need it for a file that nobody has reported.
+	modified *timestamppb.Timestamp
 }
 
 // recovered counts what happened, so that a test can see that enough did.
@@ -145,6 +148,9 @@ func (p *supervisor) save(final bool) {
 			return
 		}
 		f.whole = true
+		if s.steers != nil {
+			f.modified = s.canon.Now()
+		}
 		s.recovered.saves++
 		entry := &apiv1.Checkpoint{JobId: p.job, Fence: &apiv1.Fence{Attempt: p.fence.Attempt}, Path: path, Step: step, ManifestHash: hash,
 			Verdict: apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE}
@@ -246,7 +252,7 @@ func (m *machine) look(a *attempt, o *nodev1.DesiredAttempt) {
 			if f.whole && f.step >= highest && !slices.ContainsFunc(o.ResumeCandidates, func(c *apiv1.Checkpoint) bool { return c.ManifestHash == f.hash }) {
 				m.append(&logv1.TaskReport{JobId: a.job, Fence: a.fence, Event: &logv1.TaskReport_CheckpointSeen{
 					CheckpointSeen: &logv1.CheckpointSeen{Checkpoint: &apiv1.Checkpoint{Path: f.path, Step: f.step, ManifestHash: f.hash,
-						Verdict: apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE}}}})
+						ModifyTime: f.modified, Verdict: apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE}}}})
 				m.changed()
 			}
 		}
@@ -276,7 +282,8 @@ func (m *machine) look(a *attempt, o *nodev1.DesiredAttempt) {
 	})
 }
 
-// checkResume checks where a training begins (G4): with a checkpoint that is whole, and with none that is behind one that its user was told is kept.
+// checkResume checks where a training begins (G4): with a checkpoint that is whole and not abandoned, and with none that is behind one
+// that its user was told is kept.
 func (s *sim) checkResume(p *supervisor, r *apiv1.ResumePoint) {
 	if r != nil {
 		s.recovered.resumes++
@@ -286,10 +293,12 @@ func (s *sim) checkResume(p *supervisor, r *apiv1.ResumePoint) {
 			s.fail("G4: job %d begins attempt %d from %s, which is not whole", p.job, p.fence.Attempt, r.Path)
 		case f.attempt >= p.fence.Attempt:
 			s.fail("G4: job %d begins attempt %d from a checkpoint of attempt %d", p.job, p.fence.Attempt, f.attempt)
+		case s.isAbandoned(p.job, f.attempt, f.step, p.fence.Attempt):
+			s.fail("G4: job %d begins attempt %d from step %d of attempt %d, which was rolled back", p.job, p.fence.Attempt, f.step, f.attempt)
 		}
 	}
 	for _, f := range s.files[p.job] {
-		if f.known && f.whole && f.attempt < p.fence.Attempt && f.step > r.GetStep() {
+		if f.known && f.whole && f.attempt < p.fence.Attempt && s.isOwed(p, f) && f.step > r.GetStep() {
 			s.fail("G4: job %d begins attempt %d from step %d; step %d of attempt %d is there and was acknowledged", p.job, p.fence.Attempt, r.GetStep(),
 				f.step, f.attempt)
 		}

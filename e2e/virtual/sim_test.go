@@ -61,6 +61,8 @@ type sim struct {
 	poisoned    bool
 	// members is nil except on a membershipDay.
 	members *memberships
+	// steers is nil except on days with restarts on request.
+	steers *steering
 	// faulty: faults happen.
 	faulty, everFaulty bool
 	// agentOutages: agents are away often, together and for long. ledAt is when a controller last led a majority.

@@ -154,6 +154,10 @@ func (u *user) live() {
 
 func (u *user) operate() {
 	s := u.s
+	if s.steers != nil && len(u.mine) > 0 && s.chance(4000) {
+		u.steer()
+		return
+	}
 	if s.members != nil && s.chance(8000) {
 		u.changeMembers()
 		return

@@ -15,9 +15,12 @@ import glob
 import gzip
 import os
 import pathlib
+import pickle
 import re
+import signal
 import subprocess
 import sys
+import threading
 import time
 
 import torch
@@ -34,7 +37,9 @@ def arguments():
     p.add_argument("--data", default=DATA, help="file with the digits")
     p.add_argument("--steps", type=int, default=400, help="steps in all, those before a resume included")
     p.add_argument("--batch", type=int, default=240, help="images of a step, over all processes")
+    p.add_argument("--lr", type=float, default=0.1, help="learning rate, also after a resume")
     p.add_argument("--save-every", type=int, default=50)
+    p.add_argument("--save-on-term", action="store_true", help="on SIGTERM, such as a notice, save and exit")
     p.add_argument("--local-every", type=int, default=0, help="steps between local checkpoints; needs sbatch --local-dir")
     p.add_argument("--log-every", type=int, default=10)
     p.add_argument("--pace", type=float, default=0.0, help="shortest time of a step in seconds")
@@ -84,13 +89,23 @@ def newest(directory):
     for path in sorted(paths, reverse=True):
         try:
             return torch.load(path, map_location="cpu")
-        except (RuntimeError, EOFError, OSError) as error:  # truncated, or not there any more
+        except (RuntimeError, EOFError, OSError, pickle.UnpicklingError) as error:  # truncated, or not there any more
             print(f"passed over {path}: {error}", flush=True)
     return None
 
 
+def is_set_anywhere(event: threading.Event) -> bool:
+    """Gives all ranks the same answer, because a signal reaches them in different steps."""
+    count = torch.tensor(int(event.is_set()))
+    dist.all_reduce(count)
+    return bool(count)
+
+
 def main():
     args = arguments()
+    terminated = threading.Event()
+    if args.save_on_term:
+        signal.signal(signal.SIGTERM, lambda *_: terminated.set())
     os.environ.setdefault("RANK", "0")
     os.environ.setdefault("WORLD_SIZE", "1")
     os.environ.setdefault("MASTER_ADDR", "127.0.0.1")
@@ -106,7 +121,7 @@ def main():
 
     torch.manual_seed(1)
     network = torch.nn.Sequential(torch.nn.Linear(64, 96), torch.nn.ReLU(), torch.nn.Linear(96, 10))
-    optimizer = torch.optim.SGD(network.parameters(), lr=0.1, momentum=0.9)
+    optimizer = torch.optim.SGD(network.parameters(), lr=args.lr, momentum=0.9)
     # Muster names a local checkpoint on all nodes or on none. Otherwise rank 0 decides, so that all resume from the same.
     if part := os.environ.get("MUSTER_LOCAL_CHECKPOINT_PATH"):
         found = [torch.load(os.path.join(part, f"node-{os.environ['SLURM_NODEID']}.pt"), map_location="cpu")]
@@ -117,6 +132,7 @@ def main():
     if found[0] is not None:
         network.load_state_dict(found[0]["model"])
         optimizer.load_state_dict(found[0]["optimizer"])
+        optimizer.param_groups[0]["lr"] = args.lr
         begin = found[0]["step"]
         say(f"resumed at step {begin}", flush=True)
     model = DistributedDataParallel(network)
@@ -137,8 +153,13 @@ def main():
             mean = loss.detach().clone()
             dist.all_reduce(mean)
             say(f"step {step} loss {mean.item() / world:.4f}", flush=True)
-        if rank == 0 and (step % args.save_every == 0 or step == args.steps):
+        must_stop = args.save_on_term and is_set_anywhere(terminated)
+        if rank == 0 and (step % args.save_every == 0 or step == args.steps or must_stop):
             save(args.dir, step, model, optimizer)
+        if must_stop:
+            say(f"saved step {step} on SIGTERM", flush=True)
+            dist.barrier()
+            sys.exit(128 + signal.SIGTERM)
         if args.local_every and step % args.local_every == 0 and os.environ["LOCAL_RANK"] == "0":
             save_local(step, model, optimizer)
         if step == args.fail_at and begin == 0:

@@ -3,31 +3,37 @@ package check
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/muster-hpc/muster/e2e/chaos/history"
 )
 
-// checkNewestResume checks G4: every rank resumes from a whole checkpoint, no older than the newest that an earlier attempt saved.
-// A newer one is possible, if its writer was killed before it logged the save.
+// checkNewestResume checks G4: every rank resumes from a whole checkpoint, no older than the newest that an earlier attempt saved and no
+// rollback has abandoned. A newer one is possible, if its writer was killed before it logged the save.
 func checkNewestResume(r history.Record) Result {
 	result := Result{Property: NewestResume, Unit: "restarts of a rank after a save"}
-	events := eventsByJob(r)
+	events, rollbacks := eventsByJob(r), 0
 	for _, job := range r.Jobs {
-		var newest history.Event
+		var saves []history.Event
 		required := map[int]history.Event{} // by attempt: the newest save when its first rank started
 		for _, e := range events[job.ID] {
 			switch e.Kind {
 			case history.Saved:
-				_, isSuperseded := required[e.Attempt+1] // The ledger refuses such a late save. checkOneAttempt judges it.
-				if e.Step > newest.Step && !isSuperseded {
-					newest = e
+				if _, isSuperseded := required[e.Attempt+1]; !isSuperseded { // The ledger refuses such a late save. checkOneAttempt judges it.
+					saves = append(saves, e)
 				}
 			case history.Unreadable:
 				result.addViolation("job %d: attempt %d was told to resume from step %d, which is missing or torn", job.ID, e.Attempt, e.Step)
 			case history.Started:
 				if _, isKnown := required[e.Attempt]; !isKnown {
-					required[e.Attempt] = newest
+					required[e.Attempt] = furthestOnBranch(job, saves, e.Attempt)
+				}
+				if isRolledBack(job, 1, e.Attempt, math.MaxInt) {
+					rollbacks++
+					if reached := furthestOnBranch(job, events[job.ID], e.Attempt).Step; e.Step > reached {
+						result.addViolation("job %d: attempt %d resumed from the abandoned step %d; its branch had reached %d", job.ID, e.Attempt, e.Step, reached)
+					}
 				}
 				save := required[e.Attempt]
 				if save.Step > 0 {
@@ -42,7 +48,25 @@ func checkNewestResume(r history.Record) Result {
 			}
 		}
 	}
+	result.Unit += fmt.Sprintf(", %d of them after a rollback", rollbacks)
 	return result
+}
+
+// isRolledBack reports whether a job went back behind a step after one attempt, and before a later one.
+func isRolledBack(job history.Job, writer, reader, step int) bool {
+	return slices.ContainsFunc(job.Restarts, func(r history.Restart) bool {
+		return writer <= r.Attempt && r.Attempt < reader && 0 < r.FromStep && r.FromStep < step
+	})
+}
+
+// furthestOnBranch returns the first event with the highest step among those that lead to an attempt.
+func furthestOnBranch(job history.Job, events []history.Event, attempt int) (furthest history.Event) {
+	for _, e := range events {
+		if e.Attempt < attempt && e.Step > furthest.Step && !isRolledBack(job, e.Attempt, attempt, e.Step) {
+			furthest = e
+		}
+	}
+	return furthest
 }
 
 func wasCutOff(r history.Record, e history.Event) bool {

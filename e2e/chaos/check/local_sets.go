@@ -2,6 +2,7 @@ package check
 
 import (
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/muster-hpc/muster/e2e/chaos/history"
@@ -25,6 +26,10 @@ func checkLocalSets(r history.Record) Result {
 			loaded, set = loaded+1, part[1:]
 			if len(part) != 3 || part[0] != e.Rank || part[1] >= e.Attempt {
 				result.addViolation("job %d: rank %d of attempt %d got a local part whose rank, attempt and step are %v", e.JobID, e.Rank, e.Attempt, part)
+			} else if slices.ContainsFunc(r.Jobs, func(job history.Job) bool {
+				return job.ID == e.JobID && isRolledBack(job, part[1], e.Attempt, math.MaxInt)
+			}) {
+				result.addViolation("job %d: attempt %d got a local part of attempt %d, which was rolled back", e.JobID, e.Attempt, part[1])
 			}
 		}
 		key := attemptKey{e.JobID, e.Attempt}

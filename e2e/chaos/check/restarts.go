@@ -20,7 +20,7 @@ const (
 	resizeNotice, drainNotice = "RESIZE", "DRAIN"
 )
 
-// checkRestartsCaused checks G3: an attempt fails only by itself, by a rightful preemption or resize, or if a fault explains it.
+// checkRestartsCaused checks G3: an attempt fails only by itself, on request, by a rightful preemption or resize, or if a fault explains it.
 func checkRestartsCaused(r history.Record) Result {
 	result := Result{Property: RestartsCaused}
 	events, resizes := eventsByJob(r), 0
@@ -34,7 +34,8 @@ func checkRestartsCaused(r history.Record) Result {
 				resizes++
 			}
 			isLast := i == len(job.Attempts)-1
-			if isLast && attempt.Failure == "" {
+			isRequested := slices.ContainsFunc(job.Restarts, func(r history.Restart) bool { return r.Attempt == attempt.Number })
+			if isLast && attempt.Failure == "" || isRequested && attempt.Failure == history.Requeued {
 				continue
 			}
 			if attempt.Failure == history.Preemption {

@@ -113,7 +113,16 @@ type Job struct {
 	// State is in Slurm's words, and Reason explains it.
 	State, Reason string
 	Attempts      []Attempt `json:",omitempty"`
+	Restarts      []Restart `json:",omitempty"`
 	Constraints
+}
+
+// Restart is a restart on request.
+type Restart struct {
+	// Attempt is the job's last one when the request was accepted.
+	Attempt int
+	// FromStep is the step of a rollback; 0 if it is none.
+	FromStep int `json:",omitempty"`
 }
 
 // Constraints are what the workload asked of a job.
@@ -132,6 +141,7 @@ type Constraints struct {
 const (
 	Preemption = "PREEMPTION"
 	UserCode   = "USER_CODE"
+	Requeued   = "REQUEUED"
 )
 
 // Attempt is an attempt that Muster has started.

@@ -62,6 +62,10 @@ var bugs = []bug{
 			"\tif BUG && len(best) > 0 { best = best[1:] }\n\tif len(best) == 0 {\n\t\treturn nil, nil\n"}},
 	},
 	{
+		name: "rollback-forgotten", property: check.NewestResume, duration: "50s", faults: "none",
+		replacements: []replacement{{"fsm/restart.go", "if requested.FromStep != nil {", "if !BUG && requested.FromStep != nil {"}},
+	},
+	{
 		// The agent applies the controllers' rules again before it deletes.
 		name: "retention-keeps-one", property: check.CheckpointsKept, isInAgent: true, duration: "10s", faults: "none",
 		replacements: []replacement{{"checkpoint/retention.go", "keepUnlessReplaced(parts, steps[i+1:], policy.Keep)",

@@ -113,7 +113,11 @@ var switches = []replacement{
 	// a job resumes from a local checkpoint that it has abandoned.
 	{"fsm/groups.go", "func AwaitsFormerHolder(a *apiv1.Attempt, step *apiv1.Step) bool {",
 		`OLD if name := step.Spec.GetName(); len(name) > 19 && name[:19] == "planted-early-group" { return false }`},
-	{"fsm/local_resume.go", "last.Number || wasResumedFrom", `OLD || v.Job(a.JobId).Spec.Comment == "planted-any-local-set"`},
+	{"fsm/local_resume.go", "last.Number && !wasResumedFrom", `OLD && v.Job(last.JobId).Spec.Comment != "planted-any-local-set"`},
+
+	// Likewise, a job resumes from a shared or a local checkpoint that a rollback has abandoned (G4).
+	{"fsm/restart.go", "if requested.FromStep != nil", `OLD && job.Spec.Comment != "planted-no-rollback"`},
+	{"fsm/local_resume.go", "a.Restart.FromStep != nil", `OLD && v.Job(a.JobId).Spec.Comment != "planted-local-undoes-rollback"`},
 
 	// Panics. They need no switch: only jobs, partitions and nodes with these names and numbers set them off.
 	{"fsm/submit.go", "func (m *Machine) submitJobs(c *logv1.SubmitJobs) *logv1.Result {",

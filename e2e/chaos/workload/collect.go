@@ -130,7 +130,7 @@ func (w *Workload) collectJobs(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("job %d: %w", job.Id, err)
 			}
-			final.Attempts = startedAttempts(response.Attempts, nodeNames)
+			final.Attempts, final.Restarts = startedAttempts(response.Attempts, nodeNames), requestedRestarts(response.Attempts)
 		}
 		w.record.Jobs = append(w.record.Jobs, final)
 	}

@@ -92,7 +92,7 @@ func (w *Workload) submit(ctx context.Context, owner *connection, job *apiv1.Job
 // submitTrainers starts three trainers. The first is often killed while it saves, and also saves locally. The second often has no recent
 // checkpoint. The third saves only when retention has caught up, so no newer checkpoint hides a deletion too many.
 func (w *Workload) submitTrainers(ctx context.Context) (err error) {
-	if _, err := w.submitTrainer(ctx, w.userAPI, w.newJob(history.Trainer, "fast", 2, "train", "every", "4")); err != nil {
+	if w.fastTrainer, err = w.submitTrainer(ctx, w.userAPI, w.newJob(history.Trainer, "fast", 2, "train", "every", "4")); err != nil {
 		return err
 	}
 	if _, err := w.submitTrainer(ctx, w.api, w.newJob(history.Trainer, "slow", 2, "train", "every", "50")); err != nil {

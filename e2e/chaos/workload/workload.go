@@ -58,6 +58,8 @@ type Workload struct {
 	api, userAPI *connection
 	// pacedTrainer is the job on which a mistake of retention shows first.
 	pacedTrainer uint32
+	// fastTrainer is the job that is restarted and rolled back.
+	fastTrainer uint32
 
 	// Actors begin nothing new once windDown has ended active. They abandon what they began when abort is called.
 	actors   sync.WaitGroup
@@ -90,7 +92,7 @@ func Start(ctx context.Context, config Config) (*Workload, error) {
 	for number := range clientCount {
 		actors = append(actors, func(ctx context.Context, random *rand.Rand) { w.runClient(ctx, random, number+1) })
 	}
-	for i, actor := range append(actors, w.runReplicas, w.runElastic) {
+	for i, actor := range append(actors, w.runReplicas, w.runElastic, w.runRestarts) {
 		w.actors.Go(func() { actor(ctx, rand.New(rand.NewPCG(config.Seed, uint64(i)))) })
 	}
 	return w, nil
