@@ -89,10 +89,13 @@ func (m *Machine) applyRestart(job *apiv1.Job, requested *apiv1.RequestedRestart
 	blobs.Hold(m.tx(), changed.ScriptBlob, changed.EnvironmentBlob)
 	blobs.Release(m.tx(), old.ScriptBlob, old.EnvironmentBlob, requested.Pending.ScriptBlob, requested.Pending.EnvironmentBlob)
 	m.changeSpec(job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
-		spec.ScriptBlob, spec.EnvironmentBlob, spec.Args = changed.ScriptBlob, changed.EnvironmentBlob, changed.Args
+		spec.ScriptBlob, spec.EnvironmentBlob, spec.Args, spec.CommandLine = changed.ScriptBlob, changed.EnvironmentBlob, changed.Args, changed.CommandLine
 		spec.Recovery, spec.Checkpoint, spec.AutomaticRecovery = changed.Recovery, changed.Checkpoint, changed.AutomaticRecovery
 		s.Streak, s.StalledRestarts = nil, 0
 	})
+	if restarts.ChangesCode(requested.Pending) {
+		ledger.UnskipForNewCode(m.tx(), m.s.Job(job.Id))
+	}
 	if requested.FromStep != nil {
 		ledger.RollBack(m.tx(), m.s.Job(job.Id), requested.GetFromStep(), requested.Message)
 	}

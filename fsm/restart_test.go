@@ -232,6 +232,28 @@ func TestAScanDoesNotBringBackAnAbandonedCheckpointButANewSaveDoes(t *testing.T)
 	}
 }
 
+func TestNewCodeGetsTheCheckpointOnWhichTheOldKeptFailing(t *testing.T) {
+	for _, hasSavedSince := range []bool{false, true} {
+		r := reservedRig(t, 4)
+		job, _ := r.startLargeRun(&apiv1.RecoveryPolicy{AutoResume: true}, 1, 2)
+		r.commitStep(job, 100)
+		r.commitStep(job, 300)
+		for from := uint64(300); from == 300; from = r.startAgain(job).Resume.GetStep() {
+			r.endScript(job, 1)
+			r.ms += 120_000
+		}
+		want := uint64(300)
+		if hasSavedSince {
+			want = r.commitStep(job, 200).Step
+		}
+		r.mustRestart(job, &apiv1.RestartRequest{ScriptBlob: r.uploadScript("#!/bin/sh\nfixed\n")})
+		r.endScript(job, 0)
+		if got := r.startAgain(job).Resume.GetStep(); got != want {
+			t.Errorf("it resumes from step %d, want %d", got, want)
+		}
+	}
+}
+
 func TestALocalCheckpointDoesNotUndoARollback(t *testing.T) {
 	spec := batchSpec()
 	spec.Checkpoint = &apiv1.CheckpointOptions{LocalDirMb: 100}

@@ -58,7 +58,8 @@ func CheckRollback(v *state.View, job *apiv1.Job, step uint64) *apiv1.ErrorDetai
 		nearest = append(nearest, strconv.FormatUint(s, 10))
 	}
 	return txn.Refuse("CHECKPOINT_UNKNOWN", txn.JobSubject(job.Id),
-		"job %d has no complete checkpoint of step %d on shared storage (it has: %s); see muster checkpoint list %d",
+		"job %d has no complete checkpoint of step %d on shared storage (it has: %s); a local one cannot be chosen, and a new one only after the next scan; "+
+			"see muster checkpoint list %d",
 		job.Id, step, cmp.Or(strings.Join(nearest, ", "), "none"), job.Id)
 }
 

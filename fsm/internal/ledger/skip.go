@@ -10,16 +10,29 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
+const keptFailing = "the job kept failing when it resumed from it"
+
 // SkipTo makes a job resume from one of its candidates, by skipping the better ones.
 func SkipTo(tx txn.Tx, job *apiv1.Job, target *apiv1.Checkpoint) {
 	candidates := checkpoint.Candidates(tx.State.Ledger(job.Id), job.Spec.Checkpoint)
 	better := candidates[:slices.Index(candidates, target)]
-	setSkipped(tx, job, "the job kept failing when it resumed from it", func(c *apiv1.Checkpoint) bool { return slices.Contains(better, c) })
+	setSkipped(tx, job, keptFailing, func(c *apiv1.Checkpoint) bool { return slices.Contains(better, c) })
 }
 
 // Unskip takes back the skipping of a step, because that has not helped.
 func Unskip(tx txn.Tx, job *apiv1.Job, step uint64) {
 	setSkipped(tx, job, "", func(c *apiv1.Checkpoint) bool { return c.Skipped && c.Step == step })
+}
+
+// UnskipForNewCode takes back SkipTo, because the old code may have been at fault, unless the job has saved since.
+func UnskipForNewCode(tx txn.Tx, job *apiv1.Job) {
+	entries := tx.State.Ledger(job.Id)
+	setSkipped(tx, job, "", func(c *apiv1.Checkpoint) bool {
+		isLater := func(other *apiv1.Checkpoint) bool {
+			return !other.Skipped && !other.Abandoned && records.Later(checkpoint.Point(other).SaveTime, checkpoint.Point(c).SaveTime)
+		}
+		return c.Skipped && c.SkipMessage == keptFailing && !slices.ContainsFunc(entries, isLater)
+	})
 }
 
 // SkipAfterBadOutput skips the checkpoints of an attempt that may hold what its output has shown, if it has shown a failure.

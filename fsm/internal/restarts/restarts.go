@@ -46,10 +46,18 @@ func changesOf(r *apiv1.RestartRequest) *apiv1.RestartRequest {
 // ChangesSpec reports whether a request changes the job's specification.
 func ChangesSpec(r *apiv1.RestartRequest) bool { return proto.Size(changesOf(r)) > 0 }
 
+// ChangesCode reports whether a request changes the script, its arguments or its variables.
+func ChangesCode(r *apiv1.RestartRequest) bool {
+	return r.ScriptBlob != "" || r.Arguments != nil || r.EnvironmentBlob != ""
+}
+
 // Changed returns a copy of a specification with the changes of some requests, which may be nil.
 func Changed(spec *apiv1.JobSpec, requests ...*apiv1.RestartRequest) *apiv1.JobSpec {
 	spec = state.CopyJobSpec(spec)
 	for _, r := range requests {
+		if r.GetScriptBlob() != "" || r.GetArguments() != nil {
+			spec.CommandLine = "" // It names the old script and arguments.
+		}
 		spec.ScriptBlob = cmp.Or(r.GetScriptBlob(), spec.ScriptBlob)
 		spec.EnvironmentBlob = cmp.Or(r.GetEnvironmentBlob(), spec.EnvironmentBlob)
 		spec.AutomaticRecovery = spec.AutomaticRecovery || r.GetAutomaticRecovery()
@@ -90,7 +98,7 @@ func checkJob(job *apiv1.Job, last *apiv1.Attempt) *apiv1.ErrorDetail {
 	case !job.Spec.Requeue:
 		return refuse("JOB_NOT_REQUEUEABLE", "may not restart (--no-requeue); allow that with: scontrol update JobId=%d Requeue=1", job.Id)
 	case last == nil && job.Status.ArrayJobId != 0:
-		return refuse("JOB_PENDING", "stands for elements of an array that have not started; name one that has")
+		return refuse("JOB_PENDING", "stands for array elements that have not started, and only started ones can restart; cancel them, and submit the new script")
 	case suspension.Holds(last.GetSuspension()):
 		return refuse("JOB_NOT_RUNNING", "is suspended; restart it when it runs again")
 	}
