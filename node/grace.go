@@ -117,7 +117,8 @@ func (at *attempt) gotOwnSignalOfNotice() bool {
 // endWaitsForGrace reports whether the end of a running step is put off. When one rank exits with an error at the SIGTERM of a grace period
 // while another saves, the step fails; the rank that saves keeps its time.
 func endWaitsForGrace(order *nodev1.DesiredAttempt, step *apiv1.Step, now time.Time) bool {
-	return notice.InGrace(order.GetNotice(), now) && endsByFailure(step)
+	n, _ := notice.InForce(order, now)
+	return notice.InGrace(n, now) && endsByFailure(step)
 }
 
 // endsByFailure reports whether a step is ended because one of its tasks failed.

@@ -64,7 +64,7 @@ func (a *Agent) attend(ctx context.Context) {
 		a.vet(ctx, at, order)
 		a.giveNotice(at, order)
 		a.showMembers(at, order)
-		a.orderGrace(at, order.GetNotice())
+		a.orderGrace(at, at.notice)
 		a.observed.inspectHang(ctx, attemptFile(at.record), order, a.control.settings.GetStackProgram())
 		if order.GetNodeIndex() != 0 {
 			continue

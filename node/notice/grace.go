@@ -43,6 +43,7 @@ func Grace(n *apiv1.Notice, job *apiv1.JobSpec, step *apiv1.Step, batch bool, no
 		return grace // The job began this step in order to save.
 	}
 	grace.Preempted = isPreemption(n)
+	grace.IsOwnEnd = n.Cause == apiv1.NoticeCause_NOTICE_CAUSE_RESTART || n.Cause == apiv1.NoticeCause_NOTICE_CAUSE_TIME_LIMIT
 	if !batch {
 		grace.Signal = graceSignal(n, job.GetWarnSignal())
 	}

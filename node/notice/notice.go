@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"google.golang.org/protobuf/proto"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -42,7 +43,11 @@ func InForce(order *nodev1.DesiredAttempt, now time.Time) (n *apiv1.Notice, wait
 	if wait = order.LimitNotice.Time.AsTime().Sub(now); wait > 0 {
 		return nil, wait
 	}
-	return order.LimitNotice, 0
+	n = proto.CloneOf(order.LimitNotice)
+	if order.GetJob().GetSpec().GetWarnSignal() == nil { // Otherwise the job has chosen its signal, and gets no SIGTERM before the limit.
+		n.GraceS = n.LeadS
+	}
+	return n, 0
 }
 
 // Path is the file for an attempt's notice in a directory of this package's own.

@@ -104,7 +104,7 @@ func (s *supervisor) maySave() bool { return s.period.savingUntil != 0 && !s.end
 // notePreemption writes Slurm's line for tasks that ended by themselves during a grace period.
 func (s *supervisor) notePreemption() {
 	g := &s.period
-	preempted := g.begun() && (g.order.GetPreempted() || g.signalled)
+	preempted := g.begun() && (g.order.GetPreempted() || g.signalled && !g.order.GetIsOwnEnd())
 	if preempted && !s.ending && !s.noticed {
 		s.noticed = true
 		s.print(0, s.words(dueToPreemption))

@@ -2832,7 +2832,9 @@ type Grace struct {
 	// Whether the tasks get SIGTERM when it begins.
 	Signal GraceSignal `protobuf:"varint,4,opt,name=signal,proto3,enum=muster.supervisor.v1.GraceSignal" json:"signal,omitempty"`
 	// The job counts as preempted however this step ends.
-	Preempted     bool `protobuf:"varint,5,opt,name=preempted,proto3" json:"preempted,omitempty"`
+	Preempted bool `protobuf:"varint,5,opt,name=preempted,proto3" json:"preempted,omitempty"`
+	// The notice is of a restart or of the time limit, so tasks that end at its signal were not preempted.
+	IsOwnEnd      bool `protobuf:"varint,6,opt,name=is_own_end,json=isOwnEnd,proto3" json:"is_own_end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2898,6 +2900,13 @@ func (x *Grace) GetSignal() GraceSignal {
 func (x *Grace) GetPreempted() bool {
 	if x != nil {
 		return x.Preempted
+	}
+	return false
+}
+
+func (x *Grace) GetIsOwnEnd() bool {
+	if x != nil {
+		return x.IsOwnEnd
 	}
 	return false
 }
@@ -3566,7 +3575,7 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\x05state\x18\x02 \x01(\v2\x1f.muster.supervisor.v1.StepStateR\x05state\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\"'\n" +
 	"\aSuspend\x12\x1c\n" +
-	"\tsuspended\x18\x01 \x01(\bR\tsuspended\"\xb0\x01\n" +
+	"\tsuspended\x18\x01 \x01(\bR\tsuspended\"\xce\x01\n" +
 	"\x05Grace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12 \n" +
 	"\fbegins_in_ms\x18\x02 \x01(\x04R\n" +
@@ -3574,7 +3583,9 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\n" +
 	"ends_in_ms\x18\x03 \x01(\x04R\bendsInMs\x129\n" +
 	"\x06signal\x18\x04 \x01(\x0e2!.muster.supervisor.v1.GraceSignalR\x06signal\x12\x1c\n" +
-	"\tpreempted\x18\x05 \x01(\bR\tpreempted\"\xca\x03\n" +
+	"\tpreempted\x18\x05 \x01(\bR\tpreempted\x12\x1c\n" +
+	"\n" +
+	"is_own_end\x18\x06 \x01(\bR\bisOwnEnd\"\xca\x03\n" +
 	"\rContainerPlan\x12\x14\n" +
 	"\x05ranks\x18\x01 \x03(\rR\x05ranks\x122\n" +
 	"\aoptions\x18\x02 \x01(\v2\x18.muster.api.v1.ContainerR\aoptions\x12:\n" +
