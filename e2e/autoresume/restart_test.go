@@ -43,6 +43,8 @@ func TestARestartOnAFullClusterKeepsTheNodesAndRunsTheNewScript(t *testing.T) {
 
 	s.touch("once.n3") // The new rule is in force.
 	s.awaitStarts(id, "n2 n2 n2", "n3 n3 n3")
+	s.Must(s.Dir, "muster", "restart", id, "--now")
+	s.awaitStarts(id, "n2 n2 n2 n2", "n3 n3 n3 n3")
 	s.await(waiting, s.output("squeue", "-h", "-j", waiting, "-o", "%T"), "PENDING")
 	s.finish(id)
 	s.wantRefusal("--from-job="+id, "restart", id)
@@ -104,13 +106,18 @@ func TestAJobThatStartsFromNothingBesideCheckpointsSaysSo(t *testing.T) {
 }
 
 func TestAJobWithATimeLimitRuleSavesOnItsNoticeAndGoesOn(t *testing.T) {
-	s := startSite(t, 3)
+	s := startSite(t, 4)
 	const rule = "--on-failure=time-limit:requeue:1"
 	noticed := s.submit(saves+"[ $MUSTER_ATTEMPT = 1 ] || exit 0; muster notice --wait; save 100", "-t", "1", rule, "--signal=CONT@55")
 	signalled := s.submit("[ $MUSTER_ATTEMPT = 1 ] || exit 0; srun sleep 999", "-t", "1", rule, "--signal=TERM@55")
+	handler := s.Script("handler", "#!/bin/sh\ntrap 'echo saved; exit' TERM; while :; do sleep 0.1; done")
+	handled := s.submit("[ $MUSTER_ATTEMPT = 1 ] || exit 0; srun "+handler, "-t", "1", rule)
 	s.await(noticed, s.file("out."+noticed), "time limit", "attempt 2 shared=100 ")
-	for _, id := range []string{noticed, signalled} {
+	for _, id := range []string{noticed, signalled, handled} {
 		s.await(id, s.output("sacct", "-DXnP", "-oState", "-j", id), "TIMEOUT\nCOMPLETED")
+	}
+	if output := s.read("out." + handled); !strings.Contains(output, "saved") || strings.Contains(output, "DUE TO") {
+		t.Errorf("the task did not save and leave before its limit:\n%s", output)
 	}
 }
 

@@ -44,7 +44,7 @@ while [ -e gate.$MUSTER_ATTEMPT ]; do sleep 0.1; done
 srun -K %s %s --dir steered --save-on-term --pace 0.1 --steps 1000000 --lr %s "$@"
 `, current, program, lr))
 	}
-	id := c.Must(c.Dir, "sbatch", "--parsable", "--auto-resume", "--exclusive", "-N4", "--spares=1", "--exclude=n1", "--checkpoint-dir=steered",
+	id := c.Must(c.Dir, "sbatch", "--parsable", "--auto-resume", "-N4", "--spares=1", "--exclude=n1", "--checkpoint-dir=steered",
 		"-o", "steered.out", script("old.sh", "0.1"))
 	awaitOutput("step 60 loss")
 	queued := c.Must(c.Dir, "sbatch", "--parsable", "--exclusive", "--exclude=n1", "--wrap", "true")
@@ -61,6 +61,9 @@ srun -K %s %s --dir steered --save-on-term --pace 0.1 --steps 1000000 --lr %s "$
 	target := changedAt/50*50 + 50
 	last := target + 60
 	awaitOutput(fmt.Sprintf("step %d loss", target+110))
+	c.Eventually(patience, "a scan has found the checkpoint", func() bool {
+		return strings.Contains(c.Must(c.Dir, "muster", "checkpoint", "list", id), fmt.Sprintf("step-%08d.pt", target))
+	})
 	gate := c.Script("gate.3", "")
 	c.Must(c.Dir, "muster", "restart", id, "--from-step", fmt.Sprint(target), "--", "--lr", "0.02", "--steps", fmt.Sprint(last))
 	replaceLeader()

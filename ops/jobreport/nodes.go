@@ -28,14 +28,6 @@ func isRestartedOnRequest(attempt *apiv1.Attempt) bool {
 	return attempt.Restart != nil && attempt.Failure == apiv1.FailureClass_FAILURE_CLASS_REQUEUED
 }
 
-// EndMessage says how an attempt ended, and who has restarted the job if that did not end it.
-func EndMessage(attempt *apiv1.Attempt) string {
-	if restart := attempt.Restart.GetMessage(); restart != "" && restart != attempt.EndSentence {
-		return strings.TrimPrefix(attempt.EndSentence+"; "+restart, "; ")
-	}
-	return attempt.EndSentence
-}
-
 // NodeChange says why a node left a running attempt, and what followed.
 func NodeChange(c *apiv1.NodeChange) string {
 	switch {

@@ -232,7 +232,10 @@ func (r *restart) describeResult(ctx context.Context, api *client.Client, before
 	}
 	after, _ := api.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id}) // The request stands without it.
 	for _, at := range after.GetAttempts() {
-		if left := describe.NoticeTimeLeft(at.Notice, time.Now()); at.Restart.GetPending() != nil && at.EndTime == nil && left > time.Second {
+		if at.Restart.GetPending() == nil || at.EndTime != nil || at.Notice == nil {
+			continue
+		}
+		if left := describe.NoticeTimeLeft(at.Notice, time.Now()); left > time.Second {
 			text += fmt.Sprintf(" when it has saved, or in %s", left.Round(time.Second))
 		}
 	}

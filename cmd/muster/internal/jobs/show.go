@@ -224,7 +224,10 @@ func resumedFrom(at *apiv1.Attempt) string {
 }
 
 func attemptEnd(at *apiv1.Attempt) string {
-	class, message := jobreport.Outcome(at), jobreport.EndMessage(at)
+	class, message := jobreport.Outcome(at), at.EndSentence
+	if restart := at.Restart.GetMessage(); restart != "" && restart != message {
+		message = strings.TrimPrefix(message+"; then "+restart, "; ")
+	}
 	if class == "" || message == "" {
 		return cmp.Or(class, message)
 	}

@@ -129,6 +129,8 @@ func inquire(ctx context.Context, api *client.Client, id uint32) (*inquest, erro
 
 // failure is what is said of one attempt; its JSON form is what --json prints.
 type failure struct {
+	// Restart is a request to restart that did not end the attempt.
+	Restart  string     `json:"restart,omitempty"`
 	Attempt  uint32     `json:"attempt"`
 	Class    string     `json:"class"`
 	Sentence string     `json:"sentence"`
@@ -193,12 +195,15 @@ func (q *inquest) outlivedFailedStep(at *apiv1.Attempt) bool {
 func (q *inquest) examine(i int) *failure {
 	at := q.detail.Attempts[i]
 	f := &failure{
-		Attempt: at.Number, Class: recovery.Class(at.Failure), Sentence: jobreport.EndMessage(at), Failed: instant(at.FaultTime), Ended: instant(at.EndTime),
+		Attempt: at.Number, Class: recovery.Class(at.Failure), Sentence: at.EndSentence, Failed: instant(at.FaultTime), Ended: instant(at.EndTime),
 		Node: at.FaultNode, Task: q.firstTask(at), Action: recovery.Action(at.Action), actionTaken: jobreport.Decision(at),
 		Warnings: jobreport.Warnings(at), outcome: jobreport.Outcome(at), GroupFailures: q.groupFailures(at),
 		Evidence: jobreport.Evidence(at.Diagnosis), BlamedNodes: slices.Clone(at.Diagnosis.GetBlamedNodes()), ActionReason: at.Diagnosis.GetActionMessage(),
 	}
 	f.Hang = describeHang(at.Hang)
+	if restart := at.Restart.GetMessage(); restart != at.EndSentence {
+		f.Restart = restart
+	}
 	notation.Sort(f.BlamedNodes)
 	for _, change := range at.Membership.GetChanges() {
 		f.NodeChanges = append(f.NodeChanges, describe.Timestamp(change.Time)+": "+jobreport.NodeChange(change))
@@ -349,6 +354,7 @@ func (f *failure) print(a *cli.App, q *inquest) {
 		p.Add("  Lost", "%s of training", lost)
 	}
 	p.Add("  Action", "%s", f.actionTaken)
+	p.Add("  Request", "%s", f.Restart)
 	p.Add("  Next", "%s", f.Next)
 	if slices.Contains(f.Hidden, "lastLines") {
 		p.Add("  Last output", notShown)
