@@ -235,7 +235,7 @@ func TestAScanDoesNotBringBackAnAbandonedCheckpointButANewSaveDoes(t *testing.T)
 func TestNewCodeGetsTheCheckpointOnWhichTheOldKeptFailing(t *testing.T) {
 	for _, hasSavedSince := range []bool{false, true} {
 		r := reservedRig(t, 4)
-		job, _ := r.startLargeRun(&apiv1.RecoveryPolicy{AutoResume: true}, 1, 2)
+		job, _ := r.startLargeRun(&apiv1.RecoveryPolicy{AutoResume: new(true)}, 1, 2)
 		r.commitStep(job, 100)
 		r.commitStep(job, 300)
 		for from := uint64(300); from == 300; from = r.startAgain(job).Resume.GetStep() {
