@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"github.com/muster-hpc/muster/fsm/internal/blobs"
 	"slices"
 	"strings"
 	"testing"
@@ -152,6 +153,29 @@ func TestARestartThatCannotBeDoneIsRefusedAndChangesNothing(t *testing.T) {
 	}, "PERMISSION_DENIED", "PERMISSION_DENIED", "CHECKPOINT_UNKNOWN", "RECOVERY_INVALID", "SPEC_INVALID", "BLOB_UNKNOWN", "JOB_NOT_REQUEUEABLE", "JOB_ENDED")
 	if a := r.m.s.Attempt(job, 1); a.Restart != nil || a.Notice != nil {
 		t.Errorf("%s", text(a))
+	}
+}
+
+func TestAnArchivedJobKeepsTheScriptOfEachAttempt(t *testing.T) {
+	const fixed = "#!/bin/sh\nfixed\n"
+	r, job, _ := startRestartable(t)
+	r.mustRestart(job, &apiv1.RestartRequest{ScriptBlob: r.uploadScript(fixed)})
+	r.endScript(job, 0)
+	r.startAgain(job)
+	r.endScript(job, 0)
+	recall := &logv1.RecallJobs{Jobs: []*logv1.ArchivedJob{r.m.s.ArchivedJob(job)}}
+	r.ms += 1000 * (blobs.BlobGraceS + 1)
+	r.archiveJobs(job)
+	for _, content := range []string{fixed, script} {
+		if r.m.s.Blob(hashOf([]byte(content))) != nil || r.do(member, recall).Refusal == nil {
+			t.Fatalf("%q has stayed in the state, or the job came back without it", content)
+		}
+		recall.Blobs = append(recall.Blobs, &logv1.ArchivedBlob{Sha256: hashOf([]byte(content)), Data: []byte(content), Uid: alice.Uid})
+	}
+	r.must(member, recall)
+	r.reloadSnapshot()
+	if got := r.check().Blob(r.m.s.Attempt(job, 1).ScriptBlob).GetData(); string(got) != script {
+		t.Errorf("the first attempt ran %q", got)
 	}
 }
 

@@ -3,6 +3,7 @@ package autoresume
 import (
 	"encoding/binary"
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"os"
 	"path/filepath"
 	"strings"
@@ -48,6 +49,45 @@ func TestARestartOnAFullClusterKeepsTheNodesAndRunsTheNewScript(t *testing.T) {
 	s.await(waiting, s.output("squeue", "-h", "-j", waiting, "-o", "%T"), "PENDING")
 	s.finish(id)
 	s.wantRefusal("--from-job="+id, "restart", id)
+}
+
+func TestTheSubmitHookJudgesTheChangesOfARestart(t *testing.T) {
+	s := startSite(t, 2)
+	hook := s.Script("hook", `#!/bin/sh
+! grep -q forbidden || { echo "$MUSTER_ACTION: not with that argument" >&2; exit 1; }
+`)
+	s.configure(func(c *apiv1.Configuration) { c.Settings.SubmitHook = hook })
+	id := s.submit("srun "+s.rank, "--requeue")
+	s.awaitStarts(id, "n2")
+	s.wantRefusal("restart: not with that argument", "restart", id, "--now", "--", "forbidden")
+	s.wantRefusal("--checkpoint-dir", "restart", id, "--now", "--checkpoint-keep=2")
+	s.Must(s.Dir, "muster", "restart", id, "--now", "--", "allowed")
+	s.awaitStarts(id, "n2 n2")
+}
+
+func TestALocalCheckpointThatCrashesTheLoaderIsSkippedAndAFailedCommitLeavesNothing(t *testing.T) {
+	s := startSite(t, 2)
+	rank := s.Script("loader", saves+`cd $MUSTER_LOCAL_DIR
+[ $MUSTER_ATTEMPT = 1 ] || exit ${MUSTER_LOCAL_CHECKPOINT_STEP:-0}
+mkdir large 7
+truncate -s 20M large/f
+muster checkpoint commit --local large --step 6
+muster checkpoint commit --local 7 --step 7 --wait
+echo "left: $(ls)."
+exit 1
+`)
+	id := s.submit("srun sh "+rank, "--local-dir=10M", "--on-failure=user-code:in-place")
+	s.await(id, s.file("out."+id), "does not fit", "left: .", "attempt 2 shared= local=7.", "attempt 3 shared= local=.")
+}
+
+func TestAStepOnAReplacedNodeRunsOnItsReplacement(t *testing.T) {
+	s := startSite(t, 4)
+	id := s.submit("srun "+s.rank+"; srun -N1 -w n3 printenv SLURMD_NODENAME", "-N2", "--group-size=1")
+	s.awaitStarts(id, "n2", "n3")
+	s.Must(s.Dir, "muster", "replace", "--job", id, "n3", "--now", "--reason", "slow")
+	s.awaitStarts(id, "n2", "n3 n4")
+	s.finish(id)
+	s.await(id, s.file("out."+id), "using n4, which took its place\nn4\n")
 }
 
 func TestARollbackOutlastsFailuresRetentionAndTheJob(t *testing.T) {

@@ -38,7 +38,7 @@ func (o *overview) renderRestarts() g.Node {
 		if restart.FaultNode != "" {
 			cause = append(cause, g.Text(" on "), ui.NodeLink(restart.FaultNode))
 		}
-		return h.Tr(h.ID(fmt.Sprintf("restart-%d-%d", restart.JobId, restart.Attempt)),
+		return h.Tr(h.ID(fmt.Sprintf("restart-%d-%d-%x-%d", restart.JobId, restart.Attempt, restart.FaultNode, restart.EndTime.GetSeconds())),
 			renderJobCell(restart.JobId, restart.JobName), h.Td(cause), h.Td(renderOutcome(restart)), h.Td(h.Class("num"), o.clock.Ago(restart.EndTime)))
 	})
 	columns := []ui.Column{{Label: "Job"}, {Label: "Cause"}, {Label: "Outcome"}, {Label: "When", Numeric: true}}
