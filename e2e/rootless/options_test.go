@@ -214,7 +214,8 @@ func TestOnlyAllocatedGPUsEnterThroughCDI(t *testing.T) {
 	n.start(withGPU("echo ran")).expectParts("0:0", "no CDI specification of GPUs", "ran\n")
 
 	library := n.write("driver/libcuda.so", "driver\n")
-	hook := n.write("driver/hook", "#!/bin/sh\necho ran >"+n.data+"/hook\n")
+	// crun fails a hook that exits before it has been sent the container's state.
+	hook := n.write("driver/hook", "#!/bin/sh\ncat >/dev/null\necho ran >"+n.data+"/hook\n")
 	n.write("cdi/gpu.json", fmt.Sprintf(`{"cdiVersion": "0.6.0", "kind": "example.com/gpu", "devices": [
 		{"name": "GPU-a", "containerEdits": {"deviceNodes": [{"path": "/dev/testgpu0", "hostPath": "/dev/null"}]}},
 		{"name": "GPU-b", "containerEdits": {"deviceNodes": [{"path": "/dev/testgpu1", "hostPath": "/dev/zero"}]}}],
