@@ -49,7 +49,7 @@ func TestTheReplacementOfAGroupsNodeIsARestart(t *testing.T) {
 		{Slot: new(uint32(1)), Node: "n2", Cause: apiv1.NodeChange_CAUSE_FAILED, Time: second(20), RestartTime: second(25)},
 		{Slot: new(uint32(2)), Node: "n3", Cause: apiv1.NodeChange_CAUSE_DRAINED, Time: second(30)},
 	}
-	restarts := listRestarts(&apiv1.Job{Id: 7}, []*apiv1.Attempt{{Number: 1, StartTime: second(1), Membership: &apiv1.Membership{Changes: changes}}}, time.Unix(10, 0))
+	restarts := listRestarts(&apiv1.Job{Id: 7}, []*apiv1.Attempt{{Number: 1, StartTime: second(1), Membership: &apiv1.NodeMembership{Changes: changes}}}, time.Unix(10, 0))
 	if len(restarts) != 1 || restarts[0].FaultNode != "n2" || restarts[0].RestartTime.GetSeconds() != 25 {
 		t.Errorf("got %v; want the replacement of n2 at second 25", restarts)
 	}
