@@ -95,8 +95,8 @@ QUICK_SUITES := $(wildcard ./e2e/manual ./e2e/api ./e2e/ettr ./e2e/house) ./e2e/
 SLOW_SUITES  := $(filter-out $(QUICK_SUITES) ./e2e/cluster ./e2e/internal ./e2e/outage,$(patsubst %/,%,$(wildcard ./e2e/*/)))
 LONG_SUITES  := $(addprefix ./e2e/,recovery failover launch virtual upgrade elastic pytorch frameworks)
 # These tests assert tight bounds of time, so nothing else runs beside them.
-TIMED_SUITES := ./e2e/recovery ./e2e/failover ./e2e/upgrade
-TIMED_TESTS  := ^Test(AGangRunsAgainWithinSeconds|KillingTheLeaderLosesNothing|APausedLeaderIsReplaced|AGracefulTransferFails|ShortPausesCost|TheUpgradePage)
+TIMED_SUITES := ./e2e/budgets ./e2e/recovery ./e2e/failover ./e2e/upgrade
+TIMED_TESTS  := ^Test(EverydayCommands|AGangRunsAgainWithinSeconds|KillingTheLeaderLosesNothing|APausedLeaderIsReplaced|AGracefulTransferFails|ShortPausesCost|TheUpgradePage)
 # Packages outside e2e with tests that need other programs.
 TAGGED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build integration' $(PKGS:/...=))))
 

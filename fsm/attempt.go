@@ -438,9 +438,9 @@ func (m *Machine) confirmCleanupKeeping(a *apiv1.Attempt, node uint32, kept *api
 	if kept == nil {
 		m.freeDevices(a, node)
 	} else {
-		next.Kept = append(slices.Clone(a.Kept), kept)
+		next.Kept = m.drafts.kept.replace(a.Kept, len(a.Kept), len(a.Kept), kept)
 	}
-	next.Unaccounted = withoutNode(a.Unaccounted, node)
+	next.Unaccounted = without(&m.drafts.unaccounted, a.Unaccounted, node)
 	next.Leftovers = slices.DeleteFunc(slices.Clone(a.Leftovers), func(l *apiv1.Leftover) bool { return l.Node == node })
 	next.Membership = afterCleanupOf(a.Membership, node)
 	if reportOn(a, node) != nil {

@@ -48,7 +48,7 @@ func (m *Machine) takeExits(step *apiv1.Step, node uint32, reported []*apiv1.Tas
 		})
 	}
 	own = mergeExits(nil, own)
-	step.Exits = mergeExits(step.Exits, own)
+	step.Exits = mergeExitsIn(&m.drafts.exits, step.Exits, own)
 	name, subject := m.s.Node(node).Spec.Name, stepSubject(step.JobId, step.Id)
 	switch {
 	case said > known:

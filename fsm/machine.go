@@ -111,6 +111,8 @@ type Machine struct {
 	reservations reservations.Table
 	stopped      error
 
+	drafts drafts
+
 	// The command being applied.
 	cmd *logv1.Command
 	rev *apiv1.Revision
@@ -158,6 +160,7 @@ func (m *Machine) Apply(index, term uint64, entry []byte) ([]*logv1.Result, erro
 	}
 	results := make([]*logv1.Result, len(commands))
 	for i, cmd := range commands {
+		m.drafts.keepOnlyIf(i > 0 && commands[i-1].GetReportTasks() != nil, cmd.GetReportTasks() != nil)
 		if results[i], err = m.command(index, term, uint32(i), cmd, needs[i]); err != nil {
 			m.stopped = &EntryError{index, i, callOf(cmd).name, err}
 			return nil, m.stopped

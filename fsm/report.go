@@ -292,6 +292,10 @@ func (m *Machine) checkExits(step *apiv1.Step, node uint32, e *logv1.StepEnded) 
 // mergeExits adds ranges of exits to the result of an earlier call. It looks only at their neighbours, because the nodes of a wide step
 // report in any order and leave many gaps meanwhile.
 func mergeExits(known, more []*apiv1.TaskExit) []*apiv1.TaskExit {
+	return mergeExitsIn(new(draft[*apiv1.TaskExit]), known, more)
+}
+
+func mergeExitsIn(d *draft[*apiv1.TaskExit], known, more []*apiv1.TaskExit) []*apiv1.TaskExit {
 	if len(more) == 0 {
 		return known
 	}
@@ -300,7 +304,7 @@ func mergeExits(known, more []*apiv1.TaskExit) []*apiv1.TaskExit {
 	}
 	from := max(firstAfter(slices.MinFunc(more, compareFirstRanks))-1, 0)
 	to := min(firstAfter(slices.MaxFunc(more, compareFirstRanks))+1, len(known))
-	return slices.Concat(known[:from], foldExits(slices.Concat(known[from:to], more)), known[to:])
+	return d.replace(known, from, to, foldExits(slices.Concat(known[from:to], more))...)
 }
 
 func compareFirstRanks(a, b *apiv1.TaskExit) int { return cmp.Compare(a.FirstRank, b.FirstRank) }

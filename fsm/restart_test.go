@@ -336,6 +336,28 @@ func TestOnlyTheAttemptAfterAResizeOrRestartHasLessTime(t *testing.T) {
 	}
 }
 
+func TestRaisingTheTimeLimitDoesNotTakeItsNoticeBack(t *testing.T) {
+	for _, c := range []struct {
+		ranS, limitS uint32
+		want         apiv1.JobState
+	}{
+		{3310, 7200, jobPending}, {3310, Unlimited, jobPending},
+		{3200, 7200, apiv1.JobState_JOB_STATE_COMPLETED}, {3200, Unlimited, apiv1.JobState_JOB_STATE_COMPLETED},
+	} {
+		spec := batchSpec()
+		spec.TimeLimitS, spec.WarnSignal = 3600, &apiv1.WarnSignal{Signal: 15, LeadS: 300}
+		spec.Recovery = &apiv1.RecoveryPolicy{Rules: []*apiv1.RecoveryRule{{Failure: classTimeLimit, Action: actionRequeue, Tries: 3}}}
+		r, job, _ := startGang(t, spec)
+		r.ms += int64(c.ranS) * 1000
+		r.must(root, &logv1.UpdateJobs{Request: &apiv1.UpdateJobRequest{JobIds: []uint32{job}, Change: &apiv1.UpdateJobRequest_TimeLimitS{TimeLimitS: c.limitS}}})
+		r.ms += 150_000
+		r.endScript(job, 0)
+		if got := r.status(job).State; got != c.want {
+			t.Errorf("raised to %d s after %d s: the job is %v, want %v", c.limitS, c.ranS, got, c.want)
+		}
+	}
+}
+
 func TestAnExitAfterTheTimeLimitsSignalCountsAsTimeLimitUnderARule(t *testing.T) {
 	rule := &apiv1.RecoveryPolicy{Rules: []*apiv1.RecoveryRule{{Failure: classTimeLimit, Action: actionRequeue, Tries: 3}}}
 	for _, c := range []struct {

@@ -217,7 +217,7 @@ func (m *Machine) abandonSteps(a *apiv1.Attempt, node uint32) {
 func (m *Machine) leaveStep(step *apiv1.Step, node uint32) {
 	next := state.CopyStep(step)
 	next.Revision = m.rev
-	next.Unreported = withoutNode(step.Unreported, node)
+	next.Unreported = without(&m.drafts.unreported, step.Unreported, node)
 	if len(next.Unreported) > 0 {
 		m.s.PutStep(next)
 		return
@@ -234,15 +234,6 @@ func (m *Machine) leaveStep(step *apiv1.Step, node uint32) {
 		m.endedGroups = append(m.endedGroups, next)
 	}
 	m.stepOver(next, result)
-}
-
-// withoutNode returns a copy of a list without a node. It runs for each report on lists of all nodes, so it copies in blocks.
-func withoutNode(nodes []uint32, node uint32) []uint32 {
-	rest := make([]uint32, 0, len(nodes))
-	for i := slices.Index(nodes, node); i >= 0; i = slices.Index(nodes, node) {
-		rest, nodes = append(rest, nodes[:i]...), nodes[i+1:]
-	}
-	return append(rest, nodes...)
 }
 
 // stepOver draws the job's conclusions from the end of a step.

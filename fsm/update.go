@@ -313,6 +313,10 @@ func (m *Machine) setTimeLimit(job *apiv1.Job, limit uint32) *apiv1.ErrorDetail 
 func (m *Machine) storeAttemptTimeLimit(a *apiv1.Attempt, limit uint32) {
 	next := state.CopyAttempt(a)
 	next.TimeLimitS, next.Revision = limit, m.rev
+	if isNearTimeLimit(a, m.now()) { // The program may be saving to exit, so the notice keeps its time.
+		noticeAtS := a.TimeLimitS - min(a.LimitNoticeS, a.TimeLimitS)
+		next.LimitNoticeS = max(limit, noticeAtS+1) - noticeAtS
+	}
 	m.s.PutAttempt(next)
 }
 

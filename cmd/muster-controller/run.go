@@ -136,7 +136,7 @@ func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 	c.http.TLSConfig = c.server.AdmitHandshakes(identity.ServerTLS())
 	c.renewer = &renewal.Renewer{Identity: identity, Issuer: c.server, Log: log}
 	c.http.ConnState = c.renewer.Track
-	return c.serve(ctx, listener, stdout)
+	return c.serve(ctx, server.PaceAgents(c.http, listener), stdout)
 }
 
 // serve runs the parts and ends them in order: nobody is left who could use what is closed.

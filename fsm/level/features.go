@@ -259,4 +259,6 @@ const (
 	TimeLimitNotices = 10
 	// LocalBranches records local checkpoints, and prefers the later save to the higher step.
 	LocalBranches = 10
+	// SampledProbes has only a sample of a wide attempt's nodes probe a silent one.
+	SampledProbes = 10
 )

@@ -11,5 +11,12 @@ type Replica = Member[*fsm.View]
 // Open opens the member of a controller in cfg.Dir; see OpenMember.
 func Open(cfg Config, sm Machine) (*Replica, error) {
 	cfg.LevelOf = fsm.LevelOf
-	return OpenMember(cfg, sm)
+	m, err := OpenMember(cfg, sm)
+	if err != nil {
+		return nil, err
+	}
+	m.queue.mu.Lock()
+	defer m.queue.mu.Unlock()
+	m.queue.outstanding = func(g gathering) int { return outstandingReports(m.View(), g) }
+	return m, nil
 }

@@ -48,7 +48,7 @@ func (m *Member[V]) Propose(ctx context.Context, cmd *logv1.Command) (*logv1.Res
 	if size := entrySize(len(data)); size > maxEntryBytes {
 		return nil, fmt.Errorf("%w: it has %d bytes, and an entry can have at most %d; upload large contents in chunks", ErrTooLarge, size, maxEntryBytes)
 	}
-	p := &proposal{data: data, launches: launches(cmd), canWait: canWait(cmd), done: make(chan outcome, 1)}
+	p := &proposal{data: data, launches: launches(cmd), canWait: canWait(cmd), gathering: gatheringOf(cmd), done: make(chan outcome, 1)}
 	if err := m.queue.put(p); err != nil {
 		return nil, err
 	}
@@ -142,17 +142,24 @@ type outcome struct {
 }
 
 type proposal struct {
-	data     []byte
-	launches bool
-	canWait  bool
-	done     chan outcome // capacity 1; written once
-	state    atomic.Int32
+	data      []byte
+	launches  bool
+	canWait   bool
+	gathering gathering
+	queuedAt  time.Time
+	done      chan outcome // capacity 1; written once
+	state     atomic.Int32
 }
 
 // queue holds the commands that wait to be written.
 type queue struct {
 	maxCommands, maxBytes int
 	wake                  chan struct{} // capacity 1: there may be something
+
+	// gathered signals wake when reports have waited long enough.
+	gathered *time.Timer
+	// outstanding counts the reports that a gathering lacks; with nil none waits.
+	outstanding func(gathering) int
 
 	mu    sync.Mutex
 	items []*proposal
@@ -162,7 +169,9 @@ type queue struct {
 }
 
 func newQueue(commands, bytes int) *queue {
-	return &queue{maxCommands: commands, maxBytes: bytes, wake: make(chan struct{}, 1)}
+	q := &queue{maxCommands: commands, maxBytes: bytes, wake: make(chan struct{}, 1)}
+	q.gathered = time.AfterFunc(0, q.signal)
+	return q
 }
 
 func (q *queue) put(p *proposal) error {
@@ -172,6 +181,7 @@ func (q *queue) put(p *proposal) error {
 		q.mu.Unlock()
 		return fmt.Errorf("%w: %d with %d bytes; try again later", ErrBusy, n, b)
 	}
+	p.queuedAt = time.Now()
 	q.items = append(q.items, p)
 	q.bytes += len(p.data)
 	q.mu.Unlock()
@@ -186,7 +196,8 @@ func (q *queue) signal() {
 	}
 }
 
-// beginEntry is take, unless another entry is in flight and all commands can wait for it. endEntry must follow if it returns any.
+// beginEntry is take, unless another entry is in flight and all commands can wait for it, or they wait for more reports.
+// endEntry must follow if it returns any.
 func (q *queue) beginEntry() []*proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -194,6 +205,10 @@ func (q *queue) beginEntry() []*proposal {
 	isUrgent := func(p *proposal) bool { return !p.canWait }
 	if q.inFlight > 0 && !fillsAnEntry && !slices.ContainsFunc(q.items, isUrgent) {
 		return nil // The other lane looks at the queue when its entry is done.
+	}
+	if wait := q.gatherWait(); wait > 0 && !fillsAnEntry {
+		q.gathered.Reset(wait)
+		return nil
 	}
 	batch := q.takeLocked()
 	if len(batch) > 0 {

@@ -2,6 +2,7 @@ package environ
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -345,5 +346,23 @@ func TestAnEnvironmentBlobIsSplitAtZeroBytes(t *testing.T) {
 	got := environment(Tasks(Request{Node: "n1", Order: job(0), Step: batchStep(), User: []string{"A=1", "noequals", "=x", "A=2"}})[0])
 	if _, bad := got["noequals"]; bad || got["A"] != "2" {
 		t.Errorf("A is %q", got["A"])
+	}
+}
+
+func TestANodeListOfAnyLengthCanBeExecutedWith(t *testing.T) {
+	// Lists around the kernel's bound, where SLURM_NODELIST fits and SLURM_JOB_NODELIST does not, and one far above it.
+	for _, length := range []int{131052, 131053, 131056, 131057, 1 << 20} {
+		order, step := job(0), parallelStep(0, 1)
+		order.NodeList = strings.Repeat("node-a,", length/7+1)[:length-1] + "z"
+		step.Step.NodeList = order.NodeList
+		task := exec.Command("/bin/sh", "-c", "echo ${#SLURM_JOB_NODELIST} $SLURM_NTASKS")
+		task.Env = Tasks(Request{Node: "n1", Order: order, Step: step})[0]
+		want := "0 2\n"
+		if length == 131052 {
+			want = "131052 2\n"
+		}
+		if got, err := task.Output(); err != nil || string(got) != want {
+			t.Errorf("with a list of %d bytes: %q, %v; want %q", length, got, err, want)
+		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"github.com/muster-hpc/muster/ops/subprocess"
 	"slices"
 	"strconv"
 	"strings"
@@ -268,7 +269,7 @@ func (c *Checks) jobEnvironment(order *nodev1.DesiredAttempt) []string {
 		}
 		env = append(env, "CUDA_VISIBLE_DEVICES="+visible, "CUDA_DEVICE_ORDER=PCI_BUS_ID")
 	}
-	return env
+	return subprocess.OmitLongLists(env)
 }
 
 func number(n uint32) string { return strconv.FormatUint(uint64(n), 10) }

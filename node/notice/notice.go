@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/muster-hpc/muster/ops/atomicfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -44,11 +42,7 @@ func InForce(order *nodev1.DesiredAttempt, now time.Time) (n *apiv1.Notice, wait
 	if wait = order.LimitNotice.Time.AsTime().Sub(now); wait > 0 {
 		return nil, wait
 	}
-	n = proto.CloneOf(order.LimitNotice)
-	if order.GetJob().GetSpec().GetWarnSignal() == nil { // Otherwise the job has chosen its signal, and gets no SIGTERM before the limit.
-		n.GraceS = n.LeadS
-	}
-	return n, 0
+	return order.LimitNotice, 0
 }
 
 // Path is the file for an attempt's notice in a directory of this package's own.

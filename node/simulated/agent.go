@@ -95,9 +95,11 @@ type Agent struct {
 	mu    sync.Mutex
 	lease *lease.Lease
 	// leaseEnd is on the clock of uptime; 0 before the first grant.
-	leaseEnd             time.Duration
-	admission            *nodev1.JoinResponse
-	mustRejoin           bool
+	leaseEnd   time.Duration
+	admission  *nodev1.JoinResponse
+	mustRejoin bool
+	// isTestWanted is set while the controllers wait for the node's failure checks, which pass at once.
+	isTestWanted         bool
 	seen, holds          *apiv1.Revision
 	peerBook, hostAccess uint64
 	// clusterNodes is the number of nodes in the peer book.
@@ -269,6 +271,7 @@ func (a *Agent) newSync(address string) contact.Sync {
 		Reports:         a.work.reports,
 		Findings:        a.prober.Findings(),
 		ConditionsKnown: true,
+		Tested:          a.isTestWanted,
 		PeerBook:        a.peerBook,
 		HostAccess:      a.hostAccess,
 	}
@@ -308,6 +311,9 @@ func (a *Agent) applySync(address string, res *nodev1.SyncResponse) (idle bool) 
 	a.seen = res.GetRevision()
 	if !res.GetUnchanged() {
 		a.holds, a.work.desired = res.GetRevision(), res.GetDesired()
+	}
+	if a.isTestWanted = res.GetTestWanted(); a.isTestWanted {
+		a.news.Notify()
 	}
 	a.prober.SetQuestions(res.GetQuestions())
 	if res.GetWitnesses() != nil {

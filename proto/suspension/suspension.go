@@ -36,10 +36,13 @@ func Ran(a *apiv1.Attempt, until time.Time) time.Duration {
 // LimitNotice returns the notice of an attempt's time limit, which holds from its time on. It is nil if the attempt gets none, or is
 // suspended.
 func LimitNotice(a *apiv1.Attempt) *apiv1.Notice {
-	if a.GetLimitNoticeS() == 0 || a.TimeLimitS == 0 || a.TimeLimitS == math.MaxUint32 || Holds(a.Suspension) {
+	if a.GetLimitNoticeS() == 0 || a.TimeLimitS == 0 || Holds(a.Suspension) {
 		return nil
 	}
 	leadS := min(a.LimitNoticeS, a.TimeLimitS)
+	if a.TimeLimitS-leadS > math.MaxInt32 { // It has no limit, and had none when the notice was due.
+		return nil
+	}
 	from := a.StartTime.AsTime().Add(Before(a.Suspension) + time.Duration(a.TimeLimitS-leadS)*time.Second)
 	return &apiv1.Notice{Cause: apiv1.NoticeCause_NOTICE_CAUSE_TIME_LIMIT, Sentence: "it reaches its time limit", Time: timestamppb.New(from), LeadS: leadS}
 }

@@ -1,9 +1,13 @@
 package server
 
 import (
+	"net"
+	"net/http"
+
 	"context"
 	"crypto/tls"
 	"errors"
+	"github.com/muster-hpc/muster/rpc/server/internal/turnstile"
 
 	"connectrpc.com/connect/v2"
 
@@ -57,4 +61,10 @@ func (s *Server) AdmitHandshakes(config *tls.Config) *tls.Config {
 		return paced(hello)
 	}
 	return config
+}
+
+// PaceAgents returns the listener that an HTTP server for Handler should serve. With it, a crowd of agents cannot delay Raft's heartbeats.
+func PaceAgents(server *http.Server, listener net.Listener) net.Listener {
+	server.ConnContext = turnstile.ConnContext
+	return turnstile.Listen(listener)
 }

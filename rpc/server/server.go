@@ -93,7 +93,7 @@ func New(config Config) *Server {
 		Core: s.core, Archived: s.archived, Gate: s.gate, Queries: s.queries, Control: s.control, Tracer: config.Tracer, Directives: config.Directives,
 	})
 	s.identity = identity.New(s.core, config.Identity, config.Verifier)
-	s.agents = agents.New(agents.Config{Core: s.core, Hub: s.hub, Control: s.control, History: history, Announcer: config.Agents})
+	s.agents = agents.New(agents.Config{Admission: s.admission, Core: s.core, Hub: s.hub, Control: s.control, History: history, Announcer: config.Agents})
 	s.guard = &rpc.Guard{
 		Verifier:   config.Verifier,
 		External:   s.identity.ExternalTokens(),

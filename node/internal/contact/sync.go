@@ -231,7 +231,7 @@ func (l *syncLoop) startCall(ctx context.Context, c *call, next Sync) {
 	backsOffForLong := l.pace.isCrowded()
 	overdue := time.AfterFunc(patience, func() { l.results <- result{call: c, err: context.DeadlineExceeded} })
 	l.calls.Go(func() {
-		res, err := l.route(c.relayed).Sync(ctx, c.address, next.Request)
+		res, err := l.sync(ctx, l.route(c.relayed), c.address, next.Request)
 		c.cancel()
 		switch {
 		case overdue.Stop():

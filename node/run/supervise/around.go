@@ -199,6 +199,9 @@ func reason(err error) string {
 func (s *supervisor) follow(i int) {
 	t := s.tasks[i]
 	for t.exit != nil && t.pid != 0 && t.aside == nil && len(t.epilogs) > 0 && s.killed == 0 && !s.over() {
+		if terminal := s.ready.tasks[i].terminal; terminal != nil && len(t.epilogs) == len(t.plan.GetEpilogs()) {
+			terminal.awaitOutput() // Epilogs write to the same file.
+		}
 		path := t.epilogs[0]
 		t.epilogs = t.epilogs[1:]
 		unprotect(s.log)

@@ -139,20 +139,29 @@ func (t *terminal) Close() error {
 	return err
 }
 
+// awaitOutput waits a bounded time until what the terminal showed is in its file.
+func (t *terminal) awaitOutput() bool {
+	if t.done == nil {
+		return true
+	}
+	select {
+	case <-t.done:
+		return true
+	case <-time.After(drainTimeout):
+		return false
+	}
+}
+
 // finish waits a bounded time for the last output and gives the terminal up; false if the output may still be written.
 func (t *terminal) finish() bool {
 	drained := true
-	if t.done != nil {
+	if !t.awaitOutput() {
+		// Somebody whom nothing ends has the slave, or the file takes nothing.
+		_ = t.master.SetReadDeadline(time.Unix(1, 0))
 		select {
 		case <-t.done:
-		case <-time.After(drainTimeout):
-			// Somebody whom nothing ends has the slave, or the file takes nothing.
-			_ = t.master.SetReadDeadline(time.Unix(1, 0))
-			select {
-			case <-t.done:
-			case <-time.After(typeTimeout):
-				drained = false
-			}
+		case <-time.After(typeTimeout):
+			drained = false
 		}
 	}
 	_ = t.master.Close()

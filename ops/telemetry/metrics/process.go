@@ -13,10 +13,11 @@ import (
 )
 
 var (
-	processStart      = Family{Name: "muster_process_start_timestamp_seconds", Help: "When the daemon started."}
-	processCPU        = Family{Name: "muster_process_cpu_seconds_total", Help: "User and system CPU time of the daemon."}
-	processMemory     = Family{Name: "muster_process_resident_memory_bytes", Help: "Resident memory of the daemon."}
-	processGoroutines = Family{Name: "muster_process_goroutines", Help: "Goroutines of the daemon."}
+	processStart       = Family{Name: "muster_process_start_timestamp_seconds", Help: "When the daemon started."}
+	processCPU         = Family{Name: "muster_process_cpu_seconds_total", Help: "User and system CPU time of the daemon."}
+	processMemory      = Family{Name: "muster_process_resident_memory_bytes", Help: "Resident memory of the daemon."}
+	processGoroutines  = Family{Name: "muster_process_goroutines", Help: "Goroutines of the daemon."}
+	processAllocations = Family{Name: "muster_process_allocations_total", Help: "Objects that the daemon has allocated on its heap."}
 
 	certificateExpiry   = Family{Name: "muster_certificate_expiry_timestamp_seconds", Help: "When the daemon's certificate expires."}
 	certificateLifetime = Family{Name: "muster_certificate_lifetime_seconds", Help: "Validity period of the daemon's certificate."}
@@ -25,6 +26,9 @@ var (
 func collectProcess(batch *Batch) {
 	batch.Gauge(processStart, float64(batch.started.Unix()))
 	batch.Gauge(processGoroutines, float64(runtime.NumGoroutine()))
+	var memory runtime.MemStats
+	runtime.ReadMemStats(&memory) // runtime/metrics would leave out what each processor has allocated from its current spans.
+	batch.Counter(processAllocations, float64(memory.Mallocs))
 	var usage syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &usage) == nil {
 		batch.Counter(processCPU, time.Duration(usage.Utime.Nano()+usage.Stime.Nano()).Seconds())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"github.com/muster-hpc/muster/ops/subprocess"
 	"os"
 	"path/filepath"
 	"strings"
@@ -58,7 +59,9 @@ func (c *call) writeResizeScripts(ctx context.Context, cluster session.Cluster, 
 	for _, shell := range []struct{ suffix, set, unset string }{{".sh", "export %s='%s'\n", "unset"}, {".csh", "setenv %s '%s'\n", "unsetenv"}} {
 		var script strings.Builder
 		for _, v := range variables {
-			fmt.Fprintf(&script, shell.set, v[0], v[1])
+			if fits := len(subprocess.OmitLongLists([]string{v[0] + "=" + v[1]})) > 0; fits {
+				fmt.Fprintf(&script, shell.set, v[0], v[1])
+			}
 		}
 		for _, stale := range []string{"SLURM_NPROCS", "SLURM_NTASKS", "SLURM_TASKS_PER_NODE"} {
 			fmt.Fprintln(&script, shell.unset, stale)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"connectrpc.com/connect/v2"
@@ -405,22 +406,42 @@ func showPartitions(ctx context.Context, c *call, word string) error {
 }
 
 // hostList is the list that a host list command is about: its argument, or the nodes of the enclosing job.
-func (c *call) hostList(word string) (string, bool) {
-	if word == "" && len(c.words) < 2 && !strings.Contains(c.words[0], "=") {
-		if list, ok := c.s.Lookup("SLURM_JOB_NODELIST"); ok {
-			return list, true
-		}
-		if list, ok := c.s.Lookup("SLURM_NODELIST"); ok {
-			return list, true
-		}
-		c.s.Errorf("host list is empty")
-		return "", false
+func (c *call) hostList(ctx context.Context, word string) (string, bool) {
+	hasArgument := word != "" || len(c.words) > 1 || strings.Contains(c.words[0], "=")
+	_, hasVariable := c.s.Lookup("SLURM_JOB_NODELIST")
+	if word == "" && !hasVariable && c.s.Get("MUSTER_JOB_ID") != "" { // The list is too long for a variable.
+		return c.nodesOfEnclosingJob(ctx)
 	}
-	return word, true
+	if hasArgument {
+		return word, true
+	}
+	for _, name := range []string{"SLURM_JOB_NODELIST", "SLURM_NODELIST"} {
+		if list, ok := c.s.Lookup(name); ok {
+			return list, true
+		}
+	}
+	c.s.Errorf("host list is empty")
+	return "", false
 }
 
-func showHostNames(_ context.Context, c *call, word string) error {
-	list, ok := c.hostList(word)
+func (c *call) nodesOfEnclosingJob(ctx context.Context) (string, bool) {
+	id, err := strconv.ParseUint(c.s.Get("MUSTER_JOB_ID"), 10, 32)
+	var cluster session.Cluster
+	if err == nil {
+		cluster, err = c.s.Cluster(ctx)
+	}
+	var answer *apiv1.GetJobResponse
+	if err == nil {
+		answer, err = cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: uint32(id)})
+	}
+	if err != nil {
+		c.s.Errorf("SLURM_JOB_NODELIST is not set, and the job's nodes cannot be read: %s", c.s.Sentence(err))
+	}
+	return answer.GetJob().GetStatus().GetNodeList(), err == nil
+}
+
+func showHostNames(ctx context.Context, c *call, word string) error {
+	list, ok := c.hostList(ctx, word)
 	if !ok {
 		return nil
 	}
@@ -442,15 +463,17 @@ func (c *call) reportInvalidHostList(list string, err error) {
 	c.s.Errorf("%v", err)
 }
 
-func showHostList(_ context.Context, c *call, word string) error { return c.foldHosts(word, false) }
+func showHostList(ctx context.Context, c *call, word string) error {
+	return c.foldHosts(ctx, word, false)
+}
 
-func showHostListSorted(_ context.Context, c *call, word string) error {
-	return c.foldHosts(word, true)
+func showHostListSorted(ctx context.Context, c *call, word string) error {
+	return c.foldHosts(ctx, word, true)
 }
 
 // foldHosts folds names, which may be in a file.
-func (c *call) foldHosts(word string, sorted bool) error {
-	list, ok := c.hostList(word)
+func (c *call) foldHosts(ctx context.Context, word string, sorted bool) error {
+	list, ok := c.hostList(ctx, word)
 	if !ok {
 		return nil
 	}

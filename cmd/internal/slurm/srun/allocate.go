@@ -20,12 +20,12 @@ const sayQueued = 300 * time.Millisecond
 // allocate submits the job, waits for its nodes and runs the program there.
 func (r *run) allocate(ctx context.Context, cluster session.Cluster) int {
 	r.runProgram(ctx, "prolog", r.prolog, nil)
-	id, _, ok := request.Allocation.Send(ctx, r.s, cluster, r.submission())
+	id, stored, ok := request.Allocation.Send(ctx, r.s, cluster, r.submission())
 	if !ok {
 		return request.ErrorCode(r.s)
 	}
 	r.trace.Mark("submitted")
-	q := &queue{run: r, cluster: cluster, id: id, since: r.s.Now()}
+	q := &queue{run: r, cluster: cluster, id: id, stored: stored, since: r.s.Now()}
 	return q.serve(ctx)
 }
 
@@ -34,8 +34,9 @@ type queue struct {
 	run     *run
 	cluster session.Cluster
 	id      uint32
-	since   time.Time // when it was submitted
-	said    bool      // that the job waits
+	stored  *apiv1.Revision // of the submission
+	since   time.Time       // when it was submitted
+	said    bool            // that the job waits
 	// impatient: the time of --immediate is over, which was said.
 	impatient bool
 }
@@ -112,6 +113,7 @@ func (q *queue) again(ctx context.Context, attempt uint32, step *apiv1.Step) boo
 func (q *queue) soon(ctx context.Context) *apiv1.GetStepResponse {
 	step, err := q.cluster.Jobs().GetStep(ctx, &apiv1.GetStepRequest{
 		JobId: q.id, StepId: 0, Attempt: 1, WaitBeginMs: uint32(sayQueued / time.Millisecond),
+		Read: &apiv1.ReadOptions{AtLeast: q.stored}, // A linearizable read would cost a log entry while the placement is committed.
 	})
 	if err != nil {
 		return nil // whatever is wrong, the watch finds out

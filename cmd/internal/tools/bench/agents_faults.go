@@ -38,6 +38,12 @@ func (r *run) measureLeaderLosses(ctx context.Context, f *fleet) error {
 		if err := rest(ctx, time.Duration(r.Stretch)*failoverWatched+time.Duration(r.Agents)*standbyPerAgent-time.Since(begin)); err != nil {
 			return err
 		}
+		soFar, err := f.takeCensus(censusRequest{})
+		if err != nil {
+			return err
+		}
+		r.say("so far %d leases have expired, at most %d on one node; %d nodes have self-fenced, and %d were lost",
+			soFar.ExpiredLeases, soFar.MostExpiries, soFar.SelfFenced, soFar.Rejoins)
 	}
 	after, err := f.takeCensus(censusRequest{Reset: true})
 	if err != nil {

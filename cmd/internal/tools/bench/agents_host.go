@@ -82,6 +82,8 @@ type census struct {
 	// InAttempt counts the agents that run the attempt, and WithTasks those that run a step of srun in it.
 	InAttempt, WithTasks int
 	LastStart            time.Time
+	// MostExpiries is the highest ExpiredLeases of one agent.
+	MostExpiries int
 }
 
 func newCensus() census { return census{LeastLease: math.MaxInt64, LeastDeadline: math.MaxInt64} }
@@ -91,6 +93,7 @@ func (c *census) add(other census) {
 	c.FailedSyncs += other.FailedSyncs
 	c.Rejoins += other.Rejoins
 	c.ExpiredLeases += other.ExpiredLeases
+	c.MostExpiries = max(c.MostExpiries, other.MostExpiries)
 	c.SelfFenced += other.SelfFenced
 	c.EndedAttempts += other.EndedAttempts
 	c.Leased += other.Leased
@@ -310,6 +313,7 @@ func (h *agentHost) takeCensus(request censusRequest) census {
 	for _, agent := range h.leased {
 		status := agent.Status()
 		one := census{Counters: status.Counters, Leased: 1, Running: status.RunningAttempts, LeastLease: status.LeastLease, LeastDeadline: status.LeastDeadline}
+		one.MostExpiries = status.ExpiredLeases
 		if status.HasWitnesses {
 			one.WithWitnesses = 1
 		}

@@ -1121,9 +1121,11 @@ type SyncRequest struct {
 	// The running attempts that report compute times or have idle GPUs; from feature level 9.
 	Activities []*Activity `protobuf:"bytes,20,rep,name=activities,proto3" json:"activities,omitempty"`
 	// How the phase of SyncResponse.repair has ended; unset while it goes on.
-	Repair        *v1.RepairResult `protobuf:"bytes,21,opt,name=repair,proto3" json:"repair,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Repair *v1.RepairResult `protobuf:"bytes,21,opt,name=repair,proto3" json:"repair,omitempty"`
+	// The agent reads DesiredStep.folded_tasks_per_node (feature level 10).
+	TakesFoldedCounts bool `protobuf:"varint,22,opt,name=takes_folded_counts,json=takesFoldedCounts,proto3" json:"takes_folded_counts,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *SyncRequest) Reset() {
@@ -1331,6 +1333,13 @@ func (x *SyncRequest) GetRepair() *v1.RepairResult {
 	return nil
 }
 
+func (x *SyncRequest) GetTakesFoldedCounts() bool {
+	if x != nil {
+		return x.TakesFoldedCounts
+	}
+	return false
+}
+
 // Activity is how busy an attempt is on one node.
 type Activity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1495,9 +1504,11 @@ type DesiredStep struct {
 	// Port for the rendezvous.
 	MasterPort uint32 `protobuf:"varint,7,opt,name=master_port,json=masterPort,proto3" json:"master_port,omitempty"`
 	// Port of the process manager at the master address; 0 if there is none.
-	PmiPort       uint32 `protobuf:"varint,8,opt,name=pmi_port,json=pmiPort,proto3" json:"pmi_port,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	PmiPort uint32 `protobuf:"varint,8,opt,name=pmi_port,json=pmiPort,proto3" json:"pmi_port,omitempty"`
+	// Stands in for tasks_per_node, run-length folded, if the request had takes_folded_counts.
+	FoldedTasksPerNode string `protobuf:"bytes,9,opt,name=folded_tasks_per_node,json=foldedTasksPerNode,proto3" json:"folded_tasks_per_node,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *DesiredStep) Reset() {
@@ -1584,6 +1595,13 @@ func (x *DesiredStep) GetPmiPort() uint32 {
 		return x.PmiPort
 	}
 	return 0
+}
+
+func (x *DesiredStep) GetFoldedTasksPerNode() string {
+	if x != nil {
+		return x.FoldedTasksPerNode
+	}
+	return ""
 }
 
 // DesiredComponent is what a component of a heterogeneous job has.
@@ -4290,7 +4308,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x05peers\x18\x04 \x03(\v2\x14.muster.node.v1.PeerR\x05peers\"8\n" +
 	"\x04Peer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\taddresses\x18\x02 \x03(\tR\taddresses\"\xa4\b\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\"\xd4\b\n" +
 	"\vSyncRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x123\n" +
 	"\binstance\x18\x02 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x12\x14\n" +
@@ -4324,7 +4342,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"activities\x18\x14 \x03(\v2\x18.muster.node.v1.ActivityR\n" +
 	"activities\x123\n" +
-	"\x06repair\x18\x15 \x01(\v2\x1b.muster.api.v1.RepairResultR\x06repair\"\x88\x01\n" +
+	"\x06repair\x18\x15 \x01(\v2\x1b.muster.api.v1.RepairResultR\x06repair\x12.\n" +
+	"\x13takes_folded_counts\x18\x16 \x01(\bR\x11takesFoldedCounts\"\x88\x01\n" +
 	"\bActivity\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
@@ -4334,7 +4353,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x05Grant\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x19\n" +
 	"\blease_ms\x18\x02 \x01(\rR\aleaseMs\x12&\n" +
-	"\x0ffence_window_ms\x18\x03 \x01(\rR\rfenceWindowMs\"\xa3\x02\n" +
+	"\x0ffence_window_ms\x18\x03 \x01(\rR\rfenceWindowMs\"\xd6\x02\n" +
 	"\vDesiredStep\x12'\n" +
 	"\x04step\x18\x01 \x01(\v2\x13.muster.api.v1.StepR\x04step\x12-\n" +
 	"\x04want\x18\x02 \x01(\x0e2\x19.muster.node.v1.WorkStateR\x04want\x12\x1d\n" +
@@ -4345,7 +4364,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x0emaster_address\x18\x06 \x01(\tR\rmasterAddress\x12\x1f\n" +
 	"\vmaster_port\x18\a \x01(\rR\n" +
 	"masterPort\x12\x19\n" +
-	"\bpmi_port\x18\b \x01(\rR\apmiPort\"\x96\x01\n" +
+	"\bpmi_port\x18\b \x01(\rR\apmiPort\x121\n" +
+	"\x15folded_tasks_per_node\x18\t \x01(\tR\x12foldedTasksPerNode\"\x96\x01\n" +
 	"\x10DesiredComponent\x12\x1b\n" +
 	"\tnode_list\x18\x01 \x01(\tR\bnodeList\x12\"\n" +
 	"\rcpus_per_node\x18\x02 \x01(\tR\vcpusPerNode\x12$\n" +

@@ -2,6 +2,7 @@ package agents
 
 import (
 	"context"
+	"github.com/muster-hpc/muster/rpc/internal/admission"
 	"slices"
 	"time"
 
@@ -45,7 +46,7 @@ func (s *Service) AnnounceControllers(ctx context.Context) {
 			if !callAll {
 				agents = calls.takeTurn(agents)
 			}
-			s.announceTo(ctx, view, agents)
+			s.announceTo(ctx, view, agents, callAll)
 			callAll = false
 		}
 		if !wake.SleepOrWake(ctx, announceEvery, changed) {
@@ -96,7 +97,8 @@ func announcementAddresses(n *apiv1.Node) []string {
 	return slices.DeleteFunc(addresses, func(address string) bool { return address == "" })
 }
 
-func (s *Service) announceTo(ctx context.Context, view *fsm.View, agents []string) {
+// announceTo calls agents. Unless it is urgent, it goes at the pace of joins: under overload agents are silent because they wait.
+func (s *Service) announceTo(ctx context.Context, view *fsm.View, agents []string, isUrgent bool) {
 	request := &nodev1.AnnounceControllersRequest{ClusterId: view.ClusterID(), Incarnation: view.Incarnation()}
 	for _, member := range s.core.Members(view) {
 		if member.ApiAddress != "" {
@@ -105,7 +107,12 @@ func (s *Service) announceTo(ctx context.Context, view *fsm.View, agents []strin
 	}
 	var group errgroup.Group
 	group.SetLimit(maxAnnouncements)
+	round, cancel := context.WithTimeout(ctx, announceEvery)
+	defer cancel()
 	for _, address := range agents {
+		if !isUrgent && !s.admission.Admit(round, admission.Joins) {
+			break
+		}
 		group.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 			defer cancel()

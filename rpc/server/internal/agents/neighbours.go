@@ -2,6 +2,7 @@ package agents
 
 import (
 	"cmp"
+	"github.com/muster-hpc/muster/fsm/level"
 	"hash/fnv"
 	"maps"
 	"net"
@@ -31,7 +32,7 @@ type neighbours struct {
 	down  map[uint32]struct{}
 	downs uint64
 	// gangs has the silent nodes of attempts that somebody asked about; it is made anew when others fall silent.
-	gangs map[*apiv1.Attempt][]missing
+	gangs map[*apiv1.Attempt]search
 	book  *book
 	stale bool
 	made  time.Time
@@ -39,7 +40,7 @@ type neighbours struct {
 
 func newNeighbours() *neighbours {
 	return &neighbours{specs: map[uint32]*apiv1.NodeSpec{}, suspects: map[uint32]struct{}{}, down: map[uint32]struct{}{},
-		gangs: map[*apiv1.Attempt][]missing{}, stale: true}
+		gangs: map[*apiv1.Attempt]search{}, stale: true}
 }
 
 // follow takes in what changed up to a view. The caller holds mu.
@@ -82,6 +83,7 @@ func (b *neighbours) node(number uint32, node *apiv1.Node) {
 	}
 	if _, down := b.down[number]; down != (node.GetState() == apiv1.NodeState_NODE_STATE_DOWN) {
 		b.downs++
+		clear(b.gangs)
 		if delete(b.down, number); !down {
 			b.down[number] = struct{}{}
 		}
@@ -210,6 +212,12 @@ func hostOf(address string) string {
 	return address
 }
 
+// search is the silent nodes of an attempt, and the nodes that probe them.
+type search struct {
+	silent  []missing
+	probers []uint32
+}
+
 // missing is a silent node of a gang.
 type missing struct {
 	node     *apiv1.Node
@@ -233,17 +241,22 @@ func (b *neighbours) questionsFor(view *fsm.View, number uint32) []*nodev1.PeerQ
 		if attempt.State != apiv1.AttemptState_ATTEMPT_STATE_RUNNING {
 			continue
 		}
-		silent, known := b.gangs[attempt]
+		s, known := b.gangs[attempt]
 		if !known {
 			if len(b.gangs) >= mostAsked {
 				clear(b.gangs)
 			}
-			silent = b.silentIn(view, attempt)
-			b.gangs[attempt] = silent
+			s = search{b.silentIn(view, attempt), fsm.Probers(view, attempt)}
+			if fsm.CompareRevisions(view.Revision(), b.at) == 0 { // An older view may have other probers.
+				b.gangs[attempt] = s
+			}
 		}
-		for i := range silent {
-			if silent[i].node.Number != number {
-				questions = append(questions, silent[i].ask(number))
+		if view.Level() >= level.SampledProbes && !slices.Contains(s.probers, number) {
+			continue
+		}
+		for i := range s.silent {
+			if s.silent[i].node.Number != number {
+				questions = append(questions, s.silent[i].ask(number))
 			}
 		}
 	}

@@ -2,6 +2,7 @@ package agents
 
 import (
 	"context"
+	"github.com/muster-hpc/muster/rpc/internal/admission"
 	"sync/atomic"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -37,6 +38,7 @@ type Config struct {
 	Control   Control
 	History   History
 	Announcer Announcer
+	Admission *admission.Control
 }
 
 // Service is the handler of AgentService, and of the HistoryService and RestoreService by which followers ask the leader.
@@ -46,6 +48,7 @@ type Service struct {
 	control   Control
 	history   History
 	announcer Announcer
+	admission *admission.Control
 
 	sessions   *sessions
 	liveness   *livenessBatcher
@@ -61,7 +64,8 @@ type Service struct {
 func New(config Config) *Service {
 	s := &Service{
 		core: config.Core, hub: config.Hub, control: config.Control, history: config.History, announcer: config.Announcer,
-		sessions: newSessions(), gangs: desired.NewGangs(), neighbours: newNeighbours(), crowd: turnstile.New(),
+		admission: config.Admission,
+		sessions:  newSessions(), gangs: desired.NewGangs(), neighbours: newNeighbours(), crowd: turnstile.New(),
 	}
 	s.liveness = &livenessBatcher{service: s}
 	return s

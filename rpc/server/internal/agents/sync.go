@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"github.com/muster-hpc/muster/rpc/server/internal/turnstile"
 	"io"
 	"math/rand/v2"
 	"net/http"
@@ -93,6 +94,9 @@ func (s *Service) serveSync(ctx context.Context, h *hold) (*nodev1.SyncResponse,
 	}
 	if stranger(view, request) {
 		return &nodev1.SyncResponse{Revision: view.Revision(), Rejoin: true}, nil
+	}
+	if view.PoweredNodeCount() > scatterAbove {
+		turnstile.PaceReads(ctx)
 	}
 	session := s.sessions.of(request)
 	superseded, newer := session.begin(request.Sequence)
@@ -294,6 +298,9 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 		response.Settings = settings
 	} else {
 		response.Unchanged = true
+	}
+	if h.request.TakesFoldedCounts {
+		desired.FoldCounts(response.Desired)
 	}
 	node := view.Node(h.request.Node)
 	response.DrainedByOperator = node.GetDrain() && !node.GetDrainedByHealth() && node.GetResumeTime() == nil &&

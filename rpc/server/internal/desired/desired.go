@@ -43,6 +43,15 @@ func Attempts(view *fsm.View, number uint32, known *Gangs) []*nodev1.DesiredAtte
 	return desired(view, number, known)
 }
 
+// FoldCounts folds the only list of an order that has an element for each node of the job.
+func FoldCounts(orders []*nodev1.DesiredAttempt) {
+	for _, order := range orders {
+		for _, step := range order.Steps {
+			step.FoldedTasksPerNode, step.TasksPerNode = notation.FoldCounts(step.TasksPerNode), nil
+		}
+	}
+}
+
 // desired also takes the partial views of tests. Only an *fsm.View gets all of retention's checks.
 func desired(view desiredView, number uint32, known *Gangs) []*nodev1.DesiredAttempt {
 	var orders []*nodev1.DesiredAttempt
@@ -124,6 +133,9 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 			view.Settings().GetNoRendezvousEnvironment(),
 	}
 	d.LimitNotice = suspension.LimitNotice(attempt)
+	if d.LimitNotice != nil && job.Spec.GetWarnSignal() == nil { // Otherwise the job has chosen its signal, and gets no SIGTERM before the limit.
+		d.LimitNotice.GraceS = min(d.LimitNotice.LeadS, view.Settings().GetPreemptGraceS())
+	}
 	d.WantsEvidence = attempt.Diagnosis.GetDeadline() != nil && attempt.Failure != apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT
 	d.WantsThoroughEvidence = d.WantsEvidence && attempt.Diagnosis.IsThorough
 	if attempt.Hang.GetDeadline() != nil && slices.Contains(attempt.Hang.Unanswered, number) {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -39,5 +41,20 @@ func BenchmarkWideOrders(b *testing.B) {
 				desired(v, 1+i%nodes, known)
 			}
 		})
+	}
+}
+
+func TestAFoldedOrderHasTheSameSizeInAnyGang(t *testing.T) {
+	size := func(nodes uint32) int {
+		v := wideGang(nodes)
+		orders := desired(v, nodes, nil)
+		FoldCounts(orders)
+		if got, want := orders[0].Steps[0].FoldedTasksPerNode, fmt.Sprintf("1(x%d)", nodes); got != want {
+			t.Errorf("tasks per node %q, want %q", got, want)
+		}
+		return proto.Size(orders[0])
+	}
+	if narrow, wide := size(1024), size(4096); wide > narrow {
+		t.Errorf("%d bytes for one of 1,024 nodes, %d for one of 4,096", narrow, wide)
 	}
 }

@@ -3,6 +3,7 @@ package mail
 import (
 	"cmp"
 	"fmt"
+	"github.com/muster-hpc/muster/ops/subprocess"
 	"path"
 	"strconv"
 	"strings"
@@ -136,7 +137,7 @@ func variables(m *logv1.Mail, cluster string) []string {
 	if state.Ended(status.State) {
 		env.setExitCodes(m)
 	}
-	return env
+	return subprocess.OmitLongLists(env)
 }
 
 func (e *environment) setExitCodes(m *logv1.Mail) {

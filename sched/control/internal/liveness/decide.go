@@ -134,25 +134,23 @@ const (
 	unreachable
 )
 
-// probesOf sums up what the nodes of an attempt that have a lease report of a silent one. It stops at the first that does not say "unreachable".
+// probesOf sums up what the probers of an attempt that have a lease report of a silent one. It stops at the first that does not say "unreachable".
 func (p *pass) probesOf(n *absentNode, a *apiv1.Attempt) probeResult {
 	p.tracker.mu.Lock()
 	defer p.tracker.mu.Unlock()
 	result := undecided
-	for _, group := range a.Placement.GetGroups() {
-		for _, number := range group.Nodes {
-			if number == n.Number || p.silent[number] || slices.Contains(a.Membership.GetVacant(), number) {
-				continue
-			}
-			switch reached, known := p.tracker.records[number].findingAbout(n.Node, a); {
-			case known && !reached:
-				result = unreachable
-			case !isUp(p.view.Node(number)):
-			case reached:
-				return reachable
-			default:
-				return undecided
-			}
+	for _, number := range fsm.Probers(p.view, a) {
+		if number == n.Number || p.silent[number] || slices.Contains(a.Membership.GetVacant(), number) {
+			continue
+		}
+		switch reached, known := p.tracker.records[number].findingAbout(n.Node, a); {
+		case known && !reached:
+			result = unreachable
+		case !isUp(p.view.Node(number)):
+		case reached:
+			return reachable
+		default:
+			return undecided
 		}
 	}
 	return result

@@ -1,0 +1,34 @@
+package contact
+
+import (
+	"context"
+	"fmt"
+
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+)
+
+// foldedCountsLevel is the feature level from which controllers know SyncRequest.takes_folded_counts.
+const foldedCountsLevel = 10
+
+// sync makes one call. The response has the steps' tasks_per_node, whether or not they came folded.
+func (c *Client) sync(ctx context.Context, route Route, address string, request *nodev1.SyncRequest) (*nodev1.SyncResponse, error) {
+	request.TakesFoldedCounts = c.mayAskForFolded.Load()
+	response, err := route.Sync(ctx, address, request)
+	c.mayAskForFolded.Store(response.GetFeatureLevel() >= foldedCountsLevel)
+	if err != nil {
+		return nil, err
+	}
+	for _, order := range response.GetDesired() {
+		for _, step := range order.Steps {
+			if step.FoldedTasksPerNode == "" {
+				continue
+			}
+			if step.TasksPerNode, err = notation.ExpandCounts(step.FoldedTasksPerNode); err != nil {
+				return nil, fmt.Errorf("read the order for job %d: %w", order.Job.GetId(), err)
+			}
+			step.FoldedTasksPerNode = ""
+		}
+	}
+	return response, nil
+}
