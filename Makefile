@@ -85,7 +85,7 @@ demo: build-cluster ## kill controllers and a node under a training job on a loc
 	bin/muster dev demo
 
 # Tests that run `make package` or `make install` compile without the profile too. `make lint` runs vet.
-TEST = PGO=off $(GO) test -vet=off $(TEST_FLAGS)
+TEST = PGO=off $(TEST_RUNNER) $(GO) test -vet=off $(TEST_FLAGS)
 # Most tests wait for processes and clocks, so two packages run for each processor. The longest come first.
 SIDE := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 # A cluster under test takes about a third of a processor. More than three for each processor are no faster, and starve each other.

@@ -13,7 +13,8 @@ import (
 // replicaGroups is as in the model of useful time.
 const replicaGroups = 16
 
-// measureReplacement kills a node of a job with replica groups and a spare. The target is 1 s beyond the lease and the fence window.
+// measureReplacement kills a node of a job with replica groups and a spare. The target is 1 s beyond the lease, the fence window and the
+// leader's margin of 2 s.
 func (w *simulatedWide) measureReplacement(ctx context.Context) error {
 	nodes, size := strconv.Itoa(w.Nodes), strconv.Itoa(w.Nodes/replicaGroups)
 	_, out, err := w.command(ctx, "sbatch", "--parsable", "-N", nodes, "--group-size", size, "--spares=1", "--constraint", simulatedFeature,
@@ -76,6 +77,6 @@ func (w *simulatedWide) recordReplacement(ctx context.Context, job string, resta
 	fenced := change.FaultTime.AsTime().Add(time.Duration(settings.LeaseMs+settings.FenceWindowMs) * time.Millisecond)
 	w.say("after the fence window: slot vacant %.2f s, filled %.2f s, step started %.2f s", change.Time.AsTime().Sub(fenced).Seconds(),
 		change.ReplaceTime.AsTime().Sub(fenced).Seconds(), change.RestartTime.AsTime().Sub(fenced).Seconds())
-	w.add("replacement_after_fence_window", "s", 1, false, []float64{restarted.Sub(fenced).Seconds()})
+	w.add("replacement_after_fence_window", "s", 3, false, []float64{restarted.Sub(fenced).Seconds()})
 	return nil
 }
