@@ -336,6 +336,18 @@ func TestOnlyTheAttemptAfterAResizeOrRestartHasLessTime(t *testing.T) {
 	}
 }
 
+func TestAJobWhoseShortTimeLimitIsRaisedGetsTheWholeNotice(t *testing.T) {
+	spec := batchSpec()
+	spec.TimeLimitS = 60
+	spec.Recovery = &apiv1.RecoveryPolicy{Rules: []*apiv1.RecoveryRule{{Failure: classTimeLimit, Action: actionRequeue, Tries: 3}}}
+	r, job, _ := startGang(t, spec)
+	before := r.m.s.Attempt(job, 1).LimitNoticeS
+	r.must(root, &logv1.UpdateJobs{Request: &apiv1.UpdateJobRequest{JobIds: []uint32{job}, Change: &apiv1.UpdateJobRequest_TimeLimitS{TimeLimitS: 3600}}})
+	if after := r.m.s.Attempt(job, 1).LimitNoticeS; before != 30 || after != 120 {
+		t.Errorf("the notice comes %d s before the limit, and then %d s", before, after)
+	}
+}
+
 func TestRaisingTheTimeLimitDoesNotTakeItsNoticeBack(t *testing.T) {
 	for _, c := range []struct {
 		ranS, limitS uint32

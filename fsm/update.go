@@ -316,6 +316,8 @@ func (m *Machine) storeAttemptTimeLimit(a *apiv1.Attempt, limit uint32) {
 	if isNearTimeLimit(a, m.now()) { // The program may be saving to exit, so the notice keeps its time.
 		noticeAtS := a.TimeLimitS - min(a.LimitNoticeS, a.TimeLimitS)
 		next.LimitNoticeS = max(limit, noticeAtS+1) - noticeAtS
+	} else if a.LimitNoticeS != 0 {
+		next.LimitNoticeS = limitNoticeS(&m.s.View, m.s.Job(a.JobId).Spec, limit)
 	}
 	m.s.PutAttempt(next)
 }
