@@ -3,7 +3,6 @@ package environ
 import (
 	"cmp"
 	"fmt"
-	"github.com/muster-hpc/muster/ops/subprocess"
 	"slices"
 	"strconv"
 	"strings"
@@ -134,7 +133,7 @@ func Tasks(r Request) [][]string {
 			v.setNumber("SLURM_LOCALID", uint64(i))
 			r.devices(v, p, i)
 			meeting.task(v, rank, i)
-			tasks = append(tasks, subprocess.OmitLongLists(v.strings()))
+			tasks = append(tasks, notation.OmitLongLists(v.strings()))
 		}
 	}
 	return tasks

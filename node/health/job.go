@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"github.com/muster-hpc/muster/ops/subprocess"
 	"slices"
 	"strconv"
 	"strings"
@@ -269,7 +268,7 @@ func (c *Checks) jobEnvironment(order *nodev1.DesiredAttempt) []string {
 		}
 		env = append(env, "CUDA_VISIBLE_DEVICES="+visible, "CUDA_DEVICE_ORDER=PCI_BUS_ID")
 	}
-	return subprocess.OmitLongLists(env)
+	return notation.OmitLongLists(env)
 }
 
 func number(n uint32) string { return strconv.FormatUint(uint64(n), 10) }

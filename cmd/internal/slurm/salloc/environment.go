@@ -2,7 +2,6 @@ package salloc
 
 import (
 	"cmp"
-	"github.com/muster-hpc/muster/ops/subprocess"
 	"maps"
 	"slices"
 	"strconv"
@@ -98,7 +97,7 @@ func environment(r *run, answer *apiv1.GetJobResponse, cluster string) []string 
 		env = append(env, name+"="+text)
 	}
 	slices.Sort(env[len(env)-len(set):])
-	return subprocess.OmitLongLists(env)
+	return notation.OmitLongLists(env)
 }
 
 // components adds what each component of a heterogeneous job has. Without a number variables are about the first.

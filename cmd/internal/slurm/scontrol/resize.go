@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"github.com/muster-hpc/muster/ops/subprocess"
 	"os"
 	"path/filepath"
 	"strings"
@@ -59,7 +58,7 @@ func (c *call) writeResizeScripts(ctx context.Context, cluster session.Cluster, 
 	for _, shell := range []struct{ suffix, set, unset string }{{".sh", "export %s='%s'\n", "unset"}, {".csh", "setenv %s '%s'\n", "unsetenv"}} {
 		var script strings.Builder
 		for _, v := range variables {
-			if fits := len(subprocess.OmitLongLists([]string{v[0] + "=" + v[1]})) > 0; fits {
+			if fits := len(notation.OmitLongLists([]string{v[0] + "=" + v[1]})) > 0; fits {
 				fmt.Fprintf(&script, shell.set, v[0], v[1])
 			}
 		}

@@ -3,7 +3,7 @@ package mail
 import (
 	"cmp"
 	"fmt"
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/proto/notation"
 	"path"
 	"strconv"
 	"strings"
@@ -137,7 +137,7 @@ func variables(m *logv1.Mail, cluster string) []string {
 	if state.Ended(status.State) {
 		env.setExitCodes(m)
 	}
-	return subprocess.OmitLongLists(env)
+	return notation.OmitLongLists(env)
 }
 
 func (e *environment) setExitCodes(m *logv1.Mail) {
