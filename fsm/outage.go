@@ -21,9 +21,18 @@ const nsPerMs = 1_000_000
 func (m *Machine) advance(to *timestamppb.Timestamp) {
 	before := m.now()
 	m.s.Advance(m.rev, to)
-	if m.s.Level() >= level.ControlPlaneFailures && m.nowNs()-records.Nanos(before) >= int64(m.s.Settings().LeaseMs)*nsPerMs {
+	if m.s.Level() >= level.ControlPlaneFailures && m.nowNs()-records.Nanos(before) >= m.outageGapNs() {
 		m.recordOutage(before)
 	}
+}
+
+// outageGapNs is shorter in a large cluster, where an election that takes a third of a lease shows that the controllers are overloaded.
+func (m *Machine) outageGapNs() int64 {
+	lease := int64(m.s.Settings().LeaseMs) * nsPerMs
+	if m.s.Level() >= level.StretchedLeases && m.s.PoweredNodeCount() > stretchAbove {
+		return lease / stretchFactor
+	}
+	return lease
 }
 
 // recordOutage notes an outage that has lasted until now. One that follows closely on the last continues it.

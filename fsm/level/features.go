@@ -261,4 +261,6 @@ const (
 	LocalBranches = 10
 	// SampledProbes has only a sample of a wide attempt's nodes probe a silent one.
 	SampledProbes = 10
+	// StretchedLeases lengthens the leases of a large cluster after an outage.
+	StretchedLeases = 10
 )

@@ -145,7 +145,8 @@ func fenceDelay(view *fsm.View) time.Duration {
 	if fsm.OpenRestore(view) != nil {
 		return 0
 	}
-	return time.Duration(view.Settings().GetLeaseMs()+view.Settings().GetFenceWindowMs()) * time.Millisecond
+	_, lease := fsm.Leases(view)
+	return lease + time.Duration(view.Settings().GetFenceWindowMs())*time.Millisecond
 }
 
 // configure makes a new provider when the pool's configuration has changed, or the last one could not be made.

@@ -1,13 +1,11 @@
 package server
 
 import (
-	"net"
-	"net/http"
-
 	"context"
 	"crypto/tls"
 	"errors"
-	"github.com/muster-hpc/muster/rpc/server/internal/turnstile"
+	"net"
+	"net/http"
 
 	"connectrpc.com/connect/v2"
 
@@ -16,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/internal/admission"
+	"github.com/muster-hpc/muster/rpc/server/internal/turnstile"
 )
 
 // protectedFrom is the number of agents at a controller from which their renewals come first. Fewer get through any crowd in time.
@@ -63,7 +62,7 @@ func (s *Server) AdmitHandshakes(config *tls.Config) *tls.Config {
 	return config
 }
 
-// PaceAgents returns the listener that an HTTP server for Handler should serve. With it, a crowd of agents cannot delay Raft's heartbeats.
+// PaceAgents returns the listener that an HTTP server for Handler should serve. It reads a crowd of agents in batches, between which Raft's heartbeats get a turn.
 func PaceAgents(server *http.Server, listener net.Listener) net.Listener {
 	server.ConnContext = turnstile.ConnContext
 	return turnstile.Listen(listener)

@@ -87,7 +87,7 @@ const (
 
 // patienceOf is how long the acknowledgement of a batch may wait for an entry that is written anyway.
 func patienceOf(urgency liveness.Urgency, timing liveness.Timing) time.Duration {
-	routine := min(timing.Lease/patienceShare, patienceMost)
+	routine := min(timing.UsualLease()/patienceShare, patienceMost)
 	switch urgency {
 	case liveness.Immediate:
 		return 0

@@ -37,14 +37,15 @@ func Run(ctx context.Context) {
 		collected := nextCollection()
 		live, reserve := liveBytes(), reserveFor(countGoroutines())
 		usual := max(lowest, percentFor(live))
-		wanted := usual + int(100*reserve/max(live, 1))
+		// The runtime's own collection is the last resort, for allocations that are too fast for awaitCollection.
+		wanted := usual + int(100*2*reserve/max(live, 1))
 		// Setting the percent stops the world, so small differences are left alone.
 		if difference := max(wanted-current, current-wanted); difference*20 > current {
 			debug.SetGCPercent(wanted)
 			current = wanted
 		}
-		if reserve > 0 && allocation.awaitCalmAfter(ctx, live*uint64(usual)/100, collected) {
-			runtime.GC()
+		if reserve > 0 && allocation.awaitCollection(ctx, live*uint64(usual)/100, reserve, collected) {
+			collectInBackground()
 		}
 		select {
 		case <-collected:

@@ -105,7 +105,7 @@ func TestManyGoroutinesGetAReserve(t *testing.T) {
 	}
 	untouched := make([]byte, 128<<20)
 	startTuner(t, "")
-	awaitPercent(t, 180, 200)
+	awaitPercent(t, 270, 300)
 	runtime.KeepAlive(untouched)
 }
 
@@ -114,6 +114,6 @@ func TestExpectedGoroutinesGetTheirReserveBeforeTheyStart(t *testing.T) {
 	defer expected.Store(nil)
 	untouched := make([]byte, 128<<20)
 	startTuner(t, "")
-	awaitPercent(t, 180, 200)
+	awaitPercent(t, 270, 300)
 	runtime.KeepAlive(untouched)
 }

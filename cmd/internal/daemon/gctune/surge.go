@@ -3,6 +3,7 @@ package gctune
 import (
 	"context"
 	"runtime"
+	"runtime/debug"
 	"runtime/metrics"
 	"sync/atomic"
 	"time"
@@ -21,6 +22,8 @@ const (
 	surgeFactor, averageSeconds = 2, 60
 	// calmSeconds in a row end a surge. They cover the restart of a failed controller, and the first renewals after it.
 	calmSeconds = 20
+	// distantPercent is a heap goal that no collection comes near. GOMEMLIMIT still holds.
+	distantPercent = 100_000
 )
 
 // expected is process-wide, as the collector's settings are.
@@ -60,9 +63,15 @@ func (r *allocationRate) observe(bytes uint64) (isCalm bool) {
 	return r.calmFor >= calmSeconds
 }
 
-// awaitCalmAfter returns true at the first calm moment after a number of bytes were allocated, and false if the runtime has
-// collected or ctx has ended before.
-func (r *allocationRate) awaitCalmAfter(ctx context.Context, bytes uint64, collected <-chan struct{}) bool {
+// collectInBackground collects with no heap goal in sight, so that the runtime's own workers mark and no other goroutine must help.
+func collectInBackground() {
+	defer debug.SetGCPercent(debug.SetGCPercent(distantPercent))
+	runtime.GC()
+}
+
+// awaitCollection returns true at the first calm moment after the headroom was allocated, or when the reserve is used up too. It returns
+// false if the runtime has collected or ctx has ended before.
+func (r *allocationRate) awaitCollection(ctx context.Context, headroom, reserve uint64, collected <-chan struct{}) bool {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	first := allocatedBytes()
@@ -75,7 +84,7 @@ func (r *allocationRate) awaitCalmAfter(ctx context.Context, bytes uint64, colle
 			return false
 		}
 		now := allocatedBytes()
-		if r.observe(now-last) && now-first >= bytes {
+		if r.observe(now-last) && now-first >= headroom || now-first >= headroom+reserve {
 			return true
 		}
 		last = now

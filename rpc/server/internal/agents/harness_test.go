@@ -37,16 +37,16 @@ func (r stillReplica) Servers() []replica.Server                            { re
 func (r stillReplica) Quarantined() string                                  { return "" }
 
 // newService returns the service of a cluster that node n1 has joined.
-func newService(t *testing.T, leader Control) *Service {
+func newService(t *testing.T, leader Control, more ...*logv1.Command) *Service {
 	t.Helper()
 	configuration := &apiv1.Configuration{ClusterName: "test", Settings: &apiv1.Settings{LeaseMs: 3000},
 		Partitions: []*apiv1.Partition{{Name: "gpu", Nodes: "ALL", IsDefault: true}}}
 	instance := &apiv1.Instance{BootId: "boot", Nonce: "nonce"}
 	machine := fsm.New()
-	for i, command := range []*logv1.Command{
+	for i, command := range append([]*logv1.Command{
 		{Level: fsm.MaxLevel, Op: &logv1.Command_Bootstrap{Bootstrap: &logv1.Bootstrap{ClusterId: "cluster-1", Incarnation: 1, Configuration: configuration}}},
 		{Op: &logv1.Command_JoinNode{JoinNode: &logv1.JoinNode{Spec: nodeSpec("n1"), Instance: instance, TakesOver: true}}},
-	} {
+	}, more...) {
 		command.Principal = &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER, Name: "c1"}
 		command.ProposedAt, command.Level = timestamppb.Now(), cmp.Or(command.Level, fsm.LevelOf(command))
 		entry, err := proto.Marshal(&logv1.Batch{Commands: []*logv1.Command{command}})

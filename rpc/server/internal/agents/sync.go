@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"github.com/muster-hpc/muster/rpc/server/internal/turnstile"
 	"io"
 	"math/rand/v2"
 	"net/http"
@@ -26,6 +25,7 @@ import (
 	"github.com/muster-hpc/muster/rpc/server/internal/core"
 	"github.com/muster-hpc/muster/rpc/server/internal/desired"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
+	"github.com/muster-hpc/muster/rpc/server/internal/turnstile"
 )
 
 // Join introduces an agent to the leader. The agent repeats it until it is answered, so another try does no harm.
@@ -233,7 +233,8 @@ func (h *hold) wait(ctx context.Context) (*nodev1.SyncResponse, error) {
 		if h.mayRest && h.session.isGranted(h.request.Sequence) {
 			response := h.answer(view)
 			if response.Unchanged {
-				response.RestMs = restFor(lease, view.PoweredNodeCount(), arrived, wasHurried)
+				granted := max(lease, time.Duration(response.Grant.GetLeaseMs())*time.Millisecond)
+				response.RestMs = restFor(granted, view.PoweredNodeCount(), arrived, wasHurried)
 			}
 			return response, nil
 		}
@@ -315,7 +316,8 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 	response.Questions = h.service.neighbours.questionsFor(view, h.request.Node)
 	h.session.unasked(named(response.Questions), true)
 	if sequence := h.session.deliver(h.request.LastGrant); sequence > 0 {
-		response.Grant = &nodev1.Grant{Sequence: sequence, LeaseMs: settings.GetLeaseMs(), FenceWindowMs: settings.GetFenceWindowMs()}
+		lease, _ := fsm.Leases(view)
+		response.Grant = &nodev1.Grant{Sequence: sequence, LeaseMs: uint32(lease.Milliseconds()), FenceWindowMs: settings.GetFenceWindowMs()}
 	}
 	// An agent with a lease ignores a book that comes without a grant. The book is as new as the grant: the view may be from before its commit.
 	if response.Grant != nil || h.request.LastGrant == 0 {

@@ -51,7 +51,7 @@ func (p *pass) clearSuspects() {
 
 // recordOutage tells the state machine, twice a lease, that more nodes are overdue than the limit allows.
 func (p *pass) recordOutage() {
-	isRecorded := p.at.Sub(clustertime.ToLocal(p.view.Outage().GetEndTime().AsTime())) < p.timing.Lease/2
+	isRecorded := p.at.Sub(clustertime.ToLocal(p.view.Outage().GetEndTime().AsTime())) < p.timing.UsualLease()/2
 	if p.Overdue > p.Limit && p.view.Level() >= level.ControlPlaneFailures && !isRecorded {
 		p.decide(nil, "", &logv1.Command{Op: &logv1.Command_Tick{Tick: &logv1.Tick{Outage: true}}})
 	}

@@ -18,14 +18,22 @@ const (
 
 // Timing has the settings of the lease protocol.
 type Timing struct {
+	// Lease is the longest that a node may hold.
 	Lease, FenceWindow, LostAfter time.Duration
+	// stretch is the part of Lease and LostAfter that an outage has added.
+	stretch time.Duration
 }
 
 // TimingOf returns the cluster's settings.
 func TimingOf(v *fsm.View) Timing {
 	s := v.Settings()
-	return Timing{Lease: milliseconds(s.GetLeaseMs()), FenceWindow: milliseconds(s.GetFenceWindowMs()), LostAfter: milliseconds(s.GetLostAfterMs())}
+	_, longest := fsm.Leases(v)
+	stretch := longest - milliseconds(s.GetLeaseMs())
+	return Timing{Lease: longest, FenceWindow: milliseconds(s.GetFenceWindowMs()), LostAfter: milliseconds(s.GetLostAfterMs()) + stretch, stretch: stretch}
 }
+
+// UsualLease is the lease of the settings.
+func (t Timing) UsualLease() time.Duration { return t.Lease - t.stretch }
 
 func milliseconds(n uint32) time.Duration { return time.Duration(n) * time.Millisecond }
 
@@ -42,5 +50,5 @@ func (t Timing) confirmAfter() time.Duration { return t.Deadline() + t.Deadline(
 func (t Timing) extension() time.Duration { return milliseconds(t.extensionMS()) }
 
 func (t Timing) extensionMS() uint32 {
-	return uint32(min(extensionFactor*t.Deadline().Milliseconds(), math.MaxUint32))
+	return uint32(min(extensionFactor*(t.UsualLease()+t.FenceWindow).Milliseconds(), math.MaxUint32))
 }

@@ -142,7 +142,7 @@ func (t *Tracker) UrgencyOf(b *peerv1.Beat, timing Timing, at time.Time) Urgency
 	defer t.mu.Unlock()
 	r := t.records[b.Node]
 	switch {
-	case b.LastGrant == 0 || len(b.Findings) > 0 || r == nil || at.Sub(r.granted) > timing.Lease/2:
+	case b.LastGrant == 0 || len(b.Findings) > 0 || r == nil || at.Sub(r.granted) > timing.UsualLease()/2:
 		return Immediate
 	case !r.granted.After(t.termBegan):
 		return FirstOfTerm
