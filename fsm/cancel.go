@@ -210,5 +210,8 @@ func (m *Machine) signal(c *logv1.CancelJobs, job *apiv1.Job) *apiv1.ErrorDetail
 	})
 	m.s.PutAttempt(next)
 	m.touchPlacement(next.Placement)
+	if c.Notification != "" && job.Spec.Kind == apiv1.JobKind_JOB_KIND_ALLOCATION && m.s.Level() >= level.SlurmRecords {
+		m.changeJob(job, func(*apiv1.JobStatus) {}) // salloc watches the job.
+	}
 	return nil
 }

@@ -80,7 +80,7 @@ func (c JobChange) After() *apiv1.JobSpec {
 		if change.Hold || c.Job.Status.Held == 0 {
 			return nil
 		}
-	case *apiv1.UpdateJobRequest_Suspend, *apiv1.UpdateJobRequest_StepTimeLimit:
+	case *apiv1.UpdateJobRequest_Suspend, *apiv1.UpdateJobRequest_StepTimeLimit, *apiv1.UpdateJobRequest_Annotation:
 		return nil
 	case *apiv1.UpdateJobRequest_Edit:
 		jobedit.Set(spec, change.Edit)

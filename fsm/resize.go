@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
+	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
 )
@@ -77,7 +78,7 @@ func (m *Machine) checkShrink(job *apiv1.Job, a *apiv1.Attempt, leaving []uint32
 	if job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH && leaves[slots[0].node] {
 		return refuseResize(job, "runs its script on %s; keep that node", m.s.Node(slots[0].node).Spec.Name)
 	}
-	if job.Spec.Kind == apiv1.JobKind_JOB_KIND_RUN && !job.Spec.NoKill {
+	if job.Spec.Kind == apiv1.JobKind_JOB_KIND_RUN && !job.Spec.NoKill && (job.Spec.AutomaticRecovery || m.s.Level() < level.ShrinkingSteps) {
 		return refuseResize(job, "is one step on all its nodes, and would end with it; start such a job with --no-kill or --elastic")
 	}
 	if size := groupSizeOf(job); size > 0 {
@@ -98,6 +99,7 @@ func (m *Machine) checkShrink(job *apiv1.Job, a *apiv1.Attempt, leaving []uint32
 func (m *Machine) shrink(a *apiv1.Attempt, leaving []uint32) {
 	message := fmt.Sprintf("%s released %s from the job", m.cmd.Principal.Name, m.foldNames(leaving))
 	leaves := setOf(leaving)
+	m.implyNoKill(a)
 	for _, step := range slices.Collect(m.s.LiveSteps(a.JobId, a.Number)) {
 		survives := step.Spec.NoKill && step.State == apiv1.StepState_STEP_STATE_RUNNING
 		if !survives && slices.ContainsFunc(step.Unreported, func(n uint32) bool { return leaves[n] }) {
@@ -105,6 +107,21 @@ func (m *Machine) shrink(a *apiv1.Attempt, leaving []uint32) {
 		}
 	}
 	m.dropNodes(a, leaving, &apiv1.NodeChange{Cause: causeReleased, Message: message})
+}
+
+// implyNoKill gives the job of an srun that option, because its one step has to go on without some nodes.
+func (m *Machine) implyNoKill(a *apiv1.Attempt) {
+	job := m.s.Job(a.JobId)
+	if job.Spec.Kind != apiv1.JobKind_JOB_KIND_RUN || job.Spec.NoKill || m.s.Level() < level.ShrinkingSteps {
+		return
+	}
+	m.changeSpec(job, func(spec *apiv1.JobSpec, _ *apiv1.JobStatus) { spec.NoKill = true })
+	for _, step := range slices.Collect(m.s.LiveSteps(a.JobId, a.Number)) {
+		next := state.CopyStep(step)
+		next.Spec, next.Revision = proto.CloneOf(step.Spec), m.rev
+		next.Spec.NoKill = true
+		m.s.PutStep(next)
+	}
 }
 
 // resizeElastic stores the range, and gives notice if the attempt is too large. The leader sees to growth.

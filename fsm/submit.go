@@ -58,6 +58,7 @@ func (m *Machine) changeJob(job *apiv1.Job, change func(*apiv1.JobStatus)) *apiv
 	m.followIntervention(next.Status)
 	m.forgetEarlierStart(job.Status, next.Status)
 	m.restoreTimeLimit(job, next)
+	m.showEndingState(next)
 	m.s.PutJob(next)
 	m.noteMove(job, next)
 	notify.JobChanged(m.tx(), job, next)
@@ -224,4 +225,16 @@ func Draft(v *View, spec *apiv1.JobSpec, p *apiv1.Principal) *apiv1.Job {
 		_ = admission.ChoosePartition(v, job) // A QOS may shorten the time limit. Whether limits refuse the job is for Apply to say.
 	}
 	return job
+}
+
+// showEndingState leaves failures out, after which a diagnosis may still restart the job.
+func (m *Machine) showEndingState(job *apiv1.Job) {
+	job.Status.EndingState = apiv1.JobState_JOB_STATE_UNSPECIFIED
+	if !job.Status.Completing || job.Status.EndTime == nil || m.s.Level() < level.SlurmRecords {
+		return
+	}
+	switch final := m.lastAttempt(job).GetFinalState(); final {
+	case apiv1.JobState_JOB_STATE_CANCELLED, apiv1.JobState_JOB_STATE_COMPLETED, apiv1.JobState_JOB_STATE_TIMEOUT:
+		job.Status.EndingState = final
+	}
 }

@@ -38,7 +38,7 @@ func (m *Machine) updateJobs(op *logv1.UpdateJobs) *logv1.Result {
 		return m.putFirst(r)
 	}
 	_, requeues := r.Change.(*apiv1.UpdateJobRequest_Requeue)
-	all, refusals := m.targets(r.JobIds, r.Elements, !requeues)
+	all, refusals := m.targets(r.JobIds, r.Elements, !requeues && r.GetAnnotation() == nil)
 	if namesRecords(r) {
 		all = nil
 		for _, id := range r.JobIds {
@@ -62,6 +62,9 @@ func (m *Machine) update(r *apiv1.UpdateJobRequest, job *apiv1.Job) *apiv1.Error
 	}
 	if r.GetRestart() != nil {
 		return m.restart(job, r.Attempt, r.GetRestart())
+	}
+	if r.GetAnnotation() != nil {
+		return m.annotate(job, r.GetAnnotation())
 	}
 	if state.Ended(job.Status.State) {
 		return txn.Refuse("JOB_ENDED", txn.JobSubject(job.Id), "job %d has ended already", job.Id)

@@ -99,6 +99,8 @@ type Config struct {
 	PeerTLS *tls.Config
 	// Accelerators are watched ones; nil means that none are: then those of Spec are declared.
 	Accelerators Accelerators
+	// SharesGPUs says that the machine may have other GPUs than those of Spec, so that tasks must be given theirs by UUID.
+	SharesGPUs bool
 	// Checkpoints looks at the checkpoints of jobs; nil means that nobody does.
 	Checkpoints ledger.Files
 	// Commands is a directory of commands that jobs find at the end of their PATH, absolute; empty means none.

@@ -61,8 +61,10 @@ func openHealth(cfg *Config, bootID string, liveCookies func() []string, attempt
 	})
 	h.site = health.New(health.Config{
 		Dir: filepath.Join(cfg.Dir, "health"), Node: spec.GetName(), BootID: bootID, Commands: cfg.Commands, Changed: changed, Log: log,
-		GPU:     func(uuid string) (uint32, bool) { return findGPU(spec, uuid) },
-		Visible: func(gpus []int) string { return environ.Visible(spec.GetGpus(), h.hasFailedGPU(), gpus) },
+		GPU: func(uuid string) (uint32, bool) { return findGPU(spec, uuid) },
+		Visible: func(gpus []int) string {
+			return environ.Visible(spec.GetGpus(), cfg.SharesGPUs || h.hasFailedGPU(), gpus)
+		},
 	})
 	linkRoot, imitated := links.SysfsRoot, filepath.Join(cfg.Dir, "imitated")
 	if _, err := os.Stat(imitated); err == nil {

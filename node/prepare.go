@@ -405,7 +405,7 @@ func (a *Agent) plan(s *step, src source, who account, l *binding.Layout, in env
 		Block:      a.block.Find(a.cfg.Spec, a.Settings()),
 		NoticeFile: a.records.noticeFile(order.GetJob().GetId(), order.GetFence().GetAttempt()),
 		Order:      order, Step: order.GetSteps()[0], Commands: a.cfg.Commands, OutputsFile: in.OutputsFile, OutputValues: in.OutputValues,
-		Bindings: l.Bindings, GPUs: a.cfg.Spec.GetGpus(), Reachable: a.binder.Reachable(gpus), GPUFailed: a.health.hasFailedGPU(),
+		Bindings: l.Bindings, GPUs: a.cfg.Spec.GetGpus(), Reachable: a.binder.Reachable(gpus), GPUFailed: a.cfg.SharesGPUs || a.health.hasFailedGPU(),
 		LocalDir: a.localDirOf(order), Trace: traceOfStep(order).Launch, User: taskdefaults.Apply(in.User, a.cfg.TaskDefaults),
 	})
 	a.mu.Lock()

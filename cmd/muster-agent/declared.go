@@ -63,6 +63,9 @@ type declared struct {
 	// Login makes the agent that of a login host, which is no node.
 	Login bool `json:"-"`
 
+	// OnlyGPUs are the indexes or UUIDs of the GPUs that the node offers; nil means all.
+	OnlyGPUs []string `json:"-"`
+
 	// observer is set before the node is served.
 	observer *agentmetrics.Node
 	// containers are the process's options.
@@ -122,6 +125,9 @@ func (d *declared) check(prefix string) error {
 	}
 	if d.GPUs > 0 && len(d.GPUProbe) > 0 {
 		return fmt.Errorf("%sgpus declares GPUs and %sgpu-probe detects them: give one of them", prefix, prefix)
+	}
+	if d.GPUs > 0 && d.OnlyGPUs != nil && d.GPUs != len(d.OnlyGPUs) {
+		return fmt.Errorf("--gpus declares %d GPUs and --only-gpus names %d: name each of them", d.GPUs, len(d.OnlyGPUs))
 	}
 	if d.GPUIntervalS < 0 || d.GPUIntervalS > 3600 {
 		return fmt.Errorf("%sgpu-interval is %v; it must be between 0 and 3600 seconds", prefix, d.GPUIntervalS)

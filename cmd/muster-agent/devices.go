@@ -66,7 +66,8 @@ func (d *declared) watchGPUs(ctx context.Context, dir string, log *slog.Logger) 
 		return nil, func() {}
 	}
 	m := gpu.Open(gpu.Config{
-		Program: words[0], Args: words[1:], Interval: d.interval(), Memory: filepath.Join(dir, "gpus"), BootID: d.BootID, Log: log.With("node", d.Name),
+		Program: words[0], Args: words[1:], Interval: d.interval(), Memory: filepath.Join(dir, "gpus"), BootID: d.BootID, Only: d.OnlyGPUs,
+		Log: log.With("node", d.Name),
 	})
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -121,6 +122,9 @@ func (d *declared) devices(spec *apiv1.NodeSpec, m *gpu.Monitor) error {
 		spec.Limitations = append(spec.Limitations, "GPUs are declared by count and not detected; their health is not monitored")
 		for i := range d.GPUs {
 			spec.Gpus = append(spec.Gpus, &apiv1.Gpu{Index: uint32(i), Type: strings.ToLower(d.GPUType)})
+		}
+		for i, name := range d.OnlyGPUs {
+			spec.Gpus[i].Uuid = name
 		}
 		return nil
 	case m == nil:

@@ -189,6 +189,7 @@ func parse(args []string, help io.Writer) (_ *options, err error) {
 	var probe string
 	fs.StringVar(&probe, "gpu-probe", "", "`program` and arguments for GPU detection, or none (default: $"+probeVariable+", then muster-gpu\n"+
 		"next to this program unless resources are declared)")
+	fs.Var((*daemonconfig.CommaList)(&one.OnlyGPUs), "only-gpus", "offer and monitor only these `GPUs`: indexes or UUIDs, as in CUDA_VISIBLE_DEVICES (default: all)")
 	fs.Float64Var(&one.GPUIntervalS, "gpu-interval", 0, "GPU polling interval in `seconds` (default 10)")
 	fs.Var((*daemonconfig.Repeated)(&one.Gres), "gres", "generic resource (GRES), `NAME[:TYPE]=COUNT[:FILES]` (ib=2:/dev/infiniband/uverbs[0-1]); may be repeated")
 	fs.Var((*daemonconfig.CommaList)(&one.Features), "features", "comma-separated node `features` that jobs can request with --constraint")

@@ -105,7 +105,7 @@ func serveLife(ctx context.Context, d *declared, dir string, port heldPort, iden
 	}
 	cfg := node.Config{
 		Dir: dir, Spec: spec, BootID: d.BootID, Addresses: d.Controllers, Supervisors: supervisors, Commands: commands(), BindCPUs: bind,
-		Groups: groups, Private: store, Blobs: blobs, Log: log, Witness: witnessCommand(), Accelerators: watched, Checkpoints: ledger.Disk{},
+		Groups: groups, Private: store, Blobs: blobs, Log: log, Witness: witnessCommand(), Accelerators: watched, SharesGPUs: d.OnlyGPUs != nil, Checkpoints: ledger.Disk{},
 		Joined: func(*nodev1.JoinResponse) { ready(spec.AgentAddress) }, Observer: d.observer, Tracer: d.tracer, TaskDefaults: d.taskDefaults(),
 	}
 	if cfg.LocalDir, err = d.localDir(store != nil); err != nil {

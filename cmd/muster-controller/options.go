@@ -20,6 +20,9 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
+// maxJobIDsAbove leaves about 300 million job ids.
+const maxJobIDsAbove = 4_000_000_000
+
 // options are the flags.
 type options struct {
 	dir, name           string
@@ -27,6 +30,7 @@ type options struct {
 	raft, raftAdvertise string
 	metricsListen       string
 	bootstrap           *apiv1.Configuration
+	jobIDsAbove         uint64
 	join                []string
 	timing              replica.Timing
 	log                 daemonlog.Options
@@ -55,6 +59,7 @@ func parse(verb string, args []string, help io.Writer) (_ *options, err error) {
 	o.console.AddFlags(flags)
 	bootstrap := flags.String("bootstrap", "", "bootstrap a new cluster with the configuration in this JSON `file`; ignored if this controller\n"+
 		"or a controller in --join already belongs to a cluster")
+	flags.Uint64Var(&o.jobIDsAbove, "job-ids-above", 0, "with --bootstrap: job ids begin above this `number`")
 	flags.Var((*daemonconfig.CommaList)(&o.join), "join", "join the cluster of the controllers at `HOST:PORT[,…]`; ignored if this controller is already a member")
 	timing := flags.String("timing", "production", "timeout `profile`: production, or development for faster leader failover")
 	if err := o.log.AddFlags(flags); err != nil {
@@ -117,6 +122,9 @@ func parse(verb string, args []string, help io.Writer) (_ *options, err error) {
 	}
 	if verb == "rejoin" && len(o.join) == 0 {
 		return nil, errors.New("rejoin needs --join with the address of a running controller, or only --dir")
+	}
+	if o.jobIDsAbove > maxJobIDsAbove {
+		return nil, fmt.Errorf("--job-ids-above must be at most %d", uint64(maxJobIDsAbove))
 	}
 	if *bootstrap != "" {
 		if o.bootstrap, err = readConfiguration(*bootstrap); err != nil {

@@ -113,7 +113,8 @@ func aJobRunsAndIsAccounted(t *testing.T, s site) {
 		"/slurm/v0.0.41/shares":      `"fairshare":{"factor":0`,
 		"/slurm/v0.0.43/job/" + id:   `"stdout_expanded":"` + filepath.Join(s.Dir, "first.out"),
 		"/slurmdb/v0.0.43/job/" + id: `"limit":{"set":false`,
-		"/slurm/v0.0.44/jobs/state":  `"step_id":"entire"`,
+		"/slurm/v0.0.44/jobs":        `"step_id":"entire"`,
+		"/slurm/v0.0.44/jobs/state":  `{"job_id":"` + id + `","state":["`,
 		"/slurm/v0.0.44/ping":        `"data_parser/v0.0.44"`,
 	} {
 		if got := s.owner.get(path).text; !strings.Contains(got, want) {

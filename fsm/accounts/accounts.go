@@ -70,8 +70,12 @@ func ChangeWith(v *state.View, r *apiv1.ChangeAccountsRequest, partitions []*api
 	if refusal != nil {
 		return nil, nil, refusal
 	}
+	usage, refusal := c.importUsage(r.GetSetUsage())
+	if refusal != nil {
+		return nil, nil, refusal
+	}
 	put, gone = c.difference()
-	return put, append(gone, reset...), nil
+	return append(put, usage...), append(gone, reset...), nil
 }
 
 func refuse(reason, subject, sentence string, args ...any) *apiv1.ErrorDetail {

@@ -43,7 +43,7 @@ func (c Coordinator) Check(r *apiv1.ChangeAccountsRequest) *apiv1.ErrorDetail {
 	if len(r.GetQos()) > 0 {
 		return c.deny("change a QOS")
 	}
-	if len(r.GetResetUsage()) > 0 {
+	if len(r.GetResetUsage())+len(r.GetSetUsage()) > 0 {
 		return c.deny("reset usage")
 	}
 	for _, account := range r.GetAccounts() {

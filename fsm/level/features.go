@@ -263,4 +263,12 @@ const (
 	SampledProbes = 10
 	// StretchedLeases lengthens the leases of a large cluster after an outage.
 	StretchedLeases = 10
+	// SlurmRecords imports usage, annotates jobs that have ended, and tells salloc of a notification.
+	SlurmRecords = 10
+	// ScriptNodes lets a job choose the node of its script by features.
+	ScriptNodes = 10
+	// ShrinkingSteps lets the job of an srun release nodes.
+	ShrinkingSteps = 10
+	// SiteOptions lets a site declare options of jobs and steps.
+	SiteOptions = 10
 )

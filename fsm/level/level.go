@@ -489,12 +489,19 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Checkpoint.skip_message":           Restarts,
 	"muster.api.v1.CheckpointOptions.from_job_id":     Restarts,
 	"muster.log.v1.TaskReport.unused_checkpoint_step": Restarts,
-	"muster.api.v1.NOTICE_CAUSE_TIME_LIMIT":           TimeLimitNotices,
-	"muster.api.v1.Attempt.limit_notice_s":            TimeLimitNotices,
-	"muster.api.v1.JobStatus.time_used_s":             TimeLimitNotices,
-	"muster.api.v1.Attempt.local_checkpoint":          LocalBranches,
-	"muster.api.v1.ResumePoint.branch":                LocalBranches,
-	"muster.log.v1.TaskReport.local_replicated":       LocalBranches,
+
+	"muster.api.v1.ChangeAccountsRequest.set_usage":  SlurmRecords,
+	"muster.api.v1.UpdateJobRequest.annotation":      SlurmRecords,
+	"muster.api.v1.JobStatus.ending_state":           SlurmRecords,
+	"muster.api.v1.ResourceRequest.batch_constraint": ScriptNodes,
+	"muster.api.v1.TaskOptions.site_options":         SiteOptions,
+	"muster.api.v1.Settings.job_options":             SiteOptions,
+	"muster.api.v1.NOTICE_CAUSE_TIME_LIMIT":          TimeLimitNotices,
+	"muster.api.v1.Attempt.limit_notice_s":           TimeLimitNotices,
+	"muster.api.v1.JobStatus.time_used_s":            TimeLimitNotices,
+	"muster.api.v1.Attempt.local_checkpoint":         LocalBranches,
+	"muster.api.v1.ResumePoint.branch":               LocalBranches,
+	"muster.log.v1.TaskReport.local_replicated":      LocalBranches,
 }
 
 func must(l *Ladder, err error) *Ladder {

@@ -88,6 +88,7 @@ func copyJobStatusInto(to, from *apiv1.JobStatus) {
 		AvoidedNodes:          from.AvoidedNodes,
 		Intervention:          from.Intervention,
 		TimeUsedS:             from.TimeUsedS,
+		EndingState:           from.EndingState,
 	}
 }
 

@@ -56,7 +56,7 @@ type Request struct {
 	// Reachable are the numbers of those that the step's processes can open, if the others are kept from them: libraries then count
 	// these from 0. nil means that nothing is kept from them.
 	Reachable []int
-	// GPUFailed: one of the node's has failed, and libraries may not count it.
+	// GPUFailed: libraries may count other GPUs than these, because one has failed or the machine has more.
 	GPUFailed bool
 	// Trace is the parent of the tasks' own spans; the zero value if the step has no trace.
 	Trace tracecontext.Context

@@ -48,6 +48,8 @@ type Config struct {
 	Memory string
 	// BootID replaces the kernel's boot id, for declared nodes; errors of another boot are forgotten.
 	BootID string
+	// Only has the indexes or UUIDs of the GPUs and MIG instances to watch, on a machine that is shared; nil means all.
+	Only []string
 	// Log is where it says what happens.
 	Log *slog.Logger
 }
@@ -191,6 +193,9 @@ func unknownf(code nodev1.GpuUnknownCode, format string, args ...any) *nodev1.Gp
 func (m *Monitor) take(e *nodev1.GpuEvent, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.cfg.Only != nil && !restrictEvent(e, m.cfg.Only, m.facts.Inventory) {
+		return
+	}
 	switch what := e.What.(type) {
 	case *nodev1.GpuEvent_Inventory:
 		m.takeInventory(what.Inventory, now)
@@ -399,7 +404,12 @@ func (e *UnreadError) Error() string {
 // *UnreadError the list is that of the other GPUs.
 func (m *Monitor) Processes(ctx context.Context) ([]*nodev1.GpuProcess, error) {
 	answer := &nodev1.GpuProcesses{}
-	switch err := m.ask(ctx, "processes", answer); {
+	err := m.ask(ctx, "processes", answer)
+	if m.cfg.Only != nil {
+		inventory, _ := m.Inventory()
+		restrictProcesses(answer, inventory)
+	}
+	switch {
 	case err != nil:
 		return nil, fmt.Errorf("list GPU processes: %w", err)
 	case answer.Unknown != nil:

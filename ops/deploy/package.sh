@@ -62,6 +62,7 @@ build_archive() {
   local name=muster-$PACKAGE_VERSION-linux-$1 tree=$work/$1/archive
   lay_out "$1" /usr/local "$tree"
   mv "$tree/usr/local" "$tree/$name"
+  cp -r --parents --no-preserve=mode examples/pytorch/*.* examples/train/data "$tree/$name/share/doc/muster/" # for a trial with `muster start`
   tar -C "$tree" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -c "$name" | gzip -n >"$work/out/$name.tar.gz"
 }
 

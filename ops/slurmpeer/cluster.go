@@ -76,6 +76,9 @@ func Start(ctx context.Context, config Config) (*Cluster, error) {
 // Stop kills the daemons and all jobs, and returns when they are gone.
 func (c *Cluster) Stop() error { return c.daemons.stop() }
 
+// KillNode kills every process of a node at once, as a power failure does.
+func (c *Cluster) KillNode(name string) error { return c.daemons.kill(name) }
+
 func (c *Cluster) startDaemons(ctx context.Context, ports ports) error {
 	dir, programs := c.config.Dir, c.config.Programs
 	socket := filepath.Join(dir, "munge.sock")

@@ -64,6 +64,14 @@ func (d *daemons) start(host string, argv ...string) error {
 	return nil
 }
 
+func (d *daemons) kill(host string) error {
+	i := slices.Index(d.logs, filepath.Join(d.dir, host+".out"))
+	if i < 0 {
+		return fmt.Errorf("the cluster has no host %s", host)
+	}
+	return d.processes[i].Process.Kill()
+}
+
 // stop returns when every process in the daemons' namespaces is gone.
 func (d *daemons) stop() error {
 	var failures []error

@@ -267,6 +267,7 @@ func placing(v *fsm.View, w *sched.Placement) *logv1.Command {
 		p.Suspends = append(p.Suspends, uint32(id))
 	}
 	setArrayIndex(v, w, p)
+	putScriptNodeFirst(v, p.JobId, p.Placement)
 	return &logv1.Command{Op: &logv1.Command_Place{Place: p}}
 }
 

@@ -125,6 +125,7 @@ func (g *launchBarrier) replace(v *fsm.View, key workKey, w *waiting, nodes int,
 	place.JobId, place.Attempt, place.PlacementNumber = key.job, key.attempt, w.fence.Placement+1
 	place.Placement, place.Spares, place.Partition = mirror.Placement(p.Groups, p.Epochs), mirror.Placement(p.Spares, p.SpareEpochs), p.Partition
 	place.Reservation = a.Reservation
+	putScriptNodeFirst(v, place.JobId, place.Placement)
 	return &logv1.Command{Op: &logv1.Command_Place{Place: place}}
 }
 

@@ -32,6 +32,8 @@ type Report struct {
 	Goodput Goodput `json:"goodput"`
 	// Textbook is what the reference policy gives for the same jobs, by its name; only where it was asked for.
 	Textbook map[string]Service `json:"textbook,omitempty"`
+	// Recorded compares the waits with the real ones, for all jobs and then for each queue; only for a trace that has them.
+	Recorded []WaitComparison `json:"recorded,omitempty"`
 	// NodeHours is the cost of all pools, and Pools that of each; only in a cluster with pools.
 	NodeHours *NodeHours   `json:"pool_total,omitempty"`
 	Pools     []PoolReport `json:"pools,omitempty"`
@@ -76,6 +78,7 @@ func (r *Result) Report(cfg *Config) *Report {
 		NodeFailures: r.NodeFailures, Interrupted: r.Interrupted, Preemptions: r.Preemptions, Goodput: r.goodput(), Curve: Curve(r, units, curveParts),
 	}
 	report.Pools, report.NodeHours = r.reportPools(cfg.Cluster)
+	report.Recorded = compareWaits(r.Outcomes)
 	why := map[string]int{}
 	for i := range r.Outcomes {
 		if o := &r.Outcomes[i]; !o.ran() {

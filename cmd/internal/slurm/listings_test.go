@@ -266,7 +266,8 @@ func TestShowConfigNamesThePluginsThatScriptsLookFor(t *testing.T) {
 	expectListings(t, c, map[string]string{"scontrol show config": "…= accounting_storage/slurmdbd…= sched/backfill…= proctrack/cgroup" +
 		"…SlurmctldPort = 6817…SlurmdPort = 6901…OverTimeLimit = 0 min…AuthType = …NodeFeaturesPlugins = (null)…SlurmUser = "})
 	c.NodeList[3].Spec.Limitations = []string{"no cgroup: process groups and rlimits only"}
-	expectListings(t, c, map[string]string{"scontrol show config": "…= proctrack/pgid"})
+	expectListings(t, c, map[string]string{"scontrol show config": "…= jobacct_gather/linux"})
+	expectListings(t, c, map[string]string{"scontrol show config": "…= proctrack/cgroup"})
 }
 
 func TestCommandsSayWhatTheyDidNotFind(t *testing.T) {

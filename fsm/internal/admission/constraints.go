@@ -55,7 +55,7 @@ func checkAsked(v *state.View, r *apiv1.ResourceRequest) *apiv1.ErrorDetail {
 			return txn.Refuse("REQUEST_INVALID", "components", "asks for something besides its components; each component says what it needs")
 		}
 	}
-	if refusal := cmp.Or(checkConstraint(v, r), checkPreference(r)); refusal != nil {
+	if refusal := cmp.Or(checkConstraint(v, r), checkPreference(r), checkScriptNode(r)); refusal != nil {
 		return refusal
 	}
 	if segment := r.GetSegment(); segment > maxSegment {
@@ -99,7 +99,11 @@ func checkConstraint(v *state.View, r *apiv1.ResourceRequest) *apiv1.ErrorDetail
 	case len(c.Counts) > 0 && r.Segment > 0:
 		return invalid("counts nodes with features (%s) and asks for segments; these exclude each other", r.Constraint)
 	case r.NodesMin > 0 && uint64(c.Least()) > need.NodesMax:
-		return invalid("asks for at most %d nodes, and counts %d in %s", need.NodesMax, c.Least(), r.Constraint)
+		refusal := invalid("asks for at most %d nodes, and counts %d in %s", need.NodesMax, c.Least(), r.Constraint)
+		if v.Level() >= level.ScriptNodes { // The expression is valid.
+			refusal.Reason = "RESOURCES_IMPOSSIBLE"
+		}
+		return refusal
 	case v.NodeCount() == 0 || !allJoined(v):
 		return nil // nobody knows what the others have
 	}
@@ -229,4 +233,19 @@ func checkPreference(r *apiv1.ResourceRequest) *apiv1.ErrorDetail {
 func isFeatureOfAPool(v *state.View, feature string) bool {
 	hasFeature := func(config *apiv1.NodePool) bool { return slices.Contains(config.Shape.Features, feature) }
 	return slices.ContainsFunc(v.Configuration().GetNodePools(), hasFeature)
+}
+
+// checkScriptNode refuses a choice of the script's node in a job whose order of nodes has a meaning already.
+func checkScriptNode(r *apiv1.ResourceRequest) *apiv1.ErrorDetail {
+	if r.GetBatchConstraint() == "" {
+		return nil
+	}
+	c, err := constraint.Parse(r.BatchConstraint)
+	switch {
+	case err != nil:
+		return txn.Refuse("CONSTRAINT_INVALID", "batch", "the features of the script's node %s", err.Error())
+	case len(c.Counts) > 0 || r.Segment > 0 || len(r.TaskNodes) > 0:
+		return txn.Refuse("CONSTRAINT_INVALID", "batch", "--batch takes no counts, and excludes --segment and the arbitrary distribution")
+	}
+	return nil
 }

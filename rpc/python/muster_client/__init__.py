@@ -1,6 +1,21 @@
 """A client of Muster's API for pipelines. It needs only the standard library."""
 
 from ._client import Client
-from ._records import JSON, Checkpoint, Job, MusterError, Outcome
+from ._errors import JobBlocked, JobFailed, MusterError, NotFound, PermissionDenied, TooLarge, Unavailable
+from ._records import JSON, Checkpoint, Job, JobId, Outcome
 
-__all__ = ["JSON", "Checkpoint", "Client", "Job", "MusterError", "Outcome"]
+__all__ = [
+    "JSON",
+    "Checkpoint",
+    "Client",
+    "Job",
+    "JobBlocked",
+    "JobFailed",
+    "JobId",
+    "MusterError",
+    "NotFound",
+    "Outcome",
+    "PermissionDenied",
+    "TooLarge",
+    "Unavailable",
+]

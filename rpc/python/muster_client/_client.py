@@ -13,11 +13,13 @@ from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
-from ._records import JSON, Checkpoint, Job, Message, MusterError, Outcome, read_checkpoint, read_job, read_outcome
+from ._errors import MusterError, NotFound, check_items, check_json, check_type, check_values, error_for
+from ._records import JSON, Checkpoint, Job, JobId, Message, Outcome, read_checkpoint, read_job, read_outcome
 from ._transport import Failover, Transport, logger
 
 # How long one call waits at the controller: well below the transport's timeout.
 POLL_S = 10
+NONE = type(None)
 
 
 class Client:
@@ -44,38 +46,53 @@ class Client:
         name: str = "",
         args: Sequence[str] = (),
         env: Mapping[str, str] | None = None,
-        work_dir: str = "",
+        work_dir: str | os.PathLike[str] = "",
         after_ok: Sequence[int] = (),
         spec: Mapping[str, JSON] | None = None,
-    ) -> int:
+    ) -> JobId:
         """Submits a batch script with its #SBATCH lines, and returns the job's id. A repeated key returns the first job.
 
         The job's environment is `env` alone. `spec` sets further fields of the API's JobSpec, by their JSON names.
         """
+        for argument, text in ("key", key), ("script", script), ("name", name):
+            check_type(argument, text, str)
+        check_items("args", args, str)
+        check_values("env", env, str)
+        check_type("work_dir", work_dir, str, os.PathLike)
+        check_items("after_ok", after_ok, int)
+        check_type("spec", spec, Mapping, NONE)
+        check_json("spec", spec)
         if not key:
             raise ValueError("a job needs a key, such as 'run-7/train', so that a retry cannot submit it twice")
         dependencies: list[JSON] = [{"kind": "DEPENDENCY_KIND_AFTER_OK", "jobId": job_id} for job_id in after_ok]
-        fields: dict[str, JSON] = {"name": name, "args": list(args), "workDir": work_dir, "dependencies": dependencies, **(spec or {})}
+        fields: dict[str, JSON] = {"name": name, "args": list(args), "workDir": os.fspath(work_dir), "dependencies": dependencies, **(spec or {})}
         job: JSON = {"idempotencyKey": key, "scriptText": script, "applyDirectives": True, "env": dict(env or {}), "spec": fields}
         result = self._transport.call("JobService/SubmitJobs", {"jobs": [job]}).children("results")[0]
         if (refusal := result.child("refusal")).fields:
-            raise MusterError(refusal.read("reason", str), refusal.read("sentence", str))
+            raise error_for(refusal.read("reason", str), refusal.read("sentence", str))
         for warning in result.items("warnings"):
             logger.warning("%s: %s", key, warning)
-        return result.read("jobId", int)
+        job_id = JobId(result.read("jobId", int))
+        job_id.repeated = result.read("repeated", bool)
+        return job_id
 
     def find(self, key: str) -> Job | None:
         """Returns the job that this user has submitted under a key, if there is one. An array has its state as a whole."""
+        check_type("key", key, str)
         try:
             job = read_job(self._transport.call("JobService/GetJob", {"idempotencyKey": key}).child("job"))
-            return replace(job, state=self.wait(job.id, timeout_s=0).state) if job.is_array else job
-        except MusterError as error:
-            if error.code != "not_found":
-                raise
+            return self._as_whole_array(job) if job.is_array else job
+        except NotFound:
             return None
+
+    def _as_whole_array(self, job: Job) -> Job:
+        array_id = Message(job.record).child("status").read("arrayJobId", int)
+        return replace(job, id=array_id, state=self.wait(array_id, timeout_s=0).state, array_index=None)
 
     def wait(self, job_id: int, timeout_s: float = math.inf) -> Outcome:
         """Returns when a job or a whole array has ended or is blocked, or when the time is up. A restart is no end."""
+        check_type("job_id", job_id, int)
+        check_type("timeout_s", timeout_s, int, float)
         deadline = time.monotonic() + timeout_s
         while True:
             poll_s = math.ceil(min(max(deadline - time.monotonic(), 0), POLL_S))
@@ -84,16 +101,33 @@ class Client:
                 return outcome
 
     def watch(self, job_ids: Sequence[int]) -> Iterator[Job]:
-        """Yields the present state of some jobs and then every change, without end. Quick changes may be merged, and a state repeated."""
+        """Yields the present state of some jobs and then every change, without end. Quick changes may be merged, and a state repeated.
+
+        A record with an array's id is the whole array. It follows the changes of the other elements, which have ids of their own.
+        """
+        check_items("job_ids", job_ids, int)
         if not job_ids:
             raise ValueError("name the jobs to watch")
+        for job_id in job_ids:
+            self.wait(job_id, timeout_s=0)  # It raises NotFound.
+        for jobs in self._watch_records(job_ids):
+            arrays: dict[int, Job] = {}
+            for job in jobs:
+                array_id = Message(job.record).child("status").read("arrayJobId", int)
+                if array_id in job_ids:
+                    arrays[array_id] = job
+                if job.id != array_id:
+                    yield job
+            yield from map(self._as_whole_array, arrays.values())
+
+    def _watch_records(self, job_ids: Sequence[int]) -> Iterator[list[Job]]:
         job_filter: JSON = {"jobIds": list(job_ids)}
         revision: JSON = None
         failover = Failover(self._transport)
         while True:
             if revision is None:  # A list also has the jobs that were archived.
                 jobs, revision = self._list_jobs(job_filter)
-                yield from jobs
+                yield jobs
             try:
                 with closing(self._transport.stream("JobService/WatchJobs", {"filter": job_filter, "after": revision})) as messages:
                     for message in messages:
@@ -101,7 +135,7 @@ class Client:
                         if message.read("relist", bool):
                             revision = None
                             break
-                        yield from map(read_job, message.children("jobs"))
+                        yield [read_job(job) for job in message.children("jobs")]
                         revision = message.fields.get("revision", revision)
             except MusterError as error:
                 failover.recover(error)
@@ -113,8 +147,17 @@ class Client:
             pages.append(self._transport.call("JobService/ListJobs", {"filter": job_filter, "page": {"token": token}}))
         return [read_job(job) for page in pages for job in page.children("jobs")], pages[0].child("info").child("revision").fields
 
-    def logs(self, job_id: int, *, follow: bool = False, stderr: bool = False, array_index: int | None = None) -> Iterator[str]:
-        """Yields the script's output in pieces. With `follow` it waits for more until the job has ended, through restarts."""
+    def logs(
+        self, job_id: int, *, follow: bool = False, stderr: bool = False, array_index: int | None = None, timeout_s: float = math.inf
+    ) -> Iterator[str]:
+        """Yields the script's output in pieces. With `follow` it waits for more until the job has ended, through restarts.
+
+        It raises JobBlocked if the job cannot start, and TimeoutError after `timeout_s`.
+        """
+        check_type("job_id", job_id, int)
+        check_type("array_index", array_index, int, NONE)
+        check_type("timeout_s", timeout_s, int, float)
+        deadline = time.monotonic() + timeout_s
         decoder = codecs.getincrementaldecoder("utf-8")(errors="replace")
         job = self._transport.call("JobService/GetJob", {"jobId": job_id}).child("job")
         if array_index is None and job.child("status").read("arrayJobId", int) == job_id:
@@ -123,7 +166,10 @@ class Client:
         offset = attempt = 0
         while True:
             request: dict[str, JSON] = {"jobId": job_id, "arrayIndex": array_index, "stderr": stderr, "offset": offset, "raw": True}
-            piece = self._transport.call("LogService/ReadLog", {**request, "waitS": POLL_S if follow else 0})
+            if follow and offset == 0 and (outcome := self._look_at(job_id, array_index)).blocked:
+                outcome.check()
+            wait_s = math.ceil(min(max(deadline - time.monotonic(), 0), POLL_S)) if follow else 0
+            piece = self._transport.call("LogService/ReadLog", {**request, "waitS": wait_s})
             before, attempt = attempt, piece.read("attempt", int) or attempt
             if truncates and attempt != before and piece.read("offset", int) > 0 and before > 0:
                 offset = 0  # The new attempt has overwritten the file.
@@ -134,12 +180,18 @@ class Client:
                 yield text
             if is_last:
                 return
+            if time.monotonic() >= deadline:
+                raise TimeoutError(f"the output of job {job_id} has not ended within {timeout_s} s")
+
+    def _look_at(self, job_id: int, array_index: int | None) -> Outcome:
+        return read_outcome(self._transport.call("WaitService/WaitJob", {"jobId": job_id, "arrayIndex": array_index, "timeoutS": 0, "untilBlocked": True}))
 
     def cancel(self, job_id: int) -> None:
         """Cancels a job or a whole array. One that has ended is left as it is."""
+        check_type("job_id", job_id, int)
         for refusal in self._transport.call("JobService/CancelJobs", {"filter": {"jobIds": [job_id]}}).children("refusals"):
             if refusal.read("reason", str) != "JOB_ENDED":
-                raise MusterError(refusal.read("reason", str), refusal.read("sentence", str))
+                raise error_for(refusal.read("reason", str), refusal.read("sentence", str))
 
     def restart(
         self,
@@ -158,6 +210,15 @@ class Client:
         `env` changes variables, and None removes one. `from_step` rolls back to that checkpoint. The script's #SBATCH lines are not read:
         `options` sets further fields of the API's RestartRequest, such as `recovery`, by their JSON names.
         """
+        check_type("key", key, str)
+        check_type("job_id", job_id, int)
+        check_type("script", script, str, NONE)
+        check_items("args", () if args is None else args, str)
+        check_values("env", env, str, NONE)
+        check_type("from_step", from_step, int, NONE)
+        check_type("reason", reason, str)
+        check_type("options", options, Mapping, NONE)
+        check_json("options", options)
         if not key:
             raise ValueError("a restart needs a key, such as 'new-loader', so that a retry cannot restart the job twice")
         changes: list[JSON] = [name if value is None else f"{name}={value}" for name, value in (env or {}).items()]
@@ -167,11 +228,15 @@ class Client:
         if args is not None:
             restart["arguments"] = {"args": list(args)}
         for refusal in self._transport.call("JobService/UpdateJob", {"jobIds": [job_id], "restart": restart}).children("refusals"):
-            raise MusterError(refusal.read("reason", str), refusal.read("sentence", str))
+            raise error_for(refusal.read("reason", str), refusal.read("sentence", str))
 
     def outputs(self, job_id: int, *, array_index: int | None = None) -> Mapping[str, JSON]:
-        """Returns what a completed job has published with `muster output set`."""
+        """Returns what a completed job has published with `muster output set`. For any other job it raises as Outcome.check does."""
+        check_type("job_id", job_id, int)
+        check_type("array_index", array_index, int, NONE)
         encoded = self._transport.call("JobService/GetOutputs", {"jobId": job_id, "arrayIndex": array_index}).read("json", str)
+        if not encoded:
+            self._look_at(job_id, array_index).check()
         outputs: Mapping[str, JSON] = json.loads(base64.b64decode(encoded) or b"{}")
         return outputs
 
@@ -185,4 +250,5 @@ class Client:
         return read_checkpoint(entry) if entry.fields else None
 
     def _list_checkpoints(self, job_id: int) -> Message:
+        check_type("job_id", job_id, int)
         return self._transport.call("CheckpointService/ListCheckpoints", {"jobId": job_id})

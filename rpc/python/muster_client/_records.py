@@ -6,22 +6,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias, TypeVar
 
+from ._errors import JobBlocked, JobFailed
+
 JSON: TypeAlias = "Mapping[str, JSON] | Sequence[JSON] | str | int | float | bool | None"
 
 _T = TypeVar("_T", str, int, bool)
 _ACTIVE_STATES = ("PENDING", "CONFIGURING", "RUNNING")
-
-
-class MusterError(Exception):
-    """A failed call. `code` is Connect's, such as "not_found", or the reason of a refused job, such as "PARTITION_UNKNOWN"."""
-
-    def __init__(self, code: str, message: str) -> None:
-        super().__init__(code, message)
-        self.code = code
-        self.message = message
-
-    def __str__(self) -> str:
-        return f"{self.code}: {self.message}"
 
 
 @dataclass(frozen=True)
@@ -48,7 +38,7 @@ class Message:
 
 @dataclass(frozen=True)
 class Job:
-    """A job, or some elements of an array. `state` is Slurm's name, and `record` the API's whole Job message."""
+    """A job, an element of an array (with `array_index`), or a whole array. `state` is Slurm's name, and `record` the API's whole Job message."""
 
     id: int
     name: str
@@ -58,6 +48,7 @@ class Job:
     restarts: int
     is_array: bool
     record: Mapping[str, JSON] = field(repr=False)
+    array_index: int | None = None
 
     @property
     def ended(self) -> bool:
@@ -78,6 +69,21 @@ class Outcome:
     def succeeded(self) -> bool:
         return self.state == "COMPLETED"
 
+    def check(self) -> None:
+        """Raises unless the job has completed: JobBlocked, JobFailed, or TimeoutError if it still may."""
+        if self.blocked:
+            raise JobBlocked("failed_precondition", f"job {self.job.id} cannot start, because a job that it depends on has failed")
+        if not self.ended:
+            raise TimeoutError(f"job {self.job.id} is still {self.state}")
+        if not self.succeeded:
+            raise JobFailed("failed_precondition", f"job {self.job.id} is {self.state}, with exit code {self.exit_code}: {self.job.message}")
+
+
+class JobId(int):
+    """A job's id. `repeated` says that an earlier submission had the key, so that nothing was submitted."""
+
+    repeated = False
+
 
 @dataclass(frozen=True)
 class Checkpoint:
@@ -91,6 +97,7 @@ class Checkpoint:
 
 def read_job(message: Message) -> Job:
     status = message.child("status")
+    indexes = status.read("arrayIndexes", str)
     return Job(
         id=message.read("id", int),
         name=message.child("spec").read("name", str),
@@ -100,6 +107,7 @@ def read_job(message: Message) -> Job:
         restarts=status.read("restarts", int),
         is_array=status.read("arrayJobId", int) != 0,
         record=message.fields,
+        array_index=int(indexes) if status.read("arrayJobId", int) and indexes.isdecimal() else None,
     )
 
 

@@ -10,7 +10,8 @@ import time
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
-from ._records import JSON, Message, MusterError
+from ._errors import MusterError, error_for
+from ._records import JSON, Message
 
 logger = logging.getLogger("muster_client")
 
@@ -21,6 +22,8 @@ RETRY_CODES = ("unavailable", "deadline_exceeded", "resource_exhausted")
 # A message of a stream has flags and a length in front.
 ENVELOPE = struct.Struct(">BI")
 END_OF_STREAM = 2
+# A controller closes the connection on a much larger request, which would look like an outage.
+MAX_REQUEST_BYTES = 16 << 20
 
 
 class Transport:
@@ -59,6 +62,8 @@ class Transport:
 
     @contextmanager
     def _post(self, method: str, content_type: str, body: bytes) -> Iterator[http.client.HTTPResponse]:
+        if len(body) > MAX_REQUEST_BYTES:
+            raise error_for("TOO_LARGE", f"the request has {len(body)} bytes; pass large data in files")
         address = self._controllers[self._current]
         headers = {"Authorization": "Bearer " + self._token, "Content-Type": content_type, "Connect-Protocol-Version": "1"}
         if traceparent := os.environ.get("TRACEPARENT"):
@@ -71,9 +76,9 @@ class Transport:
                 raise read_refusal(address, response)
             yield response
         except ssl.SSLCertVerificationError as error:
-            raise MusterError("unauthenticated", f"{address}: {error.verify_message}; check the address and the CA") from error
+            raise error_for("unauthenticated", f"{address}: {error.verify_message}; check the address and the CA") from error
         except (OSError, http.client.HTTPException) as error:
-            raise MusterError("unavailable", f"{address}: {error!r}") from error
+            raise error_for("unavailable", f"{address}: {error!r}") from error
         finally:
             connection.close()
 
@@ -106,11 +111,11 @@ def read_exactly(response: http.client.HTTPResponse, size: int) -> bytes:
 
 
 def read_error(error: Message, otherwise: str) -> MusterError:
-    return MusterError(error.read("code", str) or "unavailable", error.read("message", str) or otherwise)
+    return error_for(error.read("code", str) or "unavailable", error.read("message", str) or otherwise)
 
 
 def read_refusal(address: str, response: http.client.HTTPResponse) -> MusterError:
     status = f"{address} answered {response.status} {response.reason}"
     if response.headers.get_content_type() == "application/json":
         return read_error(Message(json.loads(response.read())), status)
-    return MusterError("unavailable" if response.status >= http.HTTPStatus.INTERNAL_SERVER_ERROR else "unimplemented", status)
+    return error_for("unavailable" if response.status >= http.HTTPStatus.INTERNAL_SERVER_ERROR else "unimplemented", status)

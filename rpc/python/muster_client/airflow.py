@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import itertools
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
@@ -11,7 +10,8 @@ from airflow.exceptions import AirflowException
 from airflow.sdk import BaseOperator
 
 from ._client import Client
-from ._records import JSON, MusterError
+from ._errors import MusterError
+from ._records import JSON
 
 if TYPE_CHECKING:
     from airflow.sdk import Context
@@ -71,18 +71,23 @@ class MusterJobOperator(BaseOperator):
 
     def _attach_or_submit(self, client: Client, prefix: str) -> int:
         """Numbers the jobs of a task instance in their keys, so that the cluster alone knows which one is current."""
-        for number in itertools.count(1):
-            key = f"{prefix}/{number}"
-            job = client.find(key)
-            if job is None:
-                break
-            outcome = client.wait(job.id, timeout_s=0)
-            if outcome.succeeded or not outcome.ended:
+        number = 0
+        while True:
+            number += 1
+            job = client.find(key := f"{prefix}/{number}")
+            if job is not None and not job.ended:
                 self.log.info("Reattached to job %d", job.id)
                 return job.id
-        job_id = client.submit(key, self.script, name=self.task_id, args=self.args, env=self.env, work_dir=self.work_dir, spec=self.spec)
-        self.log.info("Submitted job %d", job_id)
-        return job_id
+            if job is not None and job.state != "COMPLETED":
+                continue
+            try:
+                job_id = client.submit(key, self.script, name=self.task_id, args=self.args, env=self.env, work_dir=self.work_dir, spec=self.spec)
+            except MusterError as error:
+                if error.code != "IDEMPOTENCY_KEY_REUSED":  # The completed job had another script or other arguments.
+                    raise
+                continue
+            self.log.info("Reattached to job %d" if job_id.repeated else "Submitted job %d", job_id)
+            return job_id
 
     def _copy_log(self, client: Client, job_id: int) -> None:
         try:

@@ -5,7 +5,7 @@ import subprocess
 import unittest
 from pathlib import Path
 
-from muster_client import Client, MusterError
+from muster_client import Client, JobBlocked, JobFailed, JobId, MusterError, NotFound, TooLarge
 
 DIRECTORY = os.environ["TEST_DIRECTORY"]
 CREDENTIALS = Path(DIRECTORY, "credentials.json")
@@ -17,13 +17,14 @@ class ClientTest(unittest.TestCase):
     def setUp(self) -> None:
         self.client = Client.from_credentials(CREDENTIALS, give_up_after_s=PATIENCE_S)
 
-    def submit(self, stage: str, body: str, after_ok: tuple[int, ...] = ()) -> int:
+    def submit(self, stage: str, body: str, after_ok: tuple[int, ...] = ()) -> JobId:
         return self.client.submit(f"{self.id()}/{stage}", "#!/bin/sh\n" + body, env=ENV, work_dir=DIRECTORY, after_ok=after_ok)
 
     def test_a_key_submits_once_and_finds_the_job(self) -> None:
         body = "#SBATCH -J named\necho grüß\nmuster output set model=best.pt"
         job_id = self.submit("a", body)
-        self.assertEqual(self.submit("a", body), job_id)
+        again = self.submit("a", body)
+        self.assertEqual((again, again.repeated, job_id.repeated), (job_id, True, False))
         self.assertEqual("".join(self.client.logs(job_id, follow=True)), "grüß\n")
         outcome = self.client.wait(job_id, PATIENCE_S)
         self.assertEqual((outcome.succeeded, outcome.exit_code, outcome.job.name), (True, 0, "named"))
@@ -37,10 +38,16 @@ class ClientTest(unittest.TestCase):
         first = self.submit("a", "until [ -e fail ]; do sleep 0.1; done; exit 3")
         second = self.submit("b", "true", after_ok=(first,))
         self.assertFalse(self.client.wait(second, timeout_s=0).blocked)
+        with self.assertRaises(TimeoutError):
+            next(self.client.logs(second, follow=True, timeout_s=0.1))
         Path(DIRECTORY, "fail").touch()
         outcome = self.client.wait(second, PATIENCE_S)
         self.assertEqual((outcome.blocked, outcome.ended), (True, False))
         self.assertEqual(self.client.wait(first).exit_code, 3)
+        with self.assertRaises(JobBlocked):
+            next(self.client.logs(second, follow=True, timeout_s=PATIENCE_S))
+        with self.assertRaisesRegex(JobFailed, "exit code 3"):
+            self.client.outputs(first)
         self.client.cancel(second)
         self.client.cancel(second)
         self.assertEqual(self.client.wait(second, PATIENCE_S).state, "CANCELLED")
@@ -75,6 +82,35 @@ class ClientTest(unittest.TestCase):
         self.assertEqual((outcome.state, found and found.state), ("FAILED", "FAILED"))
         with self.assertRaisesRegex(ValueError, "array_index"):
             next(self.client.logs(job_id))
+
+    def test_a_watched_array_ends_with_its_last_element(self) -> None:
+        job_id = self.submit("a", '#SBATCH -a 0-2\n[ "$SLURM_JOB_ID" = "$SLURM_ARRAY_JOB_ID" ] || { sleep 2; exit 1; }')
+        failed = set()
+        for job in self.client.watch([job_id]):
+            if job.id == job_id and job.ended:
+                break
+            if job.state == "FAILED":
+                failed.add(job.array_index)
+        self.assertEqual((job.state, job.array_index), ("FAILED", None))
+        self.assertTrue(failed and failed < {0, 1, 2}, failed)
+
+    def test_arguments_of_a_wrong_type_are_refused_by_name(self) -> None:
+        mistakes: dict[str, dict[str, object]] = {
+            r"env\['RATE'\] must be str, not float": {"env": {"RATE": 0.1}},
+            "args must be a list of str, not str": {"args": "--fast"},
+            r"after_ok\[0\] must be int, not str": {"after_ok": ["7"]},
+            r"spec\['resources'\]\['nodeList'\] must be": {"spec": {"resources": {"nodeList": {"n1"}}}},
+        }
+        for message, arguments in mistakes.items():
+            with self.assertRaisesRegex(TypeError, message):
+                self.client.submit("wrong", "#!/bin/sh", **arguments)  # type: ignore[arg-type]
+        self.client.wait(self.client.submit("path", "#!/bin/sh", work_dir=Path(DIRECTORY)), PATIENCE_S).check()
+
+    def test_each_cause_has_one_exception(self) -> None:
+        for call in self.client.wait, self.client.cancel, self.client.outputs, lambda job_id: next(self.client.watch([job_id])):
+            self.assertRaises(NotFound, call, 999_999)
+        for megabytes in 5, 40:
+            self.assertRaises(TooLarge, self.submit, "large", "#" * (megabytes << 20))
 
     def test_checkpoints_are_listed(self) -> None:
         job_id = self.submit("a", "#SBATCH --checkpoint-dir=saves\nmkdir -p saves/7; echo w > saves/7/w; muster checkpoint commit --step 7 saves/7")

@@ -39,6 +39,8 @@ type Job struct {
 	User, Group uint32
 	// Queue is the partition or virtual cluster that the trace names; empty if it names none.
 	Queue string
+	// Wait is how long it waited on the real cluster; nil if the trace does not say.
+	Wait *time.Duration
 	// Spec is what it asks for; nil means Size units and nothing else. Jobs may share it: it is never changed.
 	Spec *apiv1.JobSpec
 }

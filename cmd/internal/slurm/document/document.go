@@ -8,8 +8,10 @@ package document
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,11 +23,14 @@ import (
 // Parser names the dialect.
 const Parser = "v0.0.42"
 
-// CheckParser returns an error if --json names a data parser other than Parser.
-func CheckParser(options *option.Set) error {
+// ChooseParser makes the session print the version that --json names. The error for any other word, such as "list", names them all.
+func ChooseParser(s *session.Session, options *option.Set) error {
 	requested, _ := options.Get("json")
-	if requested.Given && strings.TrimPrefix(requested.Text, "data_parser/") != Parser {
-		return fmt.Errorf("--json=%s: only %s is supported", requested.Text, Parser)
+	if !requested.Given {
+		return nil
+	}
+	if s.Parser = strings.TrimPrefix(requested.Text, "data_parser/"); !slices.Contains(Versions, s.Parser) {
+		return fmt.Errorf("--json=%s: the data_parser versions are %s", requested.Text, strings.Join(Versions, ", "))
 	}
 	return nil
 }
@@ -111,10 +116,14 @@ func List(words ...string) []string {
 
 // Print writes a document: the body's members, then meta, errors and warnings. It returns the exit code.
 func Print(s *session.Session, cluster string, body Object) int {
+	parser, api := cmp.Or(s.Parser, Parser), "slurm"
+	if s.Program == "sacct" || s.Program == "sacctmgr" {
+		api = "slurmdb"
+	}
 	release := strings.SplitN(version.Slurm+"..", ".", 4)
 	document := append(body, Object{
 		{"meta", Object{
-			{"plugin", Object{{"type", ""}, {"name", ""}, {"data_parser", "data_parser/" + Parser}, {"accounting_storage", ""}}},
+			{"plugin", Object{{"type", ""}, {"name", ""}, {"data_parser", "data_parser/" + parser}, {"accounting_storage", ""}}},
 			{"client", Object{{"source", s.Host}, {"user", s.UserName(s.UID)}, {"group", s.GroupName(s.GID)}}},
 			{"command", append([]string{s.Program}, s.Args...)},
 			{"slurm", Object{
@@ -127,6 +136,9 @@ func Print(s *session.Session, cluster string, body Object) int {
 		{"warnings", List()},
 	}...)
 	text, err := marshal(document)
+	if err == nil {
+		text, err = Convert(text, parser, api)
+	}
 	if err == nil {
 		var out bytes.Buffer
 		if strings.EqualFold(s.Get("SLURM_JSON"), "compact") {

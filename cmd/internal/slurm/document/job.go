@@ -49,9 +49,9 @@ func Exit(code, signal uint32, pending bool) Object {
 
 // States writes a job's state: the base state, and COMPLETING beside it.
 func States(status *apiv1.JobStatus) []string {
-	if status.GetCompleting() {
-		plain := &apiv1.JobStatus{State: status.GetState()}
-		return List(value.StateOf(plain).Word, value.Completing.Word)
+	base := value.StateOf(&apiv1.JobStatus{State: value.BaseState(status)})
+	if shown := value.StateOf(status); shown != base && shown != value.Suspended {
+		return List(base.Word, shown.Word)
 	}
 	return List(value.StateOf(status).Word)
 }
@@ -83,7 +83,7 @@ func identity(r *record.Row) Object {
 		{"array_max_tasks", Number(spec.GetArrayThrottle())},
 		{"array_task_string", tasks},
 		{"association_id", 0},
-		{"batch_features", ""},
+		{"batch_features", spec.GetResources().GetBatchConstraint()},
 		{"batch_flag", spec.GetKind() == apiv1.JobKind_JOB_KIND_BATCH},
 		{"batch_host", host},
 		{"flags", List()},

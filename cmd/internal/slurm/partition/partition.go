@@ -19,6 +19,20 @@ var Keys = []string{
 // ErrUnknownKey is returned for a key that is not among Keys.
 var ErrUnknownKey = errors.New("the key is not supported yet; these are: " + strings.Join(Keys, ", "))
 
+// SpellOut returns the only key that begins with a word, in lower case; otherwise the word.
+func SpellOut(word string) string {
+	var found []string
+	for _, key := range Keys {
+		if key = strings.ToLower(key); strings.HasPrefix(key, strings.ToLower(word)) {
+			found = append(found, key)
+		}
+	}
+	if len(found) != 1 {
+		return word
+	}
+	return found[0]
+}
+
 // Set changes one field. The key may be in any case.
 func Set(p *apiv1.Partition, key, text string) error {
 	switch strings.ToLower(key) {

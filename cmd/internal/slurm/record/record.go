@@ -76,6 +76,8 @@ type View struct {
 	IndexListLength int
 	// Partitions summarizes the nodes of each partition; nil if no listed job needs that.
 	Partitions map[string]*PartitionNodes
+	// PriorityTiers has each partition's, by name; nil unless rows are sorted by priority across partitions.
+	PriorityTiers map[string]uint32
 	// Maintenance has the MAINT reservations; nil if no listed job waits for nodes.
 	Maintenance []*apiv1.Reservation
 	// DefaultMemoryPerCPU is each partition's default in MiB; nil if it was not read.

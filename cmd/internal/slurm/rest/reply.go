@@ -12,8 +12,10 @@ import (
 
 // reply is the document that answers a request, without its meta and errors.
 type reply struct {
-	body     document.Object
-	warnings []warning
+	// hasOneVersion is set if the body is the same in all versions of the API.
+	hasOneVersion bool
+	body          document.Object
+	warnings      []warning
 }
 
 type warning struct {
@@ -35,9 +37,9 @@ func (c *call) writeReply(w http.ResponseWriter, failed *failure) int {
 		document.Pair{Key: "errors", Value: failed.errors},
 		document.Pair{Key: "warnings", Value: append([]warning{}, c.reply.warnings...)})
 	text, err := json.Marshal(whole)
-	if err == nil {
+	if err == nil && !c.reply.hasOneVersion {
 		api, _, _ := strings.Cut(strings.TrimPrefix(c.request.URL.Path, "/"), "/")
-		text, err = convert(text, c.version, api)
+		text, err = document.Convert(text, c.version, api)
 	}
 	if err != nil {
 		http.Error(w, "cannot encode the response: "+err.Error(), http.StatusInternalServerError)

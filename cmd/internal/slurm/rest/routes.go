@@ -53,7 +53,7 @@ func routesOf(version string) []route {
 func (s *Server) newHandler() http.Handler {
 	mux := http.NewServeMux()
 	var routes []route
-	for _, version := range versions {
+	for _, version := range document.Versions {
 		for _, route := range routesOf(version) {
 			routes = append(routes, route)
 			mux.HandleFunc(route.method+" "+route.path, func(w http.ResponseWriter, r *http.Request) { s.serveOperation(w, r, version, route.run) })
@@ -80,7 +80,7 @@ func (s *Server) newHandler() http.Handler {
 
 func refuseUnknownPath(w http.ResponseWriter, r *http.Request) {
 	failed := invalidQuery("path", fmt.Sprintf("%.100q is not served; the versions are %s, and GET %s lists their paths",
-		r.URL.Path, strings.Join(versions, ", "), specificationPath))
+		r.URL.Path, strings.Join(document.Versions, ", "), specificationPath))
 	failed.status = http.StatusNotFound
 	(&call{request: r, version: document.Parser}).writeReply(w, failed)
 }

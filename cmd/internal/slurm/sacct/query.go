@@ -49,7 +49,7 @@ func parse(s *session.Session, o *option.Set) (*query, error) {
 		}
 		q.units = strings.ToUpper(v.Text)[0]
 	}
-	if err := document.CheckParser(o); err != nil {
+	if err := document.ChooseParser(s, o); err != nil {
 		return nil, err
 	}
 	q.components = componentsOfID
@@ -277,17 +277,23 @@ func (q *query) inState(r *record.Row) bool {
 	if r.Pending() {
 		start = time.Time{} // That of an earlier attempt.
 	}
-	isEligibleLater := q.options.Has("endtime") && eligible.Truncate(time.Second).After(q.to) && status.GetRestarts() == 0
+	isEligibleLater := status.GetRestarts() == 0 && (eligible.Truncate(time.Second).After(q.to) || r.Pending() && eligible.IsZero())
+	// A job that ends with the window's first second belongs to the window before.
+	hasEndedBefore := q.options.Has("starttime") && !end.IsZero() && !end.Truncate(time.Second).After(q.from)
 	if !q.filtersStates() {
-		return !isEligibleLater
+		return !hasEndedBefore && (q.named || !isEligibleLater)
+	}
+	last := q.to
+	if q.options.Has("starttime") && !q.options.Has("endtime") && !q.named { // The question is what waited or ran at that moment.
+		last = q.from
 	}
 	overlaps := func(from, until time.Time) bool {
-		return !from.Truncate(time.Second).After(q.to) && (until.IsZero() || until.After(q.from))
+		return !from.Truncate(time.Second).After(last) && (until.IsZero() || until.Truncate(time.Second).After(q.from))
 	}
 	for state := range q.states.States {
 		switch state {
 		case apiv1.JobState_JOB_STATE_PENDING:
-			if !isEligibleLater && overlaps(record.At(status.GetSubmitTime()), cmp.Or(start, end)) {
+			if (q.named || !isEligibleLater) && overlaps(record.At(status.GetSubmitTime()), cmp.Or(start, end)) {
 				return true
 			}
 		case apiv1.JobState_JOB_STATE_RUNNING:
@@ -295,7 +301,7 @@ func (q *query) inState(r *record.Row) bool {
 				return true
 			}
 		default:
-			if status.GetState() == state && !end.After(q.to) {
+			if status.GetState() == state && !hasEndedBefore && !end.Truncate(time.Second).After(q.to) {
 				return true
 			}
 		}

@@ -46,6 +46,7 @@ const purpose = `Manages accounts, users and QOS.
 
   add account|user|qos NAMES [KEY=VALUE...]
   modify account|user|qos [where] NAMES [KEY=VALUE...] set KEY=VALUE...
+  modify job jobid=ID set Comment=TEXT|Extra=TEXT|DerivedExitCode=N
   delete account|user|qos [where] NAMES [KEY=VALUE...]
   add|delete coordinator account=ACCOUNTS names=USERS
   show account|user|qos|association [where] [NAMES] [KEY=VALUE...] [format=FIELDS]
@@ -100,7 +101,7 @@ func Run(ctx context.Context, s *session.Session) int {
 	if s.Texts(table, o, operands, purpose) {
 		return 0
 	}
-	if err := document.CheckParser(o); err != nil {
+	if err := document.ChooseParser(s, o); err != nil {
 		return s.Wrong(err)
 	}
 	if o.Has("verbose") {
@@ -139,7 +140,8 @@ func runCommand(ctx context.Context, s *session.Session, o *option.Set, words []
 	case "ping":
 		return (&call{s: s}).ping(ctx)
 	}
-	if verb != "dump" && verb != "load" && !checkEntity(s, verb, words[1:]) {
+	isAboutJobs := verb == "modify" && isJobEntity(words[1:])
+	if verb != "dump" && verb != "load" && !isAboutJobs && !checkEntity(s, verb, words[1:]) {
 		return 1
 	}
 	if verb != "show" && verb != "dump" && o.Has("readonly") {
@@ -149,6 +151,10 @@ func runCommand(ctx context.Context, s *session.Session, o *option.Set, words []
 	var shown string
 	err := session.RetryConflicts(ctx, func() (err error) {
 		c := &call{s: s, options: o, request: &apiv1.ChangeAccountsRequest{}}
+		if isAboutJobs {
+			code, err = c.modifyJobs(ctx, parse(words[2:]))
+			return err
+		}
 		code, err = c.run(ctx, verb, words[1:], &shown)
 		return err
 	})

@@ -32,6 +32,8 @@ type allocation struct {
 	since   time.Time // when it was submitted
 	jobs    chan *apiv1.Job
 	over    bool // the job has ended, or is ending
+	// lastSignal is the ordinal of the last notification that was printed.
+	lastSignal uint32
 }
 
 // allocate submits the job, waits for its nodes, runs the command and gives the nodes back.
@@ -164,6 +166,9 @@ func (a *allocation) use(ctx context.Context, job *apiv1.Job) int {
 				a.over = true
 				a.revoked(c, status)
 			}
+			if !gone {
+				a.printNotifications(ctx, attempt)
+			}
 		case heard := <-a.heard:
 			if number, ok := heard.(syscall.Signal); ok {
 				c.signal(number)
@@ -171,6 +176,21 @@ func (a *allocation) use(ctx context.Context, job *apiv1.Job) int {
 		case end := <-c.ended:
 			a.relinquish(ctx, end.code, end.signal)
 			return end.exit()
+		}
+	}
+}
+
+// printNotifications prints what scontrol notify has sent since the last call. One that cannot be read now comes with the next.
+func (a *allocation) printNotifications(ctx context.Context, attempt uint32) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // The command may end meanwhile.
+	defer cancel()
+	answer, _ := a.cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: a.id})
+	for _, at := range answer.GetAttempts() {
+		for _, signal := range at.Signals {
+			if at.Number == attempt && signal.Notification != "" && signal.Ordinal > a.lastSignal {
+				a.lastSignal = signal.Ordinal
+				a.s.Line("%s", signal.Notification)
+			}
 		}
 	}
 }

@@ -323,6 +323,9 @@ func (r *request) choose(ctx context.Context, s *session.Session, cluster sessio
 		}
 	}
 	jobs, err := r.passing(ctx, cluster, r.filter)
+	if r.options.Has("interactive") { // Nothing is left to ask about a job that is ending for good.
+		jobs = slices.DeleteFunc(jobs, func(job *apiv1.Job) bool { return value.Ended(value.BaseState(job.GetStatus())) })
+	}
 	if err == nil && len(jobs) == 0 {
 		r.reportNoMatch(s)
 	}

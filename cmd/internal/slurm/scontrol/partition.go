@@ -84,7 +84,7 @@ func (c *call) updatePartition(ctx context.Context, name string, list []assignme
 		return errors.New("No changes specified")
 	}
 	for _, a := range list { // A mistake costs no round trip.
-		if err := partition.Set(&apiv1.Partition{}, a.key, a.text); err != nil {
+		if err := partition.Set(&apiv1.Partition{}, partition.SpellOut(a.key), a.text); err != nil {
 			return fmt.Errorf("Invalid input: %s=%s: %w", a.key, a.text, err)
 		}
 	}
@@ -134,6 +134,7 @@ func editConfiguration(configuration *apiv1.Configuration, name string, list []a
 	}
 	edited := configuration.Partitions[i]
 	for _, a := range list {
+		a.key = partition.SpellOut(a.key)
 		text, err := resolveListEdit(edited, a)
 		if err == nil {
 			err = partition.Set(edited, a.key, text)

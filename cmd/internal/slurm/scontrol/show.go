@@ -46,6 +46,11 @@ var entities = []struct {
 	{name: "nodes", least: "n", run: showNodes},
 	{name: "partitions", least: "p", run: showPartitions},
 	{name: "reservations", least: "r", run: showReservations},
+	{name: "nodename", least: "noden", run: showNodes},
+	{name: "partitionname", least: "partitionn", run: showPartitions},
+	{name: "reservationname", least: "reservationn", run: showReservations},
+	{name: "licensename", least: "licensen", run: showLicenses},
+	{name: "stepid", least: "stepi", run: showSteps},
 	{name: "slurmd", least: "slurmd", refuse: "use `muster nodes`"},
 	{name: "steps", least: "s", run: showSteps},
 	{name: "topology", least: "t", run: showTopology},
@@ -98,7 +103,7 @@ func (c *call) print(records [][]string) error {
 
 // clusterToShow is cluster for the commands that can print JSON.
 func (c *call) clusterToShow(ctx context.Context) (session.Cluster, error) {
-	if err := document.CheckParser(c.options); err != nil {
+	if err := document.ChooseParser(c.s, c.options); err != nil {
 		return nil, err
 	}
 	return c.cluster(ctx)
@@ -318,7 +323,7 @@ func showSteps(ctx context.Context, c *call, word string) error {
 }
 
 func showNodes(ctx context.Context, c *call, word string) error {
-	err := document.CheckParser(c.options)
+	err := document.ChooseParser(c.s, c.options)
 	if err != nil {
 		return err
 	}

@@ -138,12 +138,12 @@ func topologyPlugin(switches []*apiv1.Switch, nodes []*apiv1.Node) string {
 // pluginNames are the plugins of Slurm that do what the agents do.
 type pluginNames struct{ tracking, gathering, tasks string }
 
-// nodePlugins names cgroups only if every node has them.
+// nodePlugins names cgroups only if every node has them. A task's processes are killed with it on any node, as under proctrack/cgroup.
 func nodePlugins(nodes []*apiv1.Node) pluginNames {
 	for _, n := range nodes {
 		for _, limitation := range n.GetSpec().GetLimitations() {
 			if strings.HasPrefix(limitation, "no cgroup:") {
-				return pluginNames{"proctrack/pgid", "jobacct_gather/linux", "task/affinity"}
+				return pluginNames{"proctrack/cgroup", "jobacct_gather/linux", "task/affinity"}
 			}
 		}
 	}

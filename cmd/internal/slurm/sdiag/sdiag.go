@@ -64,7 +64,7 @@ func Run(ctx context.Context, s *session.Session) int {
 	if s.Texts(table, options, "", "Shows counters of jobs, of the scheduler and of calls.") {
 		return 0
 	}
-	if err := document.CheckParser(options); err != nil {
+	if err := document.ChooseParser(s, options); err != nil {
 		return s.Wrong(err)
 	}
 	environment, err := table.Environment(s.Lookup)

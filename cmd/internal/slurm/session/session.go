@@ -73,6 +73,8 @@ type Session struct {
 	UID, GID uint32
 	// Remote is set if the caller uses a token; UID and GID are then the token's.
 	Remote *Remote
+	// Parser is the version of JSON that the command line has named, if any.
+	Parser string
 	// Now is the clock.
 	Now func() time.Time
 	// Mounts finds the mounts that a job's directories are on; nil finds none.

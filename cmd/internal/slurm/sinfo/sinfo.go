@@ -100,7 +100,7 @@ func Run(ctx context.Context, s *session.Session) int {
 		return s.Wrong(err)
 	}
 	q := &query{options: o.Over(env)}
-	if err := q.parse(); err != nil {
+	if err := q.parse(s); err != nil {
 		return s.Wrong(err)
 	}
 	if q.options.Has("verbose") && !q.options.Has("json") {
@@ -115,7 +115,7 @@ func Run(ctx context.Context, s *session.Session) int {
 	return session.Iterate(ctx, q.every, func() int { return q.list(ctx, s) })
 }
 
-func (q *query) parse() (err error) {
+func (q *query) parse(s *session.Session) (err error) {
 	o := q.options
 	if v, ok := o.Get("nodes"); ok {
 		hosts, err := notation.Expand(v.Text)
@@ -141,7 +141,7 @@ func (q *query) parse() (err error) {
 	if q.every, err = session.ParseIterate(o); err != nil {
 		return err
 	}
-	if err := document.CheckParser(o); err != nil {
+	if err := document.ChooseParser(s, o); err != nil {
 		return err
 	}
 	if v, ok := o.Get("Format"); ok && !namesAllFields(v.Text) {

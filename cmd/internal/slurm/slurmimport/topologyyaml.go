@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
@@ -51,17 +52,23 @@ func (im *importer) convertTopologyYAML(path string) error {
 		return err
 	}
 	im.files = append(im.files, path)
-	file, hasDefault := topologyFile{document, im}, false
-	for _, topology := range file.Items(file.Root) {
+	file := topologyFile{document, im}
+	topologies := file.Items(file.Root)
+	chosen := max(0, slices.IndexFunc(topologies, func(topology *yaml.Node) bool {
+		return slices.ContainsFunc(file.Pairs(topology, yamlproto.Fold), func(p yamlproto.Pair) bool {
+			return strings.EqualFold(p.Key, "cluster_default") && isYAMLTrue(p.Value.Value)
+		})
+	}))
+	for i, topology := range topologies {
 		keys, values := file.readMapping(topology)
 		name := keys.take("topology")
 		switch {
 		case name == nil:
 			file.Errorf(topology, "expected a list whose entries begin with \"topology: NAME\"")
-		case hasDefault || !isYAMLTrue(keys.take("cluster_default").text()):
-			im.noteAll(NotCarried, append(statement{name}, keys...), "a cluster has one topology: the first with cluster_default: true")
+		case i != chosen:
+			im.noteAll(NotCarried, append(statement{name}, keys...), "a cluster has one topology: the first with cluster_default: true, or else the first")
 		default:
-			hasDefault = true
+			keys.take("cluster_default")
 			keys.take("flat") // it is the same as no topology
 			file.convertSwitches(values[keys.take("tree")], "switches", "switch")
 			file.convertSwitches(values[keys.take("block")], "blocks", "block")

@@ -24,7 +24,7 @@ func Varied(t testing.TB) *Cluster {
 	for _, text := range []string{
 		`id:30 spec{partitions:["main","low"] reservation:"a,b" qos:"high" resources{one_thread_per_core:true gpus_total:2 cpus_per_gpu:4 ntasks_per_gpu:3
 			memory_per_gpu_mb:1024 switches:1 switches_wait_s:900 segment:1 constraint:"ib&fast" licenses{name:"idl" count:1}}}
-			status{state:JOB_STATE_PENDING partition:"main" attempt:1 node_list:"n3"}`, // queued again
+			status{state:JOB_STATE_PENDING partition:"main" attempt:1 restarts:1 node_list:"n3"}`, // queued again
 		`id:31 spec{partitions:["main","low"] reservation:"a,b"} status{state:JOB_STATE_RUNNING partition:"main" attempt:1 node_list:"n3"}`,
 		`id:32 owner{uid:1000} spec{} status{state:JOB_STATE_RUNNING partition:"low" attempt:1 node_list:"n4"}`,
 		`id:33 spec{resources{components{nodes_min:1} components{nodes_min:2} licenses{name:"cad" count:2}}} status{state:JOB_STATE_PENDING partition:"main"}`,

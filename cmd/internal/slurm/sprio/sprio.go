@@ -170,7 +170,7 @@ func Run(ctx context.Context, s *session.Session) int {
 		keys, err = format.SortKeys(o.Text("sort"), func(letter byte) bool { return fields[letter].Value != nil || number[letter|0x20] != nil })
 	}
 	if err == nil {
-		err = document.CheckParser(o)
+		err = document.ChooseParser(s, o)
 	}
 	if err != nil {
 		return s.Wrong(err)

@@ -51,8 +51,8 @@ var numeric = map[byte]func(*row) int64{
 		}
 		return r.Used()
 	},
-	'p': func(r *row) int64 { return int64(r.Priority()) },
-	'Q': func(r *row) int64 { return int64(r.Priority()) },
+	'p': rankInQueue,
+	'Q': rankInQueue,
 	'S': func(r *row) int64 {
 		if r.Step != nil {
 			return moment(record.At(r.Step.GetStartTime()))
@@ -62,6 +62,11 @@ var numeric = map[byte]func(*row) int64{
 	'U': func(r *row) int64 { return int64(uid(r)) },
 	'V': func(r *row) int64 { return moment(record.At(r.Job.GetStatus().GetSubmitTime())) },
 	'y': func(r *row) int64 { return int64(r.Job.GetSpec().GetNice()) },
+}
+
+// rankInQueue orders as the scheduler does, by the partition's tier first, if the tiers were read.
+func rankInQueue(r *row) int64 {
+	return int64(r.View.PriorityTiers[r.PartitionName()])<<32 | int64(r.Priority())
 }
 
 // index is that of the row's first element; jobs that are no arrays come last.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -127,7 +128,7 @@ func parse(ctx context.Context, s *session.Session, o *option.Set, operands []st
 	if q.every, err = session.ParseIterate(o); err != nil {
 		return nil, err
 	}
-	if err := document.CheckParser(o); err != nil {
+	if err := document.ChooseParser(s, o); err != nil {
 		return nil, err
 	}
 	return q, nil
@@ -393,6 +394,16 @@ func (q *query) rows(ctx context.Context, s *session.Session, cluster session.Cl
 	if !q.steps {
 		if err := fetch.AddPartitionNodes(ctx, cluster, view, listing.Jobs, request.Read); err != nil {
 			return nil, nil, err
+		}
+	}
+	if q.options.Has("priority") {
+		answer, err := cluster.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Read: request.Read})
+		if err != nil {
+			return nil, nil, err
+		}
+		view.PriorityTiers = map[string]uint32{}
+		for _, p := range answer.GetPartitions() {
+			view.PriorityTiers[p.Name] = min(p.PriorityTier, math.MaxInt32)
 		}
 	}
 	if full || q.uses(planned) {

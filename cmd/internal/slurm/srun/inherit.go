@@ -2,6 +2,7 @@ package srun
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -126,6 +127,12 @@ func (r *run) inherit(line, env *option.Set) error {
 		env.Drop("ntasks-per-node")
 	case line.Has("ntasks-per-node"), line.Has("ntasks-per-gpu"):
 		env.Drop("ntasks")
+	case placed && line.Has("overcommit") && !line.Has("nodes") && !env.Has("ntasks-per-node"): // all the job's tasks, which then fit
+		if !env.Has("ntasks") && nodes > 0 {
+			if err := env.Add(r.table, "ntasks", fmt.Sprint(nodes)); err != nil {
+				return err
+			}
+		}
 	case placed && (env.Has("ntasks-per-node") || tasks == nodes):
 		env.Drop("ntasks") // as many on each node as the job has
 	}

@@ -134,7 +134,7 @@ func Run(ctx context.Context, s *session.Session) int {
 	}
 	layout, err := format.NewList(columns(), fields, o)
 	if err == nil {
-		err = document.CheckParser(o)
+		err = document.ChooseParser(s, o)
 	}
 	if err != nil {
 		return s.Wrong(err)

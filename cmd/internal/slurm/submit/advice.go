@@ -33,6 +33,8 @@ func adviceRows() []row {
 		{name: "thread-spec", meta: "N", env: "*_THREAD_SPEC", help: "threads to leave to the system", advice: noSystemCores, tolerated: []string{"0"}},
 		{name: "cluster-constraint", meta: "FEATURES", help: "features of a cluster in a federation", advice: singleCluster},
 		{name: "spread-job", env: "*_SPREAD_JOB", help: "use as many nodes as possible", advice: closeNodes},
+		{name: "consolidate-segments", help: "put all segments into one larger block", advice: closeNodes},
+		{name: "spread-segments", help: "give each segment a block of its own", advice: closeNodes},
 		{name: "network", meta: "TYPE", env: "*_NETWORK", help: "network options", advice: closeNodes},
 		{name: "acctg-freq", meta: "INTERVALS", env: "*_ACCTG_FREQ", help: "sampling intervals", advice: noProfiles},
 		{name: "profile", meta: "TYPES", env: "*_PROFILE", help: "profiles to gather", advice: noProfiles, tolerated: []string{"none"}},

@@ -75,6 +75,9 @@ func Together(spec *apiv1.JobSpec, first *option.Set, more []*option.Set, c Call
 	if len(more) == 0 {
 		return nil
 	}
+	if spec.Array != "" {
+		return refused("a heterogeneous job cannot be an array; submit it once for each index")
+	}
 	asks := []*apiv1.ResourceRequest{spec.Resources}
 	var taskOptions []*apiv1.TaskOptions
 	for i, o := range more {

@@ -53,6 +53,9 @@ func containerRows() []row {
 	}
 	for i := range rows {
 		rows[i].commands, rows[i].scope = allCommands, sizing
+		if rows[i].name == "container-image" {
+			rows[i].help = "[pyxis] " + rows[i].help // SkyPilot looks for this tag.
+		}
 	}
 	fromFile := row{name: "environment", meta: "FILE|NAME", commands: slurmCommands, scope: sizing, set: setEnvironmentFile, example: "./train.toml",
 		help: "take the image, mounts, working directory and variables from a TOML file; NAME is ~/.edf/NAME.toml"}

@@ -2,7 +2,6 @@ package submit
 
 // Reasons that several options share.
 const (
-	useConstraint     = "ask for features with --constraint"
 	noBurstBuffers    = "Muster has no burst buffers; copy the data in the script, or in a job that this one depends on"
 	noBundles         = "Muster runs images, not OCI bundles; give the bundle's root directory as --container-image=BUNDLE/rootfs, and name it with --container-name"
 	noShifter         = "Muster has no Shifter; use --container-image and --container-mounts, and leave out the shifter command"
@@ -24,7 +23,6 @@ func unsupportedRows() []row {
 		{name: "oom-kill-step", optional: true, commands: slurmCommands, tolerated: []string{"0"},
 			unsupported: "a task that is killed for memory ends by itself; give srun --kill-on-bad-exit to end the others"},
 		{name: "reboot", commands: slurmCommands, unsupported: noPowerManagement},
-		{name: "batch", meta: "VALUE", commands: Sbatch, unsupported: useConstraint, env: "SBATCH_BATCH"},
 		{name: "bcast-exclude", meta: "VALUE", commands: Srun, unsupported: onlyTheProgram, env: "SLURM_BCAST_EXCLUDE"},
 		{name: "compress", optional: true, commands: Srun, unsupported: onlyTheProgram},
 		{name: "interactive", commands: Srun, unsupported: "for a shell on a node of the allocation use --overlap --pty"},

@@ -51,6 +51,17 @@ var unusedStates = map[string]bool{
 	"RV": true, "REVOKED": true,
 }
 
+// BaseState returns the state without what Slurm adds as a flag: a job that is CONFIGURING runs, and one that was cancelled has ended.
+func BaseState(status *apiv1.JobStatus) apiv1.JobState {
+	switch {
+	case status.GetCompleting() && status.GetEndingState() != apiv1.JobState_JOB_STATE_UNSPECIFIED:
+		return status.GetEndingState()
+	case status.GetState() == apiv1.JobState_JOB_STATE_CONFIGURING:
+		return apiv1.JobState_JOB_STATE_RUNNING
+	}
+	return status.GetState()
+}
+
 // StateOf returns how a job's state is written now.
 func StateOf(status *apiv1.JobStatus) State {
 	if status.GetCompleting() {

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -131,6 +132,11 @@ func (o *Options) load() (*simulate.Config, error) {
 	default:
 		w.Estimate(factor)
 	}
+	for _, j := range w.Jobs {
+		if j.Wait != nil && j.LimitS != trace.Unlimited { // Such a job has a Spec of its own.
+			j.Spec.TimeLimitS = j.LimitS
+		}
+	}
 	return &simulate.Config{Cluster: cluster, Workload: w, Planner: o.Planner, Costs: simulate.Measured, Failures: simulate.Failures{MTTF: o.MTTF, Repair: o.Repair, Seed: o.Seed}}, nil
 }
 
@@ -161,11 +167,18 @@ func parseTrace(in *bufio.Reader, dir string, c *simulate.Cluster) (*trace.Workl
 	if err != nil && err != io.EOF {
 		return nil, err
 	}
+	for line := range strings.Lines(string(head)) { // A title or a warning may come first.
+		if readSacctHeader(strings.TrimSpace(line)) != nil {
+			return readSacct(in, c)
+		}
+	}
 	for line := range strings.Lines(string(head)) {
 		line = strings.TrimSpace(line)
 		switch {
 		case line == "" || line[0] == '#':
 			continue
+		case strings.HasPrefix(line, "JobID") || strings.Count(line, "|") > 2 && line[0] != ';' && !strings.Contains(line, " sbatch"):
+			return nil, errors.New("sacct's output needs a header and delimiters; " + sacctAdvice)
 		case line[0] == ';' || len(strings.Fields(line)) >= 18 && !strings.Contains(line, "sbatch"):
 			return trace.SWF(in)
 		case strings.Contains(line, " sbatch"):
@@ -179,7 +192,7 @@ func parseTrace(in *bufio.Reader, dir string, c *simulate.Cluster) (*trace.Workl
 		}
 		break
 	}
-	return nil, fmt.Errorf("unknown trace format: use SWF, CSV with a header line, or lines TIME sbatch …")
+	return nil, fmt.Errorf("unknown trace format: use the output of sacct -P, SWF, CSV with a header line, or lines TIME sbatch …")
 }
 
 // textbooks replays the jobs through the reference policies, on a machine that is one number of units.

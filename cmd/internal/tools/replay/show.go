@@ -3,13 +3,16 @@ package replay
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
+	"text/tabwriter"
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/tools/plot"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/sched/simulate"
 )
 
@@ -95,4 +98,18 @@ func (o *Options) draw(cfg *simulate.Config, result *simulate.Result, r *simulat
 		}
 	}
 	return nil
+}
+
+// WriteRecordedWaits puts the real waits beside the simulated ones, if the trace has them.
+func WriteRecordedWaits(out io.Writer, r *simulate.Report) error {
+	if len(r.Recorded) == 0 {
+		return nil
+	}
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "\nPARTITION\tJOBS\tMEAN WAIT: REAL\tSIMULATED\tMEDIAN: REAL\tSIMULATED\t95TH PERCENTILE: REAL\tSIMULATED")
+	for _, row := range r.Recorded {
+		fmt.Fprintf(table, "%s\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", cmp.Or(notation.Printable(row.Queue), "(all)"), row.Jobs, seconds(row.RealS.Mean), seconds(row.SimulatedS.Mean),
+			seconds(row.RealS.Median), seconds(row.SimulatedS.Median), seconds(row.RealS.P95), seconds(row.SimulatedS.P95))
+	}
+	return table.Flush()
 }

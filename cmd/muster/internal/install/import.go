@@ -11,7 +11,8 @@ import (
 
 // ImportCommand is `muster import`.
 func ImportCommand(a *cli.App) *cobra.Command {
-	return cli.Group("import", "Convert another workload manager's configuration", "", importSlurmCommand(a))
+	return cli.Group("import", "Take over Slurm's configuration, usage and reservations", "",
+		importSlurmCommand(a), importUsageCommand(a), importReservationsCommand(a))
 }
 
 func importSlurmCommand(a *cli.App) *cobra.Command {

@@ -1,6 +1,7 @@
 package tools
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -12,7 +13,7 @@ import (
 const simulateHelp = `Replay a job trace through this build's scheduler and state machine in virtual time, and report wait times and utilization.
 No cluster is contacted, and the same input gives the same result.
 
-The trace is in the Standard Workload Format (SWF), a CSV table with the columns submit, run and gpus, or lines of the form
+The trace is the output of "sacct --parsable2", a file in the Standard Workload Format (SWF), a CSV table with the columns submit, run and gpus, or lines of the form
 "TIME sbatch OPTIONS… # run=SECONDS". It may be gzip-compressed. The cluster file is a configuration with a list of nodes,
 or with node pools and their boot time; the report then has their node-hours.
 See docs/operator/simulator.md for the formats and the fields of --json.`
@@ -45,7 +46,7 @@ func SimulateCommand(a *cli.App) *cobra.Command {
 				f.Add(fact[0], "%s", fact[1])
 			}
 			f.Write(a.Out)
-			return replay.WriteIdleTimes(a.Out, report)
+			return errors.Join(replay.WriteRecordedWaits(a.Out, report), replay.WriteIdleTimes(a.Out, report))
 		},
 	}
 	flags := c.Flags()

@@ -879,7 +879,9 @@ type ChangeAccountsRequest struct {
 	// Accounts ("physics", including sub-accounts) or associations ("physics/ann") whose usage is reset.
 	ResetUsage []string `protobuf:"bytes,6,rep,name=reset_usage,json=resetUsage,proto3" json:"reset_usage,omitempty"`
 	// The call fails unless ListAccountsResponse.changed is still this revision; unset means any revision.
-	Expected      *Revision `protobuf:"bytes,7,opt,name=expected,proto3" json:"expected,omitempty"`
+	Expected *Revision `protobuf:"bytes,7,opt,name=expected,proto3" json:"expected,omitempty"`
+	// Associations whose Usage.billed is replaced, as of now. Only account, user and billed are read (feature level 10).
+	SetUsage      []*Usage `protobuf:"bytes,8,rep,name=set_usage,json=setUsage,proto3" json:"set_usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -960,6 +962,13 @@ func (x *ChangeAccountsRequest) GetResetUsage() []string {
 func (x *ChangeAccountsRequest) GetExpected() *Revision {
 	if x != nil {
 		return x.Expected
+	}
+	return nil
+}
+
+func (x *ChangeAccountsRequest) GetSetUsage() []*Usage {
+	if x != nil {
+		return x.SetUsage
 	}
 	return nil
 }
@@ -1920,7 +1929,7 @@ const file_muster_api_v1_account_proto_rawDesc = "" +
 	"\x05cpu_s\x18\x05 \x01(\x04R\x04cpuS\x12.\n" +
 	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x10\n" +
 	"\x03qos\x18\a \x01(\tR\x03qos\x12\x15\n" +
-	"\x06wall_s\x18\b \x01(\x04R\x05wallS\"\xa9\x02\n" +
+	"\x06wall_s\x18\b \x01(\x04R\x05wallS\"\xdc\x02\n" +
 	"\x15ChangeAccountsRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x122\n" +
@@ -1930,7 +1939,8 @@ const file_muster_api_v1_account_proto_rawDesc = "" +
 	"\x06remove\x18\x05 \x03(\tR\x06remove\x12\x1f\n" +
 	"\vreset_usage\x18\x06 \x03(\tR\n" +
 	"resetUsage\x123\n" +
-	"\bexpected\x18\a \x01(\v2\x17.muster.api.v1.RevisionR\bexpected\"j\n" +
+	"\bexpected\x18\a \x01(\v2\x17.muster.api.v1.RevisionR\bexpected\x121\n" +
+	"\tset_usage\x18\b \x03(\v2\x14.muster.api.v1.UsageR\bsetUsage\"j\n" +
 	"\x16ChangeAccountsResponse\x123\n" +
 	"\brevision\x18\x01 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x1b\n" +
 	"\bwarnings\x18\xe6\x01 \x03(\tR\bwarnings\"b\n" +
@@ -2061,35 +2071,36 @@ var file_muster_api_v1_account_proto_depIdxs = []int32{
 	4,  // 10: muster.api.v1.ChangeAccountsRequest.users:type_name -> muster.api.v1.User
 	5,  // 11: muster.api.v1.ChangeAccountsRequest.qos:type_name -> muster.api.v1.Qos
 	19, // 12: muster.api.v1.ChangeAccountsRequest.expected:type_name -> muster.api.v1.Revision
-	19, // 13: muster.api.v1.ChangeAccountsResponse.revision:type_name -> muster.api.v1.Revision
-	20, // 14: muster.api.v1.ListAccountsRequest.read:type_name -> muster.api.v1.ReadOptions
-	2,  // 15: muster.api.v1.ListAccountsResponse.accounts:type_name -> muster.api.v1.Account
-	4,  // 16: muster.api.v1.ListAccountsResponse.users:type_name -> muster.api.v1.User
-	5,  // 17: muster.api.v1.ListAccountsResponse.qos:type_name -> muster.api.v1.Qos
-	19, // 18: muster.api.v1.ListAccountsResponse.changed:type_name -> muster.api.v1.Revision
-	21, // 19: muster.api.v1.ListAccountsResponse.info:type_name -> muster.api.v1.ReadInfo
-	20, // 20: muster.api.v1.ListSharesRequest.read:type_name -> muster.api.v1.ReadOptions
-	11, // 21: muster.api.v1.ListSharesResponse.shares:type_name -> muster.api.v1.Share
-	21, // 22: muster.api.v1.ListSharesResponse.info:type_name -> muster.api.v1.ReadInfo
-	14, // 23: muster.api.v1.ListSharesResponse.limits:type_name -> muster.api.v1.LimitUse
-	1,  // 24: muster.api.v1.LimitUse.limits:type_name -> muster.api.v1.Limits
-	1,  // 25: muster.api.v1.LimitUse.used:type_name -> muster.api.v1.Limits
-	20, // 26: muster.api.v1.ListPrioritiesRequest.read:type_name -> muster.api.v1.ReadOptions
-	15, // 27: muster.api.v1.ListPrioritiesResponse.jobs:type_name -> muster.api.v1.PriorityFactors
-	21, // 28: muster.api.v1.ListPrioritiesResponse.info:type_name -> muster.api.v1.ReadInfo
-	9,  // 29: muster.api.v1.AccountService.ListAccounts:input_type -> muster.api.v1.ListAccountsRequest
-	7,  // 30: muster.api.v1.AccountService.ChangeAccounts:input_type -> muster.api.v1.ChangeAccountsRequest
-	12, // 31: muster.api.v1.AccountService.ListShares:input_type -> muster.api.v1.ListSharesRequest
-	16, // 32: muster.api.v1.AccountService.ListPriorities:input_type -> muster.api.v1.ListPrioritiesRequest
-	10, // 33: muster.api.v1.AccountService.ListAccounts:output_type -> muster.api.v1.ListAccountsResponse
-	8,  // 34: muster.api.v1.AccountService.ChangeAccounts:output_type -> muster.api.v1.ChangeAccountsResponse
-	13, // 35: muster.api.v1.AccountService.ListShares:output_type -> muster.api.v1.ListSharesResponse
-	17, // 36: muster.api.v1.AccountService.ListPriorities:output_type -> muster.api.v1.ListPrioritiesResponse
-	33, // [33:37] is the sub-list for method output_type
-	29, // [29:33] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	6,  // 13: muster.api.v1.ChangeAccountsRequest.set_usage:type_name -> muster.api.v1.Usage
+	19, // 14: muster.api.v1.ChangeAccountsResponse.revision:type_name -> muster.api.v1.Revision
+	20, // 15: muster.api.v1.ListAccountsRequest.read:type_name -> muster.api.v1.ReadOptions
+	2,  // 16: muster.api.v1.ListAccountsResponse.accounts:type_name -> muster.api.v1.Account
+	4,  // 17: muster.api.v1.ListAccountsResponse.users:type_name -> muster.api.v1.User
+	5,  // 18: muster.api.v1.ListAccountsResponse.qos:type_name -> muster.api.v1.Qos
+	19, // 19: muster.api.v1.ListAccountsResponse.changed:type_name -> muster.api.v1.Revision
+	21, // 20: muster.api.v1.ListAccountsResponse.info:type_name -> muster.api.v1.ReadInfo
+	20, // 21: muster.api.v1.ListSharesRequest.read:type_name -> muster.api.v1.ReadOptions
+	11, // 22: muster.api.v1.ListSharesResponse.shares:type_name -> muster.api.v1.Share
+	21, // 23: muster.api.v1.ListSharesResponse.info:type_name -> muster.api.v1.ReadInfo
+	14, // 24: muster.api.v1.ListSharesResponse.limits:type_name -> muster.api.v1.LimitUse
+	1,  // 25: muster.api.v1.LimitUse.limits:type_name -> muster.api.v1.Limits
+	1,  // 26: muster.api.v1.LimitUse.used:type_name -> muster.api.v1.Limits
+	20, // 27: muster.api.v1.ListPrioritiesRequest.read:type_name -> muster.api.v1.ReadOptions
+	15, // 28: muster.api.v1.ListPrioritiesResponse.jobs:type_name -> muster.api.v1.PriorityFactors
+	21, // 29: muster.api.v1.ListPrioritiesResponse.info:type_name -> muster.api.v1.ReadInfo
+	9,  // 30: muster.api.v1.AccountService.ListAccounts:input_type -> muster.api.v1.ListAccountsRequest
+	7,  // 31: muster.api.v1.AccountService.ChangeAccounts:input_type -> muster.api.v1.ChangeAccountsRequest
+	12, // 32: muster.api.v1.AccountService.ListShares:input_type -> muster.api.v1.ListSharesRequest
+	16, // 33: muster.api.v1.AccountService.ListPriorities:input_type -> muster.api.v1.ListPrioritiesRequest
+	10, // 34: muster.api.v1.AccountService.ListAccounts:output_type -> muster.api.v1.ListAccountsResponse
+	8,  // 35: muster.api.v1.AccountService.ChangeAccounts:output_type -> muster.api.v1.ChangeAccountsResponse
+	13, // 36: muster.api.v1.AccountService.ListShares:output_type -> muster.api.v1.ListSharesResponse
+	17, // 37: muster.api.v1.AccountService.ListPriorities:output_type -> muster.api.v1.ListPrioritiesResponse
+	34, // [34:38] is the sub-list for method output_type
+	30, // [30:34] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_account_proto_init) }

@@ -452,6 +452,65 @@ func (PreemptMode) EnumDescriptor() ([]byte, []int) {
 	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
+// Type is what values are accepted.
+type SiteOption_Type int32
+
+const (
+	// Any text, or one of the choices.
+	SiteOption_TYPE_UNSPECIFIED SiteOption_Type = 0
+	// The same.
+	SiteOption_TYPE_TEXT SiteOption_Type = 1
+	// A whole number.
+	SiteOption_TYPE_INTEGER SiteOption_Type = 2
+	// No value.
+	SiteOption_TYPE_FLAG SiteOption_Type = 3
+)
+
+// Enum value maps for SiteOption_Type.
+var (
+	SiteOption_Type_name = map[int32]string{
+		0: "TYPE_UNSPECIFIED",
+		1: "TYPE_TEXT",
+		2: "TYPE_INTEGER",
+		3: "TYPE_FLAG",
+	}
+	SiteOption_Type_value = map[string]int32{
+		"TYPE_UNSPECIFIED": 0,
+		"TYPE_TEXT":        1,
+		"TYPE_INTEGER":     2,
+		"TYPE_FLAG":        3,
+	}
+)
+
+func (x SiteOption_Type) Enum() *SiteOption_Type {
+	p := new(SiteOption_Type)
+	*p = x
+	return p
+}
+
+func (x SiteOption_Type) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SiteOption_Type) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_cluster_proto_enumTypes[7].Descriptor()
+}
+
+func (SiteOption_Type) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_cluster_proto_enumTypes[7]
+}
+
+func (x SiteOption_Type) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SiteOption_Type.Descriptor instead.
+func (SiteOption_Type) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{42, 0}
+}
+
 // Gpu is one accelerator.
 type Gpu struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2418,7 +2477,9 @@ type Settings struct {
 	Repairs []*RepairRule `protobuf:"bytes,42,rep,name=repairs,proto3" json:"repairs,omitempty"`
 	// Absolute path and arguments of a program that prints the stack of the process whose id is appended. It runs as root when a job
 	// hangs. Empty means py-spy, where it is installed (feature level 10).
-	StackProgram  []string `protobuf:"bytes,43,rep,name=stack_program,json=stackProgram,proto3" json:"stack_program,omitempty"`
+	StackProgram []string `protobuf:"bytes,43,rep,name=stack_program,json=stackProgram,proto3" json:"stack_program,omitempty"`
+	// The site's own options of sbatch, srun and salloc, at most 64 (feature level 10).
+	JobOptions    []*SiteOption `protobuf:"bytes,44,rep,name=job_options,json=jobOptions,proto3" json:"job_options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2842,6 +2903,13 @@ func (x *Settings) GetRepairs() []*RepairRule {
 func (x *Settings) GetStackProgram() []string {
 	if x != nil {
 		return x.StackProgram
+	}
+	return nil
+}
+
+func (x *Settings) GetJobOptions() []*SiteOption {
+	if x != nil {
+		return x.JobOptions
 	}
 	return nil
 }
@@ -5304,6 +5372,80 @@ func (x *GetBlobResponse) GetData() []byte {
 	return nil
 }
 
+// SiteOption declares an option whose value Muster checks and passes on to the submit hook, prologs and tasks.
+type SiteOption struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name without "--": lower-case letters, digits and "-".
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Type.
+	Type SiteOption_Type `protobuf:"varint,2,opt,name=type,proto3,enum=muster.api.v1.SiteOption_Type" json:"type,omitempty"`
+	// One line for --help.
+	Help string `protobuf:"bytes,3,opt,name=help,proto3" json:"help,omitempty"`
+	// The only texts that are accepted; empty means any.
+	Choices       []string `protobuf:"bytes,4,rep,name=choices,proto3" json:"choices,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SiteOption) Reset() {
+	*x = SiteOption{}
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SiteOption) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SiteOption) ProtoMessage() {}
+
+func (x *SiteOption) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SiteOption.ProtoReflect.Descriptor instead.
+func (*SiteOption) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *SiteOption) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SiteOption) GetType() SiteOption_Type {
+	if x != nil {
+		return x.Type
+	}
+	return SiteOption_TYPE_UNSPECIFIED
+}
+
+func (x *SiteOption) GetHelp() string {
+	if x != nil {
+		return x.Help
+	}
+	return ""
+}
+
+func (x *SiteOption) GetChoices() []string {
+	if x != nil {
+		return x.Choices
+	}
+	return nil
+}
+
 var File_muster_api_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_cluster_proto_rawDesc = "" +
@@ -5495,7 +5637,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x11max_cpus_per_node\x18\x16 \x01(\rR\x0emaxCpusPerNode\x12-\n" +
 	"\x13max_cpus_per_socket\x18\x17 \x01(\rR\x10maxCpusPerSocket\x12\x1f\n" +
 	"\vauto_resume\x18\x18 \x01(\bR\n" +
-	"autoResume\"\xec\x13\n" +
+	"autoResume\"\xa8\x14\n" +
 	"\bSettings\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12&\n" +
 	"\x0ffence_window_ms\x18\x02 \x01(\rR\rfenceWindowMs\x12\"\n" +
@@ -5561,7 +5703,9 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\tidle_gpus\x18( \x01(\v2\x1c.muster.api.v1.IdleGpuPolicyR\bidleGpus\x120\n" +
 	"\x14user_webhook_origins\x18) \x03(\tR\x12userWebhookOrigins\x123\n" +
 	"\arepairs\x18* \x03(\v2\x19.muster.api.v1.RepairRuleR\arepairs\x12#\n" +
-	"\rstack_program\x18+ \x03(\tR\fstackProgramB\x17\n" +
+	"\rstack_program\x18+ \x03(\tR\fstackProgram\x12:\n" +
+	"\vjob_options\x18, \x03(\v2\x19.muster.api.v1.SiteOptionR\n" +
+	"jobOptionsB\x17\n" +
 	"\x15_user_max_active_jobsB\x15\n" +
 	"\x13_user_max_stored_mbB\x13\n" +
 	"\x11_user_calls_per_s\"\xbc\x01\n" +
@@ -5769,7 +5913,18 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\tR\x06sha256\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\rR\x05jobId\"%\n" +
 	"\x0fGetBlobResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data*O\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xd0\x01\n" +
+	"\n" +
+	"SiteOption\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x122\n" +
+	"\x04type\x18\x02 \x01(\x0e2\x1e.muster.api.v1.SiteOption.TypeR\x04type\x12\x12\n" +
+	"\x04help\x18\x03 \x01(\tR\x04help\x12\x18\n" +
+	"\achoices\x18\x04 \x03(\tR\achoices\"L\n" +
+	"\x04Type\x12\x14\n" +
+	"\x10TYPE_UNSPECIFIED\x10\x00\x12\r\n" +
+	"\tTYPE_TEXT\x10\x01\x12\x10\n" +
+	"\fTYPE_INTEGER\x10\x02\x12\r\n" +
+	"\tTYPE_FLAG\x10\x03*O\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rNODE_STATE_UP\x10\x01\x12\x13\n" +
@@ -5832,8 +5987,8 @@ func file_muster_api_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_cluster_proto_rawDescData
 }
 
-var file_muster_api_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_muster_api_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_muster_api_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_muster_api_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                // 0: muster.api.v1.NodeState
 	(ConditionSeverity)(0),        // 1: muster.api.v1.ConditionSeverity
@@ -5842,161 +5997,165 @@ var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(RebootNextState)(0),          // 4: muster.api.v1.RebootNextState
 	(CheckTime)(0),                // 5: muster.api.v1.CheckTime
 	(PreemptMode)(0),              // 6: muster.api.v1.PreemptMode
-	(*Gpu)(nil),                   // 7: muster.api.v1.Gpu
-	(*Gres)(nil),                  // 8: muster.api.v1.Gres
-	(*Condition)(nil),             // 9: muster.api.v1.Condition
-	(*NodeSpec)(nil),              // 10: muster.api.v1.NodeSpec
-	(*NodeFault)(nil),             // 11: muster.api.v1.NodeFault
-	(*Instance)(nil),              // 12: muster.api.v1.Instance
-	(*NodeHardware)(nil),          // 13: muster.api.v1.NodeHardware
-	(*HardwareShortfall)(nil),     // 14: muster.api.v1.HardwareShortfall
-	(*NodeReboot)(nil),            // 15: muster.api.v1.NodeReboot
-	(*Node)(nil),                  // 16: muster.api.v1.Node
-	(*NodeFeatures)(nil),          // 17: muster.api.v1.NodeFeatures
-	(*WitnessSet)(nil),            // 18: muster.api.v1.WitnessSet
-	(*Partition)(nil),             // 19: muster.api.v1.Partition
-	(*Settings)(nil),              // 20: muster.api.v1.Settings
-	(*IdleGpuPolicy)(nil),         // 21: muster.api.v1.IdleGpuPolicy
-	(*PrioritySettings)(nil),      // 22: muster.api.v1.PrioritySettings
-	(*Billing)(nil),               // 23: muster.api.v1.Billing
-	(*License)(nil),               // 24: muster.api.v1.License
-	(*Switch)(nil),                // 25: muster.api.v1.Switch
-	(*HealthCheck)(nil),           // 26: muster.api.v1.HealthCheck
-	(*Configuration)(nil),         // 27: muster.api.v1.Configuration
-	(*Member)(nil),                // 28: muster.api.v1.Member
-	(*SilentNode)(nil),            // 29: muster.api.v1.SilentNode
-	(*NodeLoad)(nil),              // 30: muster.api.v1.NodeLoad
-	(*ListNodesRequest)(nil),      // 31: muster.api.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),     // 32: muster.api.v1.ListNodesResponse
-	(*UpdateNodesRequest)(nil),    // 33: muster.api.v1.UpdateNodesRequest
-	(*UpdateNodesResponse)(nil),   // 34: muster.api.v1.UpdateNodesResponse
-	(*GetClusterRequest)(nil),     // 35: muster.api.v1.GetClusterRequest
-	(*UserLimits)(nil),            // 36: muster.api.v1.UserLimits
-	(*GetClusterResponse)(nil),    // 37: muster.api.v1.GetClusterResponse
-	(*CallStatistics)(nil),        // 38: muster.api.v1.CallStatistics
-	(*CallCount)(nil),             // 39: muster.api.v1.CallCount
-	(*SchedulerStatus)(nil),       // 40: muster.api.v1.SchedulerStatus
-	(*ConfigureRequest)(nil),      // 41: muster.api.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),     // 42: muster.api.v1.ConfigureResponse
-	(*ChangeMemberRequest)(nil),   // 43: muster.api.v1.ChangeMemberRequest
-	(*ChangeMemberResponse)(nil),  // 44: muster.api.v1.ChangeMemberResponse
-	(*PutBlobRequest)(nil),        // 45: muster.api.v1.PutBlobRequest
-	(*PutBlobResponse)(nil),       // 46: muster.api.v1.PutBlobResponse
-	(*GetBlobRequest)(nil),        // 47: muster.api.v1.GetBlobRequest
-	(*GetBlobResponse)(nil),       // 48: muster.api.v1.GetBlobResponse
-	nil,                           // 49: muster.api.v1.GetClusterResponse.JobsByStateEntry
-	(*timestamppb.Timestamp)(nil), // 50: google.protobuf.Timestamp
-	(*Revision)(nil),              // 51: muster.api.v1.Revision
-	(*GresShare)(nil),             // 52: muster.api.v1.GresShare
-	(*NodePower)(nil),             // 53: muster.api.v1.NodePower
-	(*NodeRepair)(nil),            // 54: muster.api.v1.NodeRepair
-	(*RepairRecord)(nil),          // 55: muster.api.v1.RepairRecord
-	(*RecoveryRule)(nil),          // 56: muster.api.v1.RecoveryRule
-	(*OidcSettings)(nil),          // 57: muster.api.v1.OidcSettings
-	(*RepairRule)(nil),            // 58: muster.api.v1.RepairRule
-	(*NodePool)(nil),              // 59: muster.api.v1.NodePool
-	(*ReadOptions)(nil),           // 60: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),              // 61: muster.api.v1.ReadInfo
-	(*ErrorDetail)(nil),           // 62: muster.api.v1.ErrorDetail
+	(SiteOption_Type)(0),          // 7: muster.api.v1.SiteOption.Type
+	(*Gpu)(nil),                   // 8: muster.api.v1.Gpu
+	(*Gres)(nil),                  // 9: muster.api.v1.Gres
+	(*Condition)(nil),             // 10: muster.api.v1.Condition
+	(*NodeSpec)(nil),              // 11: muster.api.v1.NodeSpec
+	(*NodeFault)(nil),             // 12: muster.api.v1.NodeFault
+	(*Instance)(nil),              // 13: muster.api.v1.Instance
+	(*NodeHardware)(nil),          // 14: muster.api.v1.NodeHardware
+	(*HardwareShortfall)(nil),     // 15: muster.api.v1.HardwareShortfall
+	(*NodeReboot)(nil),            // 16: muster.api.v1.NodeReboot
+	(*Node)(nil),                  // 17: muster.api.v1.Node
+	(*NodeFeatures)(nil),          // 18: muster.api.v1.NodeFeatures
+	(*WitnessSet)(nil),            // 19: muster.api.v1.WitnessSet
+	(*Partition)(nil),             // 20: muster.api.v1.Partition
+	(*Settings)(nil),              // 21: muster.api.v1.Settings
+	(*IdleGpuPolicy)(nil),         // 22: muster.api.v1.IdleGpuPolicy
+	(*PrioritySettings)(nil),      // 23: muster.api.v1.PrioritySettings
+	(*Billing)(nil),               // 24: muster.api.v1.Billing
+	(*License)(nil),               // 25: muster.api.v1.License
+	(*Switch)(nil),                // 26: muster.api.v1.Switch
+	(*HealthCheck)(nil),           // 27: muster.api.v1.HealthCheck
+	(*Configuration)(nil),         // 28: muster.api.v1.Configuration
+	(*Member)(nil),                // 29: muster.api.v1.Member
+	(*SilentNode)(nil),            // 30: muster.api.v1.SilentNode
+	(*NodeLoad)(nil),              // 31: muster.api.v1.NodeLoad
+	(*ListNodesRequest)(nil),      // 32: muster.api.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),     // 33: muster.api.v1.ListNodesResponse
+	(*UpdateNodesRequest)(nil),    // 34: muster.api.v1.UpdateNodesRequest
+	(*UpdateNodesResponse)(nil),   // 35: muster.api.v1.UpdateNodesResponse
+	(*GetClusterRequest)(nil),     // 36: muster.api.v1.GetClusterRequest
+	(*UserLimits)(nil),            // 37: muster.api.v1.UserLimits
+	(*GetClusterResponse)(nil),    // 38: muster.api.v1.GetClusterResponse
+	(*CallStatistics)(nil),        // 39: muster.api.v1.CallStatistics
+	(*CallCount)(nil),             // 40: muster.api.v1.CallCount
+	(*SchedulerStatus)(nil),       // 41: muster.api.v1.SchedulerStatus
+	(*ConfigureRequest)(nil),      // 42: muster.api.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),     // 43: muster.api.v1.ConfigureResponse
+	(*ChangeMemberRequest)(nil),   // 44: muster.api.v1.ChangeMemberRequest
+	(*ChangeMemberResponse)(nil),  // 45: muster.api.v1.ChangeMemberResponse
+	(*PutBlobRequest)(nil),        // 46: muster.api.v1.PutBlobRequest
+	(*PutBlobResponse)(nil),       // 47: muster.api.v1.PutBlobResponse
+	(*GetBlobRequest)(nil),        // 48: muster.api.v1.GetBlobRequest
+	(*GetBlobResponse)(nil),       // 49: muster.api.v1.GetBlobResponse
+	(*SiteOption)(nil),            // 50: muster.api.v1.SiteOption
+	nil,                           // 51: muster.api.v1.GetClusterResponse.JobsByStateEntry
+	(*timestamppb.Timestamp)(nil), // 52: google.protobuf.Timestamp
+	(*Revision)(nil),              // 53: muster.api.v1.Revision
+	(*GresShare)(nil),             // 54: muster.api.v1.GresShare
+	(*NodePower)(nil),             // 55: muster.api.v1.NodePower
+	(*NodeRepair)(nil),            // 56: muster.api.v1.NodeRepair
+	(*RepairRecord)(nil),          // 57: muster.api.v1.RepairRecord
+	(*RecoveryRule)(nil),          // 58: muster.api.v1.RecoveryRule
+	(*OidcSettings)(nil),          // 59: muster.api.v1.OidcSettings
+	(*RepairRule)(nil),            // 60: muster.api.v1.RepairRule
+	(*NodePool)(nil),              // 61: muster.api.v1.NodePool
+	(*ReadOptions)(nil),           // 62: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),              // 63: muster.api.v1.ReadInfo
+	(*ErrorDetail)(nil),           // 64: muster.api.v1.ErrorDetail
 }
 var file_muster_api_v1_cluster_proto_depIdxs = []int32{
 	1,  // 0: muster.api.v1.Condition.severity:type_name -> muster.api.v1.ConditionSeverity
-	50, // 1: muster.api.v1.Condition.since:type_name -> google.protobuf.Timestamp
-	50, // 2: muster.api.v1.Condition.expires:type_name -> google.protobuf.Timestamp
-	7,  // 3: muster.api.v1.NodeSpec.gpus:type_name -> muster.api.v1.Gpu
-	50, // 4: muster.api.v1.NodeSpec.boot_time:type_name -> google.protobuf.Timestamp
-	8,  // 5: muster.api.v1.NodeSpec.gres:type_name -> muster.api.v1.Gres
-	50, // 6: muster.api.v1.NodeFault.time:type_name -> google.protobuf.Timestamp
-	8,  // 7: muster.api.v1.NodeHardware.devices:type_name -> muster.api.v1.Gres
-	13, // 8: muster.api.v1.HardwareShortfall.expected:type_name -> muster.api.v1.NodeHardware
+	52, // 1: muster.api.v1.Condition.since:type_name -> google.protobuf.Timestamp
+	52, // 2: muster.api.v1.Condition.expires:type_name -> google.protobuf.Timestamp
+	8,  // 3: muster.api.v1.NodeSpec.gpus:type_name -> muster.api.v1.Gpu
+	52, // 4: muster.api.v1.NodeSpec.boot_time:type_name -> google.protobuf.Timestamp
+	9,  // 5: muster.api.v1.NodeSpec.gres:type_name -> muster.api.v1.Gres
+	52, // 6: muster.api.v1.NodeFault.time:type_name -> google.protobuf.Timestamp
+	9,  // 7: muster.api.v1.NodeHardware.devices:type_name -> muster.api.v1.Gres
+	14, // 8: muster.api.v1.HardwareShortfall.expected:type_name -> muster.api.v1.NodeHardware
 	3,  // 9: muster.api.v1.NodeReboot.state:type_name -> muster.api.v1.RebootState
 	4,  // 10: muster.api.v1.NodeReboot.next_state:type_name -> muster.api.v1.RebootNextState
-	50, // 11: muster.api.v1.NodeReboot.request_time:type_name -> google.protobuf.Timestamp
-	50, // 12: muster.api.v1.NodeReboot.issue_time:type_name -> google.protobuf.Timestamp
-	51, // 13: muster.api.v1.Node.revision:type_name -> muster.api.v1.Revision
-	10, // 14: muster.api.v1.Node.spec:type_name -> muster.api.v1.NodeSpec
-	12, // 15: muster.api.v1.Node.instance:type_name -> muster.api.v1.Instance
+	52, // 11: muster.api.v1.NodeReboot.request_time:type_name -> google.protobuf.Timestamp
+	52, // 12: muster.api.v1.NodeReboot.issue_time:type_name -> google.protobuf.Timestamp
+	53, // 13: muster.api.v1.Node.revision:type_name -> muster.api.v1.Revision
+	11, // 14: muster.api.v1.Node.spec:type_name -> muster.api.v1.NodeSpec
+	13, // 15: muster.api.v1.Node.instance:type_name -> muster.api.v1.Instance
 	0,  // 16: muster.api.v1.Node.state:type_name -> muster.api.v1.NodeState
-	50, // 17: muster.api.v1.Node.reason_time:type_name -> google.protobuf.Timestamp
-	50, // 18: muster.api.v1.Node.join_time:type_name -> google.protobuf.Timestamp
-	50, // 19: muster.api.v1.Node.last_busy_time:type_name -> google.protobuf.Timestamp
-	9,  // 20: muster.api.v1.Node.conditions:type_name -> muster.api.v1.Condition
-	52, // 21: muster.api.v1.Node.gres_allocated:type_name -> muster.api.v1.GresShare
-	11, // 22: muster.api.v1.Node.faults:type_name -> muster.api.v1.NodeFault
-	50, // 23: muster.api.v1.Node.resume_time:type_name -> google.protobuf.Timestamp
-	50, // 24: muster.api.v1.Node.remove_time:type_name -> google.protobuf.Timestamp
-	15, // 25: muster.api.v1.Node.reboot:type_name -> muster.api.v1.NodeReboot
-	14, // 26: muster.api.v1.Node.shortfall:type_name -> muster.api.v1.HardwareShortfall
+	52, // 17: muster.api.v1.Node.reason_time:type_name -> google.protobuf.Timestamp
+	52, // 18: muster.api.v1.Node.join_time:type_name -> google.protobuf.Timestamp
+	52, // 19: muster.api.v1.Node.last_busy_time:type_name -> google.protobuf.Timestamp
+	10, // 20: muster.api.v1.Node.conditions:type_name -> muster.api.v1.Condition
+	54, // 21: muster.api.v1.Node.gres_allocated:type_name -> muster.api.v1.GresShare
+	12, // 22: muster.api.v1.Node.faults:type_name -> muster.api.v1.NodeFault
+	52, // 23: muster.api.v1.Node.resume_time:type_name -> google.protobuf.Timestamp
+	52, // 24: muster.api.v1.Node.remove_time:type_name -> google.protobuf.Timestamp
+	16, // 25: muster.api.v1.Node.reboot:type_name -> muster.api.v1.NodeReboot
+	15, // 26: muster.api.v1.Node.shortfall:type_name -> muster.api.v1.HardwareShortfall
 	2,  // 27: muster.api.v1.Node.drain_cause:type_name -> muster.api.v1.DrainCause
-	53, // 28: muster.api.v1.Node.power:type_name -> muster.api.v1.NodePower
-	18, // 29: muster.api.v1.Node.witness_sets:type_name -> muster.api.v1.WitnessSet
-	17, // 30: muster.api.v1.Node.agent_features:type_name -> muster.api.v1.NodeFeatures
-	54, // 31: muster.api.v1.Node.repair:type_name -> muster.api.v1.NodeRepair
-	55, // 32: muster.api.v1.Node.repairs:type_name -> muster.api.v1.RepairRecord
-	51, // 33: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
+	55, // 28: muster.api.v1.Node.power:type_name -> muster.api.v1.NodePower
+	19, // 29: muster.api.v1.Node.witness_sets:type_name -> muster.api.v1.WitnessSet
+	18, // 30: muster.api.v1.Node.agent_features:type_name -> muster.api.v1.NodeFeatures
+	56, // 31: muster.api.v1.Node.repair:type_name -> muster.api.v1.NodeRepair
+	57, // 32: muster.api.v1.Node.repairs:type_name -> muster.api.v1.RepairRecord
+	53, // 33: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
 	6,  // 34: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	26, // 35: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
-	56, // 36: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
-	22, // 37: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
+	27, // 35: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
+	58, // 36: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
+	23, // 37: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
 	6,  // 38: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	24, // 39: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
-	25, // 40: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
-	57, // 41: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
-	21, // 42: muster.api.v1.Settings.idle_gpus:type_name -> muster.api.v1.IdleGpuPolicy
-	58, // 43: muster.api.v1.Settings.repairs:type_name -> muster.api.v1.RepairRule
-	23, // 44: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
-	5,  // 45: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
-	1,  // 46: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
-	19, // 47: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
-	20, // 48: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
-	59, // 49: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
-	60, // 50: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
-	16, // 51: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
-	19, // 52: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
-	61, // 53: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
-	29, // 54: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
-	30, // 55: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
-	17, // 56: muster.api.v1.UpdateNodesRequest.features:type_name -> muster.api.v1.NodeFeatures
-	62, // 57: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	51, // 58: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
-	60, // 59: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
-	27, // 60: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
-	28, // 61: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
-	61, // 62: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
-	40, // 63: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
-	49, // 64: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
-	36, // 65: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
-	38, // 66: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
-	50, // 67: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
-	20, // 68: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
-	39, // 69: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
-	39, // 70: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
-	50, // 71: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
-	50, // 72: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
-	27, // 73: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
-	51, // 74: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
-	51, // 75: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
-	28, // 76: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
-	28, // 77: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
-	31, // 78: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
-	33, // 79: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
-	35, // 80: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
-	41, // 81: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
-	43, // 82: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
-	45, // 83: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
-	47, // 84: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
-	32, // 85: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
-	34, // 86: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
-	37, // 87: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
-	42, // 88: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
-	44, // 89: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
-	46, // 90: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
-	48, // 91: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
-	85, // [85:92] is the sub-list for method output_type
-	78, // [78:85] is the sub-list for method input_type
-	78, // [78:78] is the sub-list for extension type_name
-	78, // [78:78] is the sub-list for extension extendee
-	0,  // [0:78] is the sub-list for field type_name
+	25, // 39: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
+	26, // 40: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
+	59, // 41: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
+	22, // 42: muster.api.v1.Settings.idle_gpus:type_name -> muster.api.v1.IdleGpuPolicy
+	60, // 43: muster.api.v1.Settings.repairs:type_name -> muster.api.v1.RepairRule
+	50, // 44: muster.api.v1.Settings.job_options:type_name -> muster.api.v1.SiteOption
+	24, // 45: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
+	5,  // 46: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
+	1,  // 47: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
+	20, // 48: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
+	21, // 49: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
+	61, // 50: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
+	62, // 51: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
+	17, // 52: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
+	20, // 53: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
+	63, // 54: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
+	30, // 55: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
+	31, // 56: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
+	18, // 57: muster.api.v1.UpdateNodesRequest.features:type_name -> muster.api.v1.NodeFeatures
+	64, // 58: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	53, // 59: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
+	62, // 60: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
+	28, // 61: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
+	29, // 62: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
+	63, // 63: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
+	41, // 64: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
+	51, // 65: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
+	37, // 66: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
+	39, // 67: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
+	52, // 68: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
+	21, // 69: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
+	40, // 70: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
+	40, // 71: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
+	52, // 72: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
+	52, // 73: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
+	28, // 74: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
+	53, // 75: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
+	53, // 76: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
+	29, // 77: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
+	29, // 78: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
+	7,  // 79: muster.api.v1.SiteOption.type:type_name -> muster.api.v1.SiteOption.Type
+	32, // 80: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
+	34, // 81: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
+	36, // 82: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
+	42, // 83: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
+	44, // 84: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
+	46, // 85: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
+	48, // 86: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
+	33, // 87: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
+	35, // 88: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
+	38, // 89: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
+	43, // 90: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
+	45, // 91: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
+	47, // 92: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
+	49, // 93: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
+	87, // [87:94] is the sub-list for method output_type
+	80, // [80:87] is the sub-list for method input_type
+	80, // [80:80] is the sub-list for extension type_name
+	80, // [80:80] is the sub-list for extension extendee
+	0,  // [0:80] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_cluster_proto_init) }
@@ -6034,8 +6193,8 @@ func file_muster_api_v1_cluster_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_cluster_proto_rawDesc), len(file_muster_api_v1_cluster_proto_rawDesc)),
-			NumEnums:      7,
-			NumMessages:   43,
+			NumEnums:      8,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

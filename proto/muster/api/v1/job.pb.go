@@ -2353,8 +2353,11 @@ type ResourceRequest struct {
 	// For a component after the first: seconds after the job's start at which its steps end; 0 means the job's limit. Its nodes stay
 	// allocated (feature level 9).
 	ComponentTimeLimitS uint32 `protobuf:"varint,40,opt,name=component_time_limit_s,json=componentTimeLimitS,proto3" json:"component_time_limit_s,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Features of the node that runs the batch script, as in constraint but without counts. If none of the job's nodes has them, the
+	// first runs it (feature level 10).
+	BatchConstraint string `protobuf:"bytes,41,opt,name=batch_constraint,json=batchConstraint,proto3" json:"batch_constraint,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ResourceRequest) Reset() {
@@ -2689,6 +2692,13 @@ func (x *ResourceRequest) GetComponentTimeLimitS() uint32 {
 	return 0
 }
 
+func (x *ResourceRequest) GetBatchConstraint() string {
+	if x != nil {
+		return x.BatchConstraint
+	}
+	return ""
+}
+
 // LicenseRequest asks for units of a license.
 type LicenseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2856,7 +2866,9 @@ type TaskOptions struct {
 	// Absolute path of a program that runs as the user after each task.
 	TaskEpilog string `protobuf:"bytes,18,opt,name=task_epilog,json=taskEpilog,proto3" json:"task_epilog,omitempty"`
 	// Container of the tasks. A step takes what it leaves unset from its job, and a job from its partition (feature level 8).
-	Container     *Container `protobuf:"bytes,320,opt,name=container,proto3" json:"container,omitempty"`
+	Container *Container `protobuf:"bytes,320,opt,name=container,proto3" json:"container,omitempty"`
+	// Values of the options in Settings.job_options, sorted by name (feature level 10).
+	SiteOptions   []*SiteOptionValue `protobuf:"bytes,19,rep,name=site_options,json=siteOptions,proto3" json:"site_options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3021,6 +3033,13 @@ func (x *TaskOptions) GetTaskEpilog() string {
 func (x *TaskOptions) GetContainer() *Container {
 	if x != nil {
 		return x.Container
+	}
+	return nil
+}
+
+func (x *TaskOptions) GetSiteOptions() []*SiteOptionValue {
+	if x != nil {
+		return x.SiteOptions
 	}
 	return nil
 }
@@ -4242,7 +4261,9 @@ type JobStatus struct {
 	// What a person must do before the job can go on; unset if nothing (feature level 10).
 	Intervention *Intervention `protobuf:"bytes,64,opt,name=intervention,proto3" json:"intervention,omitempty"`
 	// Seconds that restarts on request and resizes have taken off time_limit_s. Any other restart gives them back (feature level 10).
-	TimeUsedS     uint32 `protobuf:"varint,65,opt,name=time_used_s,json=timeUsedS,proto3" json:"time_used_s,omitempty"`
+	TimeUsedS uint32 `protobuf:"varint,65,opt,name=time_used_s,json=timeUsedS,proto3" json:"time_used_s,omitempty"`
+	// While completing: CANCELLED, COMPLETED or TIMEOUT if the job is going to have that state; otherwise unset (feature level 10).
+	EndingState   JobState `protobuf:"varint,66,opt,name=ending_state,json=endingState,proto3,enum=muster.api.v1.JobState" json:"ending_state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4675,6 +4696,13 @@ func (x *JobStatus) GetTimeUsedS() uint32 {
 		return x.TimeUsedS
 	}
 	return 0
+}
+
+func (x *JobStatus) GetEndingState() JobState {
+	if x != nil {
+		return x.EndingState
+	}
+	return JobState_JOB_STATE_UNSPECIFIED
 }
 
 // Obstacle refines the reason of a pending job.
@@ -7449,6 +7477,7 @@ type UpdateJobRequest struct {
 	//	*UpdateJobRequest_Resize
 	//	*UpdateJobRequest_Replace
 	//	*UpdateJobRequest_Restart
+	//	*UpdateJobRequest_Annotation
 	Change isUpdateJobRequest_Change `protobuf_oneof:"change"`
 	// With requeue: hold the job afterwards.
 	RequeueHold bool `protobuf:"varint,11,opt,name=requeue_hold,json=requeueHold,proto3" json:"requeue_hold,omitempty"`
@@ -7721,6 +7750,15 @@ func (x *UpdateJobRequest) GetRestart() *RestartRequest {
 	return nil
 }
 
+func (x *UpdateJobRequest) GetAnnotation() *JobAnnotation {
+	if x != nil {
+		if x, ok := x.Change.(*UpdateJobRequest_Annotation); ok {
+			return x.Annotation
+		}
+	}
+	return nil
+}
+
 func (x *UpdateJobRequest) GetRequeueHold() bool {
 	if x != nil {
 		return x.RequeueHold
@@ -7868,6 +7906,11 @@ type UpdateJobRequest_Restart struct {
 	Restart *RestartRequest `protobuf:"bytes,27,opt,name=restart,proto3,oneof"`
 }
 
+type UpdateJobRequest_Annotation struct {
+	// Changes the record of a job, also after its end (feature level 10).
+	Annotation *JobAnnotation `protobuf:"bytes,28,opt,name=annotation,proto3,oneof"`
+}
+
 func (*UpdateJobRequest_Hold) isUpdateJobRequest_Change() {}
 
 func (*UpdateJobRequest_Requeue) isUpdateJobRequest_Change() {}
@@ -7913,6 +7956,8 @@ func (*UpdateJobRequest_Resize) isUpdateJobRequest_Change() {}
 func (*UpdateJobRequest_Replace) isUpdateJobRequest_Change() {}
 
 func (*UpdateJobRequest_Restart) isUpdateJobRequest_Change() {}
+
+func (*UpdateJobRequest_Annotation) isUpdateJobRequest_Change() {}
 
 // JobEdit sets fields of a job's specification.
 type JobEdit struct {
@@ -11746,6 +11791,127 @@ func (x *Stack) GetRanks() []uint32 {
 	return nil
 }
 
+// JobAnnotation has what may be changed in the record of a job that has ended. Unset fields stay as they are.
+type JobAnnotation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// JobSpec.comment.
+	Comment *string `protobuf:"bytes,1,opt,name=comment,proto3,oneof" json:"comment,omitempty"`
+	// JobSpec.extra.
+	Extra *string `protobuf:"bytes,2,opt,name=extra,proto3,oneof" json:"extra,omitempty"`
+	// JobStatus.derived_exit_code, at most 255.
+	DerivedExitCode *uint32 `protobuf:"varint,3,opt,name=derived_exit_code,json=derivedExitCode,proto3,oneof" json:"derived_exit_code,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *JobAnnotation) Reset() {
+	*x = JobAnnotation{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[97]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobAnnotation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobAnnotation) ProtoMessage() {}
+
+func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[97]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobAnnotation.ProtoReflect.Descriptor instead.
+func (*JobAnnotation) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{97}
+}
+
+func (x *JobAnnotation) GetComment() string {
+	if x != nil && x.Comment != nil {
+		return *x.Comment
+	}
+	return ""
+}
+
+func (x *JobAnnotation) GetExtra() string {
+	if x != nil && x.Extra != nil {
+		return *x.Extra
+	}
+	return ""
+}
+
+func (x *JobAnnotation) GetDerivedExitCode() uint32 {
+	if x != nil && x.DerivedExitCode != nil {
+		return *x.DerivedExitCode
+	}
+	return 0
+}
+
+// SiteOptionValue is what a job or step has given for a SiteOption.
+type SiteOptionValue struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// SiteOption.name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The value: "1" for a flag, decimal for an integer. At most 1,024 bytes.
+	Value         string `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SiteOptionValue) Reset() {
+	*x = SiteOptionValue{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[98]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SiteOptionValue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SiteOptionValue) ProtoMessage() {}
+
+func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[98]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SiteOptionValue.ProtoReflect.Descriptor instead.
+func (*SiteOptionValue) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{98}
+}
+
+func (x *SiteOptionValue) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SiteOptionValue) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
 var File_muster_api_v1_job_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_job_proto_rawDesc = "" +
@@ -11805,7 +11971,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x06signal\x18\x04 \x01(\rR\x06signal\x12.\n" +
 	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
 	"\n" +
-	"last_lines\x18\x06 \x01(\tR\tlastLines\"\xac\f\n" +
+	"last_lines\x18\x06 \x01(\tR\tlastLines\"\xd7\f\n" +
 	"\x0fResourceRequest\x12\x1b\n" +
 	"\tnodes_min\x18\x01 \x01(\rR\bnodesMin\x12\x1b\n" +
 	"\tnodes_max\x18\x02 \x01(\rR\bnodesMax\x12\x16\n" +
@@ -11864,7 +12030,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"pack_tasks\x18% \x01(\bR\tpackTasks\x12/\n" +
 	"\x13component_partition\x18& \x01(\tR\x12componentPartition\x12%\n" +
 	"\x0ecomponent_name\x18' \x01(\tR\rcomponentName\x123\n" +
-	"\x16component_time_limit_s\x18( \x01(\rR\x13componentTimeLimitSB\v\n" +
+	"\x16component_time_limit_s\x18( \x01(\rR\x13componentTimeLimitS\x12)\n" +
+	"\x10batch_constraint\x18) \x01(\tR\x0fbatchConstraintB\v\n" +
 	"\t_relative\":\n" +
 	"\x0eLicenseRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -11872,7 +12039,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\vGresRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x14\n" +
-	"\x05count\x18\x03 \x01(\rR\x05count\"\xaa\x05\n" +
+	"\x05count\x18\x03 \x01(\rR\x05count\"\xed\x05\n" +
 	"\vTaskOptions\x12\x14\n" +
 	"\x05label\x18\x01 \x01(\bR\x05label\x12'\n" +
 	"\x10kill_on_bad_exit\x18\x02 \x01(\bR\rkillOnBadExit\x12:\n" +
@@ -11897,7 +12064,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"taskProlog\x12\x1f\n" +
 	"\vtask_epilog\x18\x12 \x01(\tR\n" +
 	"taskEpilog\x127\n" +
-	"\tcontainer\x18\xc0\x02 \x01(\v2\x18.muster.api.v1.ContainerR\tcontainer\"\xcd\x04\n" +
+	"\tcontainer\x18\xc0\x02 \x01(\v2\x18.muster.api.v1.ContainerR\tcontainer\x12A\n" +
+	"\fsite_options\x18\x13 \x03(\v2\x1e.muster.api.v1.SiteOptionValueR\vsiteOptions\"\xcd\x04\n" +
 	"\tContainer\x12\x14\n" +
 	"\x05image\x18\x01 \x01(\tR\x05image\x125\n" +
 	"\x06mounts\x18\x02 \x03(\v2\x1d.muster.api.v1.ContainerMountR\x06mounts\x12\x19\n" +
@@ -12022,7 +12190,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\xed\x13\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xa9\x14\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -12096,7 +12264,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x06streak\x18> \x01(\v2\x1c.muster.api.v1.FailureStreakR\x06streak\x12?\n" +
 	"\ravoided_nodes\x18? \x03(\v2\x1a.muster.api.v1.AvoidedNodeR\favoidedNodes\x12?\n" +
 	"\fintervention\x18@ \x01(\v2\x1b.muster.api.v1.InterventionR\fintervention\x12\x1e\n" +
-	"\vtime_used_s\x18A \x01(\rR\ttimeUsedS\"\xef\x03\n" +
+	"\vtime_used_s\x18A \x01(\rR\ttimeUsedS\x12:\n" +
+	"\fending_state\x18B \x01(\x0e2\x17.muster.api.v1.JobStateR\vendingState\"\xef\x03\n" +
 	"\bObstacle\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.muster.api.v1.Obstacle.KindR\x04kind\x12<\n" +
 	"\bresource\x18\x02 \x01(\x0e2 .muster.api.v1.Obstacle.ResourceR\bresource\"\xa4\x01\n" +
@@ -12380,7 +12549,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x10submitted_before\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x0fsubmittedBefore\x12\x16\n" +
 	"\x06active\x18\n" +
 	" \x01(\bR\x06active\x128\n" +
-	"\belements\x18\v \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\"\x8f\t\n" +
+	"\belements\x18\v \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\"\xcf\t\n" +
 	"\x10UpdateJobRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x17\n" +
@@ -12412,7 +12581,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0fstep_time_limit\x18\xe9\x02 \x01(\v2\x1c.muster.api.v1.StepTimeLimitH\x00R\rstepTimeLimit\x122\n" +
 	"\x06resize\x18\x18 \x01(\v2\x18.muster.api.v1.JobResizeH\x00R\x06resize\x125\n" +
 	"\areplace\x18\x19 \x01(\v2\x19.muster.api.v1.NodeReportH\x00R\areplace\x129\n" +
-	"\arestart\x18\x1b \x01(\v2\x1d.muster.api.v1.RestartRequestH\x00R\arestart\x12!\n" +
+	"\arestart\x18\x1b \x01(\v2\x1d.muster.api.v1.RestartRequestH\x00R\arestart\x12>\n" +
+	"\n" +
+	"annotation\x18\x1c \x01(\v2\x1c.muster.api.v1.JobAnnotationH\x00R\n" +
+	"annotation\x12!\n" +
 	"\frequeue_hold\x18\v \x01(\bR\vrequeueHold\x12\x18\n" +
 	"\aattempt\x18\f \x01(\rR\aattempt\x128\n" +
 	"\belements\x18\x16 \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\x12!\n" +
@@ -12784,7 +12956,18 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x05Stack\x12\x16\n" +
 	"\x06frames\x18\x01 \x01(\tR\x06frames\x12\x1c\n" +
 	"\tprocesses\x18\x02 \x01(\rR\tprocesses\x12\x14\n" +
-	"\x05ranks\x18\x03 \x03(\rR\x05ranks*b\n" +
+	"\x05ranks\x18\x03 \x03(\rR\x05ranks\"\xa6\x01\n" +
+	"\rJobAnnotation\x12\x1d\n" +
+	"\acomment\x18\x01 \x01(\tH\x00R\acomment\x88\x01\x01\x12\x19\n" +
+	"\x05extra\x18\x02 \x01(\tH\x01R\x05extra\x88\x01\x01\x12/\n" +
+	"\x11derived_exit_code\x18\x03 \x01(\rH\x02R\x0fderivedExitCode\x88\x01\x01B\n" +
+	"\n" +
+	"\b_commentB\b\n" +
+	"\x06_extraB\x14\n" +
+	"\x12_derived_exit_code\";\n" +
+	"\x0fSiteOptionValue\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value*b\n" +
 	"\aJobKind\x12\x18\n" +
 	"\x14JOB_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eJOB_KIND_BATCH\x10\x01\x12\x10\n" +
@@ -12964,7 +13147,7 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 21)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 99)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 101)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -13084,18 +13267,20 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(*RankProgress)(nil),           // 115: muster.api.v1.RankProgress
 	(*StackGroup)(nil),             // 116: muster.api.v1.StackGroup
 	(*Stack)(nil),                  // 117: muster.api.v1.Stack
-	nil,                            // 118: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 119: muster.api.v1.NodeShare.GresEntry
-	(*timestamppb.Timestamp)(nil),  // 120: google.protobuf.Timestamp
-	(*CheckpointOptions)(nil),      // 121: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 122: muster.api.v1.Revision
-	(*Fence)(nil),                  // 123: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 124: muster.api.v1.ResumePoint
-	(*ErrorDetail)(nil),            // 125: muster.api.v1.ErrorDetail
-	(*ReadOptions)(nil),            // 126: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 127: muster.api.v1.ReadInfo
-	(*Page)(nil),                   // 128: muster.api.v1.Page
-	(*TaskExit)(nil),               // 129: muster.api.v1.TaskExit
+	(*JobAnnotation)(nil),          // 118: muster.api.v1.JobAnnotation
+	(*SiteOptionValue)(nil),        // 119: muster.api.v1.SiteOptionValue
+	nil,                            // 120: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 121: muster.api.v1.NodeShare.GresEntry
+	(*timestamppb.Timestamp)(nil),  // 122: google.protobuf.Timestamp
+	(*CheckpointOptions)(nil),      // 123: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 124: muster.api.v1.Revision
+	(*Fence)(nil),                  // 125: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 126: muster.api.v1.ResumePoint
+	(*ErrorDetail)(nil),            // 127: muster.api.v1.ErrorDetail
+	(*ReadOptions)(nil),            // 128: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 129: muster.api.v1.ReadInfo
+	(*Page)(nil),                   // 130: muster.api.v1.Page
+	(*TaskExit)(nil),               // 131: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
@@ -13104,250 +13289,253 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	22,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
 	24,  // 4: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
 	5,   // 5: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	120, // 6: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	120, // 7: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	122, // 6: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	122, // 7: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 8: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	120, // 9: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	120, // 10: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
-	120, // 11: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	122, // 9: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	122, // 10: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	122, // 11: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
 	31,  // 12: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
 	30,  // 13: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
 	29,  // 14: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
 	36,  // 15: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
 	37,  // 16: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
 	33,  // 17: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
-	34,  // 18: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
-	6,   // 19: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
-	7,   // 20: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
-	8,   // 21: muster.api.v1.ContainerMount.kind:type_name -> muster.api.v1.ContainerMountKind
-	0,   // 22: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
-	29,  // 23: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	32,  // 24: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	120, // 25: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
-	38,  // 26: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	23,  // 27: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	121, // 28: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	40,  // 29: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	120, // 30: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
-	9,   // 31: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
-	33,  // 32: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
-	10,  // 33: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
-	1,   // 34: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
-	2,   // 35: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	120, // 36: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	120, // 37: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	120, // 38: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	120, // 39: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	120, // 40: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
-	26,  // 41: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
-	44,  // 42: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	101, // 43: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	122, // 44: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	102, // 45: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	103, // 46: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	104, // 47: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
-	14,  // 48: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
-	35,  // 49: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
-	33,  // 50: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
-	43,  // 51: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
-	59,  // 52: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
-	53,  // 53: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
-	107, // 54: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
-	108, // 55: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
-	110, // 56: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
-	15,  // 57: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
-	16,  // 58: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	122, // 59: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
-	39,  // 60: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
-	41,  // 61: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
-	42,  // 62: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
-	46,  // 63: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
-	48,  // 64: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
-	47,  // 65: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	122, // 66: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	123, // 67: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
-	11,  // 68: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
-	49,  // 69: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
-	50,  // 70: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	120, // 71: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	120, // 72: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	120, // 73: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
-	3,   // 74: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
-	51,  // 75: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
-	1,   // 76: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	63,  // 77: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	62,  // 78: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	63,  // 79: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	120, // 80: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	124, // 81: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
-	4,   // 82: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	120, // 83: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
-	25,  // 84: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
-	27,  // 85: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	120, // 86: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	101, // 87: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	122, // 88: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
-	61,  // 89: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	124, // 90: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	55,  // 91: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
-	53,  // 92: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
-	105, // 93: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
-	109, // 94: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
-	114, // 95: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
-	111, // 96: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
-	112, // 97: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
-	113, // 98: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	78,  // 99: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
-	124, // 100: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
-	120, // 101: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
-	54,  // 102: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
-	120, // 103: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
-	59,  // 104: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
-	57,  // 105: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
-	58,  // 106: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
-	56,  // 107: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
-	120, // 108: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
-	17,  // 109: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	120, // 110: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	120, // 111: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	120, // 112: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
-	120, // 113: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
-	60,  // 114: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
-	12,  // 115: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	120, // 116: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	48,  // 117: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	65,  // 118: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	39,  // 119: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	118, // 120: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	67,  // 121: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	122, // 122: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	125, // 123: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	71,  // 124: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	125, // 125: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	122, // 126: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 127: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	120, // 128: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	120, // 129: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	70,  // 130: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	80,  // 131: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	120, // 132: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	120, // 133: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	29,  // 134: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	73,  // 135: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	79,  // 136: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	74,  // 137: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	75,  // 138: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
-	76,  // 139: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
-	70,  // 140: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	39,  // 141: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	77,  // 142: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
-	23,  // 143: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	121, // 144: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	76,  // 145: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
-	120, // 146: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
-	40,  // 147: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	125, // 148: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	122, // 149: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	126, // 150: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	45,  // 151: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	52,  // 152: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	92,  // 153: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	127, // 154: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	84,  // 155: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	119, // 156: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	71,  // 157: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	128, // 158: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	126, // 159: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	45,  // 160: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	92,  // 161: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	127, // 162: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	71,  // 163: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	122, // 164: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	45,  // 165: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	92,  // 166: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	122, // 167: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	29,  // 168: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	32,  // 169: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	89,  // 170: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	38,  // 171: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	90,  // 172: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	122, // 173: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	89,  // 174: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	13,  // 175: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	49,  // 176: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	129, // 177: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	120, // 178: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	120, // 179: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	120, // 180: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	50,  // 181: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	13,  // 182: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	91,  // 183: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	120, // 184: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	120, // 185: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	28,  // 186: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	46,  // 187: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	33,  // 188: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	124, // 189: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
-	105, // 190: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
-	27,  // 191: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
-	89,  // 192: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	92,  // 193: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	84,  // 194: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	122, // 195: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	126, // 196: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	92,  // 197: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	84,  // 198: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	127, // 199: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	122, // 200: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	126, // 201: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	127, // 202: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	120, // 203: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	120, // 204: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	120, // 205: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	120, // 206: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	3,   // 207: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
-	106, // 208: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
-	120, // 209: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
-	3,   // 210: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
-	4,   // 211: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
-	18,  // 212: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
-	107, // 213: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
-	19,  // 214: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
-	20,  // 215: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
-	120, // 216: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
-	120, // 217: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
-	120, // 218: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
-	120, // 219: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
-	120, // 220: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
-	115, // 221: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
-	116, // 222: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
-	120, // 223: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
-	117, // 224: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
-	64,  // 225: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	68,  // 226: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	72,  // 227: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	82,  // 228: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	85,  // 229: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	87,  // 230: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	93,  // 231: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	95,  // 232: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	97,  // 233: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	99,  // 234: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	66,  // 235: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	69,  // 236: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	81,  // 237: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	83,  // 238: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	86,  // 239: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	88,  // 240: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	94,  // 241: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	96,  // 242: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	98,  // 243: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	100, // 244: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	235, // [235:245] is the sub-list for method output_type
-	225, // [225:235] is the sub-list for method input_type
-	225, // [225:225] is the sub-list for extension type_name
-	225, // [225:225] is the sub-list for extension extendee
-	0,   // [0:225] is the sub-list for field type_name
+	119, // 18: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
+	34,  // 19: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
+	6,   // 20: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
+	7,   // 21: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
+	8,   // 22: muster.api.v1.ContainerMount.kind:type_name -> muster.api.v1.ContainerMountKind
+	0,   // 23: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
+	29,  // 24: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	32,  // 25: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	122, // 26: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	38,  // 27: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	23,  // 28: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	123, // 29: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	40,  // 30: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
+	122, // 31: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	9,   // 32: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
+	33,  // 33: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
+	10,  // 34: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
+	1,   // 35: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
+	2,   // 36: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
+	122, // 37: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	122, // 38: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	122, // 39: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	122, // 40: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	122, // 41: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	26,  // 42: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
+	44,  // 43: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
+	101, // 44: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	124, // 45: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	102, // 46: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	103, // 47: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	104, // 48: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	14,  // 49: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
+	35,  // 50: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
+	33,  // 51: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
+	43,  // 52: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
+	59,  // 53: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
+	53,  // 54: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
+	107, // 55: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
+	108, // 56: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
+	110, // 57: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
+	1,   // 58: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
+	15,  // 59: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
+	16,  // 60: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
+	124, // 61: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	39,  // 62: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
+	41,  // 63: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
+	42,  // 64: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
+	46,  // 65: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
+	48,  // 66: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
+	47,  // 67: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
+	124, // 68: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	125, // 69: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	11,  // 70: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
+	49,  // 71: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
+	50,  // 72: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
+	122, // 73: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	122, // 74: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	122, // 75: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	3,   // 76: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
+	51,  // 77: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
+	1,   // 78: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
+	63,  // 79: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	62,  // 80: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	63,  // 81: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	122, // 82: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	126, // 83: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	4,   // 84: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
+	122, // 85: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	25,  // 86: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
+	27,  // 87: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
+	122, // 88: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	101, // 89: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	124, // 90: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	61,  // 91: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
+	126, // 92: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	55,  // 93: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
+	53,  // 94: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
+	105, // 95: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
+	109, // 96: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
+	114, // 97: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
+	111, // 98: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
+	112, // 99: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
+	113, // 100: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	78,  // 101: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
+	126, // 102: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
+	122, // 103: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	54,  // 104: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
+	122, // 105: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	59,  // 106: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
+	57,  // 107: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
+	58,  // 108: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
+	56,  // 109: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
+	122, // 110: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	17,  // 111: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
+	122, // 112: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	122, // 113: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	122, // 114: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	122, // 115: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	60,  // 116: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
+	12,  // 117: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	122, // 118: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	48,  // 119: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	65,  // 120: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	39,  // 121: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	120, // 122: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	67,  // 123: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	124, // 124: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	127, // 125: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	71,  // 126: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	127, // 127: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	124, // 128: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 129: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	122, // 130: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	122, // 131: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	70,  // 132: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	80,  // 133: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	122, // 134: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	122, // 135: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	29,  // 136: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	73,  // 137: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	79,  // 138: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	74,  // 139: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	75,  // 140: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	76,  // 141: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
+	118, // 142: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
+	70,  // 143: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	39,  // 144: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	77,  // 145: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
+	23,  // 146: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	123, // 147: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	76,  // 148: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
+	122, // 149: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
+	40,  // 150: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	127, // 151: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	124, // 152: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	128, // 153: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	45,  // 154: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	52,  // 155: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	92,  // 156: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	129, // 157: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	84,  // 158: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	121, // 159: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	71,  // 160: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	130, // 161: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	128, // 162: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	45,  // 163: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	92,  // 164: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	129, // 165: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	71,  // 166: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	124, // 167: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	45,  // 168: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	92,  // 169: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	124, // 170: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	29,  // 171: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	32,  // 172: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	89,  // 173: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	38,  // 174: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	90,  // 175: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	124, // 176: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	89,  // 177: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	13,  // 178: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	49,  // 179: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	131, // 180: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	122, // 181: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	122, // 182: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	122, // 183: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	50,  // 184: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	13,  // 185: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	91,  // 186: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	122, // 187: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	122, // 188: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	28,  // 189: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	46,  // 190: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	33,  // 191: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	126, // 192: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	105, // 193: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
+	27,  // 194: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
+	89,  // 195: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	92,  // 196: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	84,  // 197: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	124, // 198: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	128, // 199: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	92,  // 200: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	84,  // 201: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	129, // 202: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	124, // 203: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	128, // 204: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	129, // 205: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	122, // 206: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	122, // 207: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	122, // 208: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	122, // 209: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	3,   // 210: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
+	106, // 211: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
+	122, // 212: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	3,   // 213: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
+	4,   // 214: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
+	18,  // 215: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
+	107, // 216: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
+	19,  // 217: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
+	20,  // 218: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
+	122, // 219: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	122, // 220: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
+	122, // 221: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
+	122, // 222: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
+	122, // 223: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
+	115, // 224: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
+	116, // 225: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
+	122, // 226: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
+	117, // 227: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
+	64,  // 228: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	68,  // 229: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	72,  // 230: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	82,  // 231: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	85,  // 232: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	87,  // 233: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	93,  // 234: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	95,  // 235: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	97,  // 236: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	99,  // 237: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	66,  // 238: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	69,  // 239: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	81,  // 240: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	83,  // 241: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	86,  // 242: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	88,  // 243: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	94,  // 244: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	96,  // 245: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	98,  // 246: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	100, // 247: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	238, // [238:248] is the sub-list for method output_type
+	228, // [228:238] is the sub-list for method input_type
+	228, // [228:228] is the sub-list for extension type_name
+	228, // [228:228] is the sub-list for extension extendee
+	0,   // [0:228] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -13394,6 +13582,7 @@ func file_muster_api_v1_job_proto_init() {
 		(*UpdateJobRequest_Resize)(nil),
 		(*UpdateJobRequest_Replace)(nil),
 		(*UpdateJobRequest_Restart)(nil),
+		(*UpdateJobRequest_Annotation)(nil),
 	}
 	file_muster_api_v1_job_proto_msgTypes[55].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[57].OneofWrappers = []any{}
@@ -13402,13 +13591,14 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_job_proto_msgTypes[78].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[90].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[93].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[97].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
 			NumEnums:      21,
-			NumMessages:   99,
+			NumMessages:   101,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -27,7 +27,7 @@ const (
 
 // recallForRequeue puts the archived jobs that a requeue names back into the state.
 func (s *Service) recallForRequeue(ctx context.Context, request *apiv1.UpdateJobRequest) error {
-	if !request.GetRequeue() {
+	if !request.GetRequeue() && request.GetAnnotation() == nil {
 		return nil
 	}
 	view, err := s.core.View(ctx, nil)

@@ -77,6 +77,9 @@ func (s *Service) applyDirectives(view *fsm.View, owner *apiv1.Principal, job *a
 	if s.directives == nil {
 		return nil, intake.Malformed("apply_directives", "this controller cannot read #SBATCH lines; set the options in spec")
 	}
+	if len(job.Script) > rpc.MaxScriptBytes {
+		return nil, tooLarge("script", len(job.Script), rpc.MaxScriptBytes)
+	}
 	warnings, err := s.directives.Apply(job, owner, view.Configuration().GetClusterName(), home)
 	if err != nil {
 		return nil, rpc.Refuse(connect.CodeInvalidArgument, "DIRECTIVE_INVALID", "script", "the script's #SBATCH lines cannot be applied: "+err.Error())

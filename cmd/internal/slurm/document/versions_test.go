@@ -1,4 +1,4 @@
-package rest
+package document
 
 import "testing"
 
@@ -18,7 +18,7 @@ func TestDocumentsAreConvertedToEachVersion(t *testing.T) {
 		{"v0.0.41", "slurm", `{"shares":{"shares":[{"fairshare":{"factor":{"set":true,"number":0.5},"level":{"set":false,"number":0}}}]}}`,
 			`{"shares":{"shares":[{"fairshare":{"factor":0.5}}]}}`},
 	} {
-		if got, err := convert([]byte(c.text), c.version, c.api); err != nil || string(got) != c.want {
+		if got, err := Convert([]byte(c.text), c.version, c.api); err != nil || string(got) != c.want {
 			t.Errorf("%s of %s: %v\n got %s\nwant %s", c.version, c.text, err, got, c.want)
 		}
 	}

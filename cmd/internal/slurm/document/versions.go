@@ -1,4 +1,4 @@
-package rest
+package document
 
 import (
 	"bytes"
@@ -6,14 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/muster-hpc/muster/cmd/internal/slurm/document"
 )
 
-// versions are the versions of the API that are served. Documents are written in document.Parser, and converted by differences.
-var versions = []string{"v0.0.41", document.Parser, "v0.0.43", "v0.0.44"}
+// Versions are those of the REST API and of --json. Documents are written in Parser, and converted by differences.
+var Versions = []string{"v0.0.41", Parser, "v0.0.43", "v0.0.44"}
 
-var only41, since43, since44 = versions[:1], versions[2:], versions[3:]
+var only41, since43, since44 = Versions[:1], Versions[2:], Versions[3:]
 
 // members is a JSON object whose values are not decoded.
 type members map[string]json.RawMessage
@@ -83,8 +81,8 @@ func stepOfWholeJob(job members) json.RawMessage {
 		job["job_id"], unsetNumber)
 }
 
-// convert rewrites the value at path from v0.0.42 to a version. It decodes only the values that have differences.
-func convert(text json.RawMessage, version, path string) (json.RawMessage, error) {
+// Convert rewrites the value at path from v0.0.42 to a version. It decodes only the values that have differences.
+func Convert(text json.RawMessage, version, path string) (json.RawMessage, error) {
 	hasDifferences := slices.ContainsFunc(differences, func(d difference) bool {
 		rest, hasPrefix := strings.CutPrefix(d.object, path)
 		return hasPrefix && (rest == "" || rest[0] == '.') && slices.Contains(d.versions, version)
@@ -104,7 +102,7 @@ func convertList(text json.RawMessage, version, path string) (_ json.RawMessage,
 		return nil, err
 	}
 	for i, element := range elements {
-		if elements[i], err = convert(element, version, path); err != nil {
+		if elements[i], err = Convert(element, version, path); err != nil {
 			return nil, err
 		}
 	}
@@ -117,7 +115,7 @@ func convertObject(text json.RawMessage, version, path string) (_ json.RawMessag
 		return nil, err
 	}
 	for name, value := range object {
-		if object[name], err = convert(value, version, path+"."+name); err != nil {
+		if object[name], err = Convert(value, version, path+"."+name); err != nil {
 			return nil, err
 		}
 	}

@@ -1,0 +1,155 @@
+package personal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/proto/notation"
+)
+
+// slurmTimeout bounds one question to Slurm, whose own default for a message is 10 s.
+const slurmTimeout = 30 * time.Second
+
+// forever stands for the time that a job without a limit has left.
+const forever = 100 * 365 * 24 * time.Hour
+
+var (
+	// slurmPrefixes begin the variables with which Slurm describes a job, and with which users give its commands options.
+	slurmPrefixes = []string{"SLURM", "SBATCH_", "SALLOC_", "SRUN_", "SQUEUE_", "SINFO_", "SACCT_", "SCANCEL_", "PMI_", "PMIX_"}
+	// slurmAccess are those of them with which its commands reach the controller.
+	slurmAccess = []string{"SLURM_CONF", "SLURM_CONF_SERVER", "SLURM_JWT", "SLURM_SACK_SOCKET"}
+	// gpuVariables list a task's GPUs. The first that is set counts.
+	gpuVariables = []string{"CUDA_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES", "ZE_AFFINITY_MASK", "GPU_DEVICE_ORDINAL"}
+	// clusterVariables would point Muster's commands to another cluster.
+	clusterVariables = []string{"MUSTER_AGENT_SOCKET", "MUSTER_ROOT", "MUSTER_TOKEN", "MUSTER_TOKEN_FILE", "MUSTER_LOGIN_FILE", "MUSTER_CONTROLLERS", "MUSTER_CA", "MUSTER_CA_FILE"}
+)
+
+func environmentWithout(isDropped func(name string) bool) []string {
+	return slices.DeleteFunc(os.Environ(), func(entry string) bool {
+		name, _, _ := strings.Cut(entry, "=")
+		return isDropped(name)
+	})
+}
+
+func isOuterVariable(name string) bool {
+	hasPrefix := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
+	return slices.ContainsFunc(slurmPrefixes, hasPrefix) || slices.Contains(gpuVariables, name) || slices.Contains(clusterVariables, name)
+}
+
+// innerEnvironment is for everything that belongs to the cluster. With an empty SLURM_CONF, a command of Slurm that a script calls by its
+// path fails, instead of acting on a Slurm job with the id of a Muster job.
+func (d runDir) innerEnvironment(binDir string) []string {
+	path := strings.Join([]string{d.path("bin"), binDir, os.Getenv("PATH")}, string(filepath.ListSeparator))
+	kept := environmentWithout(func(name string) bool { return name == "PATH" || isOuterVariable(name) })
+	return append(kept, "PATH="+path, "SLURM_CONF="+os.DevNull)
+}
+
+// slurmCommand returns a command of Slurm itself, which inherits no options from the job.
+func slurmCommand(ctx context.Context, name string, args ...string) (*exec.Cmd, error) {
+	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
+		program, err := exec.LookPath(filepath.Join(dir, name))
+		if target, _ := filepath.EvalSymlinks(program); err != nil || strings.HasPrefix(filepath.Base(target), "muster-") {
+			continue
+		}
+		command := exec.CommandContext(ctx, program, args...)
+		command.Env = environmentWithout(func(name string) bool { return isOuterVariable(name) && !slices.Contains(slurmAccess, name) })
+		command.Env = append(command.Env, "SLURM_TIME_FORMAT=%s")
+		return command, nil
+	}
+	return nil, fmt.Errorf("PATH has no %s of Slurm; add Slurm's directory to it", name)
+}
+
+func askSlurm(ctx context.Context, name string, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, slurmTimeout)
+	defer cancel()
+	command, err := slurmCommand(ctx, name, args...)
+	if err != nil {
+		return "", err
+	}
+	complaint := &subprocess.Tail{Limit: 1000}
+	command.Stderr = complaint
+	output, err := command.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w: %s", name, err, strings.TrimSpace(string(complaint.Bytes())))
+	}
+	return strings.TrimSpace(string(output)), nil
+}
+
+// describeJob returns fields of one job in squeue's format, or "" if Slurm no longer lists it. The id of an array's last element selects
+// the whole array, so the lines are matched by id.
+func describeJob(ctx context.Context, job, format string) (string, error) {
+	output, err := askSlurm(ctx, "squeue", "--noheader", "--jobs="+job, "--format=%A "+format)
+	if err != nil && !strings.Contains(err.Error(), "Invalid job id") {
+		return "", err
+	}
+	for line := range strings.Lines(output) {
+		if fields, isOwn := strings.CutPrefix(strings.TrimSpace(line), job+" "); isOwn {
+			return fields, nil
+		}
+	}
+	return "", nil
+}
+
+// hasProcesses reports whether a job's steps may still run. Those of a completing job are being killed, or are on a dead node.
+func hasProcesses(ctx context.Context, job string) (bool, error) {
+	state, err := describeJob(ctx, job, "%T")
+	return slices.Contains([]string{"RUNNING", "SUSPENDED", "STOPPED", "SIGNALING", "RESIZING"}, state), err
+}
+
+// askTimeLeft goes by the job's end time, which a preemption's grace time moves too.
+func askTimeLeft(ctx context.Context, job string) (time.Duration, error) {
+	text, err := describeJob(ctx, job, "%e")
+	if err != nil || text == "" {
+		return 0, err
+	}
+	if end, err := strconv.ParseInt(text, 10, 64); err == nil {
+		return time.Until(time.Unix(end, 0)), nil
+	}
+	return forever, nil // squeue has several words for that.
+}
+
+// allocation is the Slurm job in which the coordinator runs.
+type allocation struct {
+	job   string
+	nodes []string
+}
+
+func findAllocation(ctx context.Context) (allocation, error) {
+	job := os.Getenv("SLURM_JOB_ID")
+	switch {
+	case job == "" || os.Getenv("MUSTER_JOB_ID") != "":
+		return allocation{}, errors.New("this is no Slurm allocation; run `sbatch -N4 --no-kill --wrap 'muster start SCRIPT'`, or use salloc")
+	case os.Getenv("SLURM_HET_SIZE") != "":
+		return allocation{}, errors.New("the allocation is heterogeneous; request all its nodes in one component")
+	}
+	list, err := describeJob(ctx, job, "%N")
+	if err != nil {
+		return allocation{}, err
+	}
+	if list == "" {
+		return allocation{}, fmt.Errorf("the Slurm job %s of $SLURM_JOB_ID has no nodes; start a new allocation", job)
+	}
+	nodes, err := notation.Expand(list)
+	return allocation{job, nodes}, err
+}
+
+// findAddresses returns the address at which Slurm reaches each node, where that is not its name. Sites may hide them.
+func (a allocation) findAddresses(ctx context.Context) map[string]string {
+	addresses := map[string]string{}
+	output, _ := askSlurm(ctx, "sinfo", "--noheader", "--all", "--Node", "--nodes="+notation.Fold(a.nodes), "--format=%N %o")
+	for line := range strings.Lines(output) {
+		if fields := strings.Fields(line); len(fields) == 2 && fields[0] != fields[1] {
+			addresses[fields[0]] = fields[1]
+		}
+	}
+	return addresses
+}

@@ -1,0 +1,264 @@
+package personal
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/muster-hpc/muster/cmd/internal/config/clusterfile"
+	"github.com/muster-hpc/muster/cmd/internal/host/hostsetup"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmlinks"
+	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/enroll"
+	"github.com/muster-hpc/muster/ops/wake"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+// ExitUnfinished is EX_TEMPFAIL: the allocation ended first, and another can continue the run.
+const ExitUnfinished = 75
+
+// Job ids begin at a thousand times the first allocation's, so that paths with %j differ between a user's clusters.
+const idsPerSlurmJob, slurmJobModulus = 1000, 4_000_000
+
+// Options are those of `muster start`.
+type Options struct {
+	// Dir is the run directory; empty means one in the working directory that is named after the job.
+	Dir string
+	// ClusterFile configures a new cluster.
+	ClusterFile string
+	// Notice is the time before the allocation's limit at which jobs are told to save.
+	Notice time.Duration
+	// MaxWait is how long the allocation is kept for a script's job that does not run.
+	MaxWait time.Duration
+	// Sbatch are the options, the script and its arguments; none for a cluster without a job.
+	Sbatch []string
+	// IsInteractive starts a shell in place of a script.
+	IsInteractive bool
+}
+
+// coordinator is one run of Start.
+type coordinator struct {
+	*host
+	options    Options
+	allocation allocation
+	record     runRecord
+	step       *step
+	api        *client.Client
+}
+
+func say(format string, args ...any) { fmt.Fprintf(os.Stderr, "muster start: "+format+"\n", args...) }
+
+// Start runs a cluster in the present allocation until its script or shell, or the allocation, ends. The end of ctx counts as the latter.
+func Start(ctx context.Context, o Options) (exitCode int, err error) {
+	c := &coordinator{options: o}
+	spec, err := describeScript(o.Sbatch)
+	if err != nil {
+		return 0, err
+	}
+	configuration, err := readConfiguration(o.ClusterFile)
+	if err != nil {
+		return 0, err
+	}
+	if c.allocation, err = findAllocation(ctx); err != nil {
+		return 0, err
+	}
+	path, err := filepath.Abs(cmp.Or(o.Dir, defaultDir(spec)))
+	if err != nil {
+		return 0, err
+	}
+	dir := runDir(path)
+	unlock, err := dir.claim()
+	if err != nil {
+		return 0, err
+	}
+	defer unlock()
+	if c.record, err = c.succeedLastAllocation(ctx, dir); err != nil {
+		return 0, err
+	}
+	if c.host, err = newHost(dir); err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, c.shutDown()) }()
+	if err := c.boot(ctx, configuration); err != nil {
+		return 0, fmt.Errorf("%w (the logs are in %s)", err, dir.path("logs"))
+	}
+	return c.serve(ctx, spec)
+}
+
+func defaultDir(spec *apiv1.JobSpec) string {
+	name := filepath.Base(cmp.Or(spec.GetName(), "cluster"))
+	return strings.TrimSuffix(name, filepath.Ext(name)) + ".muster"
+}
+
+func readConfiguration(path string) ([]byte, error) {
+	configuration := hostsetup.DefaultConfiguration(clusterName)
+	configuration.Partitions[0].AutoResume = true
+	if path != "" {
+		file, err := clusterfile.Load(path, os.Stdin)
+		if err != nil {
+			return nil, err
+		}
+		if configuration, err = file.Configuration(configuration); err != nil {
+			return nil, err
+		}
+		configuration.ClusterName = clusterName
+	}
+	return protojson.Marshal(hostsetup.WithCallerAsAdmin(configuration))
+}
+
+// succeedLastAllocation asks Slurm too, because a lock on shared storage may hold on one machine only.
+func (c *coordinator) succeedLastAllocation(ctx context.Context, dir runDir) (runRecord, error) {
+	last, err := dir.readRecord()
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return last, err
+	}
+	if last.SlurmJob != "" && last.SlurmJob != c.allocation.job {
+		isLive, err := hasProcesses(ctx, last.SlurmJob)
+		if err != nil {
+			return last, err
+		}
+		if isLive {
+			return last, fmt.Errorf("the Slurm job %s still uses %s; submit with --dependency=afterany:%[1]s, or give this run its own --dir", last.SlurmJob, dir)
+		}
+	}
+	last.SlurmJob, last.Controllers = c.allocation.job, nil
+	return last, dir.writeRecord(last)
+}
+
+// boot returns when the controllers tolerate a failure and the nodes have joined.
+func (c *coordinator) boot(ctx context.Context, configuration []byte) error {
+	planDir, err := c.writePlan(ctx, configuration)
+	if err != nil {
+		return err
+	}
+	if c.step, err = launchStep(c.allocation, c.binDir, planDir); err != nil {
+		return err
+	}
+	c.running.Go(func() {
+		select {
+		case <-c.step.exited:
+			c.fail(errStepEnded)
+		case <-c.alive.Done():
+		}
+	})
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(c.alive, func() { cancel(context.Cause(c.alive)) })()
+	if err := c.bootControllers(ctx); err != nil {
+		return err
+	}
+	token, _, err := enroll.CreateToken(ctx, c.api, enroll.TokenOptions{Role: enroll.Node, Trusted: true, Lifetime: 2 * readyTimeout})
+	if err != nil {
+		return err
+	}
+	if err := atomicfile.WriteDurable(filepath.Join(planDir, tokenFile), []byte(token.Text()), 0o600); err != nil {
+		return err
+	}
+	if err := c.step.send(order{}); err != nil {
+		return err
+	}
+	return c.awaitNodes(ctx)
+}
+
+func (c *coordinator) writePlan(ctx context.Context, configuration []byte) (planDir string, _ error) {
+	planDir = c.dir.path("logs", c.allocation.job+"-"+time.Now().Format("20060102T150405"))
+	if err := errors.Join(os.MkdirAll(planDir, 0o700), os.MkdirAll(c.dir.path("bin"), 0o700)); err != nil {
+		return "", err
+	}
+	number, _ := strconv.ParseUint(c.allocation.job, 10, 64)
+	return planDir, errors.Join(
+		c.dir.ensureCA(),
+		slurmlinks.Create(c.dir.path("bin"), c.binDir, true),
+		os.WriteFile(filepath.Join(planDir, "configuration.json"), configuration, 0o600),
+		writeJSON(filepath.Join(planDir, "plan.json"), plan{
+			Dir: c.dir, SlurmJob: c.allocation.job, Nodes: c.allocation.nodes, Addresses: c.allocation.findAddresses(ctx),
+			Memory: readMemoryRequest(), JobIDsAbove: number % slurmJobModulus * idsPerSlurmJob,
+			BatchHost: c.batchHost(), Options: c.options,
+		}),
+	)
+}
+
+// batchHost is empty where a person has started the cluster, as under salloc.
+func (c *coordinator) batchHost() string {
+	if name := os.Getenv("SLURMD_NODENAME"); !c.options.IsInteractive && slices.Contains(c.allocation.nodes, name) {
+		return name
+	}
+	return ""
+}
+
+func (c *coordinator) bootControllers(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	if c.record.Controllers, err = c.step.awaitControllers(ctx); err != nil {
+		return err
+	}
+	if err := errors.Join(c.step.send(order{Controllers: c.record.Controllers}), c.dir.writeRecord(c.record)); err != nil {
+		return err
+	}
+	if c.api, err = c.logIn(ctx, c.record.Controllers); err != nil {
+		return err
+	}
+	for !c.promoteLearners(ctx) {
+		if !wake.Sleep(ctx, pollInterval) {
+			return fmt.Errorf("wait for %d voting controllers: %w", controllerCount, context.Cause(ctx))
+		}
+	}
+	if err := forgetNodes(ctx, c.api); err != nil {
+		return err
+	}
+	return forgetHosts(ctx, c.api)
+}
+
+// promoteLearners reports whether all controllers vote. By itself the leader would watch a new one for seconds.
+func (c *coordinator) promoteLearners(ctx context.Context) (allVote bool) {
+	answer, _ := c.api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
+	voters := 0
+	for _, m := range answer.GetMembers() {
+		if m.Voter {
+			voters++
+			continue
+		}
+		// It is refused until the member has caught up.
+		_, _ = c.api.Cluster().ChangeMember(ctx, &apiv1.ChangeMemberRequest{Change: &apiv1.ChangeMemberRequest_Promote{Promote: m.Id}})
+	}
+	return voters >= controllerCount
+}
+
+// awaitNodes goes on without the nodes that do not join in time. Spares may make up for them.
+func (c *coordinator) awaitNodes(ctx context.Context) error {
+	for began := time.Now(); ; {
+		up, err := listNodes(ctx, c.api, isUp)
+		if err != nil || len(up) == len(c.allocation.nodes) {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+		if time.Since(began) > readyTimeout {
+			missing := slices.DeleteFunc(slices.Clone(c.allocation.nodes), func(name string) bool { return slices.Contains(up, name) })
+			say("going on without %s, which did not join within %v", notation.Fold(missing), readyTimeout)
+			return nil
+		}
+		wake.Sleep(ctx, 2*pollInterval)
+	}
+}
+
+func (c *coordinator) shutDown() error {
+	if c.api != nil {
+		c.api.Close()
+	}
+	if c.step != nil {
+		c.step.stop()
+	}
+	c.record.SlurmJob, c.record.Controllers = "", nil
+	return errors.Join(c.close(), c.dir.writeRecord(c.record))
+}

@@ -1,0 +1,120 @@
+package install
+
+import (
+	"cmp"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/muster-hpc/muster/cmd/internal/host/personal"
+	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
+	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+)
+
+// StartCommand is `muster start`.
+func StartCommand(*cli.App) *cobra.Command {
+	var o personal.Options
+	var notice, maxWait string
+	c := &cobra.Command{
+		Use: "start [flags] [SBATCH_OPTION...] [SCRIPT [ARGUMENT...]]", Short: "Run a script under Muster inside a Slurm allocation, without root",
+		Long: `Start a cluster of your own on the nodes of the present Slurm allocation, and submit SCRIPT to it with --auto-resume.
+The flags below come first; other options go to sbatch. The job's output and exit code are passed on.
+
+If the allocation ends first, the job gets its notice and the exit code is 75. The same command in another allocation continues
+from the job's checkpoints. Without SCRIPT, the cluster runs until a shell exits (on a terminal) or the allocation ends.`,
+		Example:            "  sbatch -N66 --exclusive --no-kill --wrap 'muster start --spares=2 train.sbatch'\n  salloc -N4 --no-kill muster start",
+		DisableFlagParsing: true,
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			if o.Sbatch, err = takeOwnFlags(c, args); err != nil {
+				return cli.Usagef("%v: see `muster start --help`", err)
+			}
+			if wantsHelp, _ := c.Flags().GetBool("help"); wantsHelp {
+				return c.Help()
+			}
+			if o.Notice, err = parseTime("notice", notice); err != nil {
+				return err
+			}
+			if o.MaxWait, err = parseTime("max-wait", maxWait); err != nil {
+				return err
+			}
+			o.IsInteractive = term.IsTerminal(int(os.Stdin.Fd()))
+			return exitWith(personal.Start(c.Context(), o))
+		},
+	}
+	f := c.Flags()
+	f.StringVar(&o.Dir, "dir", "", "run `directory` on shared storage, with the cluster's state (default: JOBNAME.muster, or cluster.muster)")
+	f.StringVar(&o.ClusterFile, "config", "", "cluster `file` with partitions and settings, for a new run directory")
+	f.StringVar(&notice, "notice", "5m", "`TIME` before the allocation's limit at which jobs get their notice, at most half of the allocation")
+	f.StringVar(&maxWait, "max-wait", "30m", "give the allocation up when the job has been pending or held for this `TIME`")
+	return c
+}
+
+// takeOwnFlags parses the command's own flags among the leading options, and returns the other words.
+func takeOwnFlags(c *cobra.Command, args []string) (others []string, _ error) {
+	var own []string
+	for len(args) > 0 && strings.HasPrefix(args[0], "-") {
+		name, _, hasValue := strings.Cut(strings.TrimPrefix(args[0], "--"), "=")
+		count := 1
+		switch flag := c.Flags().Lookup(name); {
+		case flag == nil && name != "-h":
+			others = append(others, args[0])
+		case flag != nil && flag.NoOptDefVal == "" && !hasValue:
+			count = min(2, len(args))
+			fallthrough
+		default:
+			own = append(own, args[:count]...)
+		}
+		args = args[count:]
+	}
+	return slices.Concat(others, args), c.Flags().Parse(own)
+}
+
+func parseTime(flag, text string) (time.Duration, error) {
+	seconds, err := recovery.Seconds(text)
+	if err != nil {
+		return 0, cli.Usagef("--%s=%s: %v", flag, text, err)
+	}
+	return time.Duration(seconds) * time.Second, nil
+}
+
+func exitWith(code int, err error) error {
+	if code != 0 {
+		return &cli.ExitError{Code: code, Err: err}
+	}
+	return err
+}
+
+// StartMemberCommand is what `muster start` runs on each node.
+func StartMemberCommand(*cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "start-member DIR", Short: "Run one node of muster start", Hidden: true, Args: cli.ExactlyOne("a directory"),
+		RunE: func(c *cobra.Command, args []string) error { return exitWith(personal.RunMember(c.Context(), args[0])) },
+	}
+}
+
+// AttachCommand is `muster attach`.
+func AttachCommand(*cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use: "attach DIR [COMMAND [ARGUMENT...]]", Short: "Use the cluster of muster start from a login host",
+		Long: `Run COMMAND, or a shell, with the commands of the cluster whose run directory is DIR. When no allocation runs, they see a
+read-only copy of its last state.`,
+		Example: "  muster attach train.muster squeue\n  muster attach train.muster muster console\n  muster attach train.muster",
+		Args:    cli.AtLeastOne("a run directory"),
+		RunE: func(c *cobra.Command, args []string) error {
+			command := args[1:]
+			if len(command) > 0 && command[0] == "--" {
+				command = command[1:]
+			}
+			if len(command) == 0 {
+				command = []string{cmp.Or(os.Getenv("SHELL"), "/bin/sh")}
+			}
+			return exitWith(personal.Attach(c.Context(), args[0], command))
+		},
+	}
+	c.Flags().SetInterspersed(false)
+	return c
+}
