@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/access"
@@ -105,7 +106,7 @@ func (m *Machine) submit(spec *apiv1.JobSpec, owner *apiv1.JobOwner, key string)
 	diagnosis.FillAutoResume(spec, firstPartitionOf(&m.s.View, spec))
 	refusal, warnings := admission.ValidateSpec(&m.s.View, spec, m.cmd.Principal)
 	if refusal == nil {
-		refusal = checkOutcomesKnown(&m.s.View, spec.Dependencies)
+		refusal = cmp.Or(checkOutcomesKnown(&m.s.View, spec.Dependencies), admission.CheckSiteOptions(&m.s.View, spec.TaskOptions))
 	}
 	if refusal == nil {
 		refusal = blobs.CheckSpec(m.tx(), spec)

@@ -75,7 +75,7 @@ func (a *Agent) planContainers(ctx context.Context, s *step, who account, l *bin
 				return nil, err
 			}
 			if image.Root != "" {
-				plan.Image = planImage(options.GetImage(), image.Root, image.Config)
+				plan.Image = imagespec.Plan(options.GetImage(), image.Root, image.Config)
 			}
 		}
 		warnOfSaveOverImage(order, l, portion, options)
@@ -135,24 +135,6 @@ func (a *Agent) planContainer(order *nodev1.DesiredAttempt, who account, portion
 		return nil, fmt.Errorf("make the directory of the user's named containers: %w", err)
 	}
 	return plan, nil
-}
-
-func planImage(reference, root string, config imagespec.Config) *supervisorv1.ContainerImage {
-	image := &supervisorv1.ContainerImage{Reference: reference, Root: root, Env: config.Env, Entrypoint: config.Entrypoint, WorkDir: config.WorkingDir}
-	for _, m := range config.Mounts {
-		mount := &apiv1.ContainerMount{Source: m.Source, Target: m.Target}
-		if m.Tmpfs {
-			mount.Kind, mount.Source = apiv1.ContainerMountKind_CONTAINER_MOUNT_KIND_TMPFS, ""
-		}
-		if m.ReadOnly {
-			mount.Flags = append(mount.Flags, "ro")
-		}
-		if m.Optional {
-			mount.Flags = append(mount.Flags, "nofail")
-		}
-		image.Mounts = append(image.Mounts, mount)
-	}
-	return image
 }
 
 // withHome puts a HOME in front that the job's own overrides: credentials are found there also with --export=NONE.

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"slices"
+	"syscall"
 
 	"github.com/muster-hpc/muster/cmd/internal/container"
 	"github.com/muster-hpc/muster/cmd/internal/image"
@@ -23,6 +25,7 @@ var commands = []command{
 	{"resolve", "find the digest of an image", withRequest(image.Resolve)},
 	{"fetch", "unpack an image into the node's cache", withRequest(image.Fetch)},
 	{"run", "make the container of a step, and keep it while its tasks run", container.Run},
+	{"shell", "run the command of `muster env shell` in a container", container.Shell},
 	{container.MountCommand, "mount a container's root and execute the OCI runtime", container.Mount},
 	{container.InitCommand, "create the namespaces of the tasks in a container", container.Init},
 	{container.HoldCommand, "keep those namespaces until they are opened", container.Hold},
@@ -58,7 +61,14 @@ func main() {
 		printUsage(os.Stderr)
 		os.Exit(2)
 	default:
-		if err := commands[i].run(os.Args[2:]); err != nil {
+		err := commands[i].run(os.Args[2:])
+		if exit, ok := err.(*exec.ExitError); ok && name == "shell" { // A wrapped one is of a helper program.
+			if status := exit.Sys().(syscall.WaitStatus); status.Signaled() {
+				os.Exit(128 + int(status.Signal()))
+			}
+			os.Exit(exit.ExitCode())
+		}
+		if err != nil {
 			fmt.Fprintln(os.Stderr, "muster-container:", err)
 			os.Exit(1)
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/checkpoints"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/containers"
+	"github.com/muster-hpc/muster/cmd/muster/internal/environment"
 	"github.com/muster-hpc/muster/cmd/muster/internal/hosts"
 	"github.com/muster-hpc/muster/cmd/muster/internal/install"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobs"
@@ -74,7 +75,7 @@ func newRoot(a *cli.App) *cobra.Command {
 	group("cluster", "Cluster administration (for operators):",
 		nodes.Command, nodes.PoolsCommand, nodes.PlanCommand,
 		admin.ClusterCommand, admin.ApplyCommand, admin.WebhookCommand, admin.AuditCommand,
-		backups.Command, install.DoctorCommand, access.RESTCommand)
+		environment.Command, backups.Command, install.DoctorCommand, access.RESTCommand)
 	group("hosts", "Installation and hosts (for operators):",
 		install.InitCommand, install.JoinCommand, install.HostCommand, install.ImportCommand, install.LinksCommand, install.PAMCheckCommand,
 		hosts.Command, hosts.JoinTokenCommand, hosts.CertsCommand)

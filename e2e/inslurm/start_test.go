@@ -171,7 +171,10 @@ func TestAClusterWithoutAScriptKeepsItsQueueForTheNextAllocation(t *testing.T) {
 	s.write("session", "srun -N2 hostname </dev/null\nsbatch --hold -o held.out --wrap 'echo ran on $SLURMD_NODENAME'\nexit 4\n")
 	output, _ := s.try(researcher, `SHELL=/bin/sh script -qec 'salloc -N2 --no-kill muster start' /dev/null <session || echo "exit $?"`)
 	s.expect(output, `n1\r`, `n2\r`, "Submitted batch job 5001002", "^exit 4$")
-	s.awaitOutput(s.run("sbatch --parsable -w n2 --wrap 'muster start'"), "the cluster runs")
+	s.awaitOutput(s.run("sbatch --parsable -w n2 --mem=0 --wrap 'muster start'"), "the cluster runs")
+	if size, err := strconv.Atoi(s.run("muster attach cluster.muster sinfo -ho %m")); err != nil || size > 16000 {
+		t.Errorf("the node offers %d MiB, of Slurm's 16000: %v", size, err)
+	}
 	s.run("muster attach cluster.muster scontrol release 5001002")
 	s.await("cat held.out", "ran on n2")
 }

@@ -23,12 +23,12 @@ import (
 const imageVariable = "MUSTER_TEST_IMAGE_DIR"
 
 // unpackImage builds the image as `make image` does, reads it with skopeo, and leaves rootfs and config.json in the returned directory.
-func unpackImage(t *testing.T) string {
+func unpackImage(t *testing.T, packages string) string {
 	dir := t.TempDir()
 	archive, copied, rootfs := filepath.Join(dir, "image.tar"), filepath.Join(dir, "copied"), filepath.Join(dir, "rootfs")
 	build := exec.Command("ops/deploy/image/build.sh", cluster.Bin(t), archive)
 	build.Dir = "../.."
-	build.Env = append(os.Environ(), "BASE=", "IMAGE=muster:test")
+	build.Env = append(os.Environ(), "BASE=", "IMAGE=muster:test", "PACKAGES="+packages)
 	mustSucceed(t, build)
 	mustSucceed(t, exec.Command("skopeo", "copy", "--quiet", "oci-archive:"+archive+":test", "dir:"+copied))
 
@@ -52,14 +52,14 @@ func unpackImage(t *testing.T) string {
 }
 
 // installUnderRunc installs the chart at an API server on the pods' bridge.
-func installUnderRunc(t *testing.T, imageDir string) *podRunner {
+func installUnderRunc(t *testing.T, imageDir string, helmOptions ...string) *podRunner {
 	for _, line := range []string{"link set lo up", "link add pods address 02:00:00:00:00:01 up type bridge", "address add " + podGateway + "/24 dev pods"} {
 		cluster.IP(t, line)
 	}
 	api := kubetest.Start(t, kubetest.Options{Controllers: []string{"statefulset"}, Address: netip.MustParseAddrPort(podGateway + ":6443")})
 	api.CreateNamespace(t, "hpc")
 	api.Kubectl(t, "label", "namespace", "hpc", "pod-security.kubernetes.io/enforce=baseline")
-	api.Helm(t, "install", "lab", musterChart, "--namespace=hpc", "--values=testdata/small-pool.yaml")
+	api.Helm(t, append([]string{"install", "lab", musterChart, "--namespace=hpc", "--values=testdata/small-pool.yaml"}, helmOptions...)...)
 
 	r := &podRunner{t: t, api: api, dir: t.TempDir(), rootfs: filepath.Join(imageDir, "rootfs"), running: map[types.UID]*runcPod{}}
 	text, err := os.ReadFile(filepath.Join(imageDir, "config.json"))
@@ -70,7 +70,8 @@ func installUnderRunc(t *testing.T, imageDir string) *podRunner {
 	return r
 }
 
-func TestImageRunsTheChartsPodsAndCompletesAJob(t *testing.T) {
+// hasImageAndOwnNetwork is cluster.OwnNetwork after building the image, which needs the machine's network.
+func hasImageAndOwnNetwork(t *testing.T, packages string) bool {
 	if os.Getenv(imageVariable) == "" {
 		kubetest.Program(t, "helm")
 		for _, program := range []string{"runc", "skopeo", "mmdebstrap"} {
@@ -78,9 +79,13 @@ func TestImageRunsTheChartsPodsAndCompletesAJob(t *testing.T) {
 				t.Skipf("needs root and %s: run .ci/install-image-tools", program)
 			}
 		}
-		t.Setenv(imageVariable, unpackImage(t))
+		t.Setenv(imageVariable, unpackImage(t, packages))
 	}
-	if !cluster.OwnNetwork(t) {
+	return cluster.OwnNetwork(t)
+}
+
+func TestImageRunsTheChartsPodsAndCompletesAJob(t *testing.T) {
+	if !hasImageAndOwnNetwork(t, "") {
 		return
 	}
 	r := installUnderRunc(t, os.Getenv(imageVariable))

@@ -46,6 +46,9 @@ type podRunner struct {
 	running map[types.UID]*runcPod
 }
 
+// machineOf stands in for the scheduler.
+func machineOf(pod *runcPod) string { return "machine-" + pod.Spec.Hostname }
+
 type runcPod struct {
 	corev1.Pod
 	id      string // of the container
@@ -201,11 +204,13 @@ func (r *podRunner) createVolume(pod *runcPod, volume corev1.Volume) {
 	}
 }
 
-func (r *podRunner) resolveVariable(container corev1.Container, variable corev1.EnvVar) string {
+func (r *podRunner) resolveVariable(pod *runcPod, container corev1.Container, variable corev1.EnvVar) string {
 	from := variable.ValueFrom
 	switch {
 	case from == nil:
 		return variable.Value
+	case from.FieldRef != nil && from.FieldRef.FieldPath == "spec.nodeName":
+		return machineOf(pod)
 	case from.SecretKeyRef != nil:
 		return string(readReleaseObject[corev1.Secret](r.t, r.api, "secrets/"+from.SecretKeyRef.Name).Data[from.SecretKeyRef.Key])
 	default:
@@ -214,11 +219,15 @@ func (r *podRunner) resolveVariable(container corev1.Container, variable corev1.
 	}
 }
 
-func (r *podRunner) describeProcess(container corev1.Container) *specs.Process {
+func (r *podRunner) describeProcess(pod *runcPod, container corev1.Container) *specs.Process {
 	process := &specs.Process{Cwd: "/", Args: slices.Concat(container.Command, container.Args)}
 	process.Env = append(slices.Clone(r.env), "KUBERNETES_SERVICE_HOST="+podGateway, fmt.Sprint("KUBERNETES_SERVICE_PORT=", r.api.Address.Port()))
 	for _, variable := range container.Env {
-		process.Env = append(process.Env, variable.Name+"="+r.resolveVariable(container, variable))
+		value := r.resolveVariable(pod, container, variable)
+		process.Env = append(process.Env, variable.Name+"="+value)
+		for i, word := range process.Args {
+			process.Args[i] = strings.ReplaceAll(word, "$("+variable.Name+")", value)
+		}
 	}
 	capabilities := runtimeCapabilities
 	if security := container.SecurityContext; security != nil {
@@ -238,7 +247,7 @@ func (r *podRunner) writeBundle(pod *runcPod, container corev1.Container) {
 		Version:  "1.0.2",
 		Hostname: pod.Spec.Hostname,
 		Root:     &specs.Root{Path: r.rootfs, Readonly: isReadOnly},
-		Process:  r.describeProcess(container),
+		Process:  r.describeProcess(pod, container),
 		Mounts: []specs.Mount{
 			{Destination: "/proc", Type: "proc", Source: "proc"},
 			{Destination: "/dev", Type: "tmpfs", Source: "tmpfs", Options: []string{"mode=755"}},

@@ -65,7 +65,6 @@ type answer struct {
 	text  string
 	JobID int `json:"job_id"`
 	Jobs  []struct {
-		ID         int `json:"job_id"`
 		Name, User string
 		UserName   string `json:"user_name"`
 	}

@@ -271,4 +271,6 @@ const (
 	ShrinkingSteps = 10
 	// SiteOptions lets a site declare options of jobs and steps.
 	SiteOptions = 10
+	// Environments keeps versions of a partition's image.
+	Environments = 10
 )

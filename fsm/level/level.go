@@ -495,6 +495,8 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.JobStatus.ending_state":           SlurmRecords,
 	"muster.api.v1.ResourceRequest.batch_constraint": ScriptNodes,
 	"muster.api.v1.TaskOptions.site_options":         SiteOptions,
+	"muster.api.v1.Partition.environment_dir":        Environments,
+	"muster.api.v1.Partition.environment_version":    Environments,
 	"muster.api.v1.Settings.job_options":             SiteOptions,
 	"muster.api.v1.NOTICE_CAUSE_TIME_LIMIT":          TimeLimitNotices,
 	"muster.api.v1.Attempt.limit_notice_s":           TimeLimitNotices,

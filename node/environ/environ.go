@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/node/bind"
+	"github.com/muster-hpc/muster/node/internal/siteoptions"
 	"github.com/muster-hpc/muster/ops/stepbinding"
 	"github.com/muster-hpc/muster/proto/jobmemory"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -112,6 +113,7 @@ func Tasks(r Request) [][]string {
 	r.muster(base)
 	r.trace(base)
 	r.outputs(base)
+	r.siteOptions(base)
 	if r.batch() {
 		r.batchStep(base)
 	} else {
@@ -137,6 +139,21 @@ func Tasks(r Request) [][]string {
 		}
 	}
 	return tasks
+}
+
+// siteOptions sets the job's values and then the step's. Inherited ones belong to another job, and were not checked.
+func (r Request) siteOptions(v *vars) {
+	for name := range v.at {
+		if strings.HasPrefix(name, siteoptions.Prefix) {
+			v.unset(name)
+		}
+	}
+	for _, options := range []*apiv1.TaskOptions{r.Order.GetJob().GetSpec().GetTaskOptions(), r.Step.GetStep().GetSpec().GetTaskOptions()} {
+		for _, variable := range siteoptions.Variables(options) {
+			name, value, _ := strings.Cut(variable, "=")
+			v.set(name, value)
+		}
+	}
 }
 
 // unsetInheritedBinding drops the CPU binding of the step from which this one, or its job, was submitted.

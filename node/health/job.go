@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/node/internal/siteoptions"
 	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -268,7 +269,7 @@ func (c *Checks) jobEnvironment(order *nodev1.DesiredAttempt) []string {
 		}
 		env = append(env, "CUDA_VISIBLE_DEVICES="+visible, "CUDA_DEVICE_ORDER=PCI_BUS_ID")
 	}
-	return notation.OmitLongLists(env)
+	return notation.OmitLongLists(append(env, siteoptions.Variables(spec.GetTaskOptions())...))
 }
 
 func number(n uint32) string { return strconv.FormatUint(uint64(n), 10) }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"path"
 	"slices"
+	"strconv"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -73,8 +74,16 @@ func OfPartition(p *apiv1.Partition) (*apiv1.Container, error) {
 	if err != nil || p.GetContainerImage() == "" {
 		return nil, err
 	}
-	c := &apiv1.Container{Image: p.GetContainerImage(), Mounts: mounts}
+	c := &apiv1.Container{Image: ImageOfVersion(p, p.EnvironmentVersion), Mounts: mounts}
 	return c, Check(c)
+}
+
+// ImageOfVersion returns the image of a version of a partition's environment.
+func ImageOfVersion(p *apiv1.Partition, version uint32) string {
+	if version == 0 {
+		return p.GetContainerImage()
+	}
+	return path.Join(p.GetEnvironmentDir(), p.GetName(), strconv.FormatUint(uint64(version), 10)+".sqsh")
 }
 
 // WithDefault puts tasks that name no image into the partition's, which may be nil. Their script was written without a container in

@@ -349,7 +349,7 @@ func CheckStep(v *state.View, spec *apiv1.StepSpec, caller *apiv1.Principal) *ap
 	if refusal := checkParts(spec, operator, v.Level()); refusal != nil {
 		return refusal
 	}
-	return checkWarning(spec.WarnSignal)
+	return cmp.Or(checkWarning(spec.WarnSignal), CheckSiteOptions(v, spec.TaskOptions))
 }
 
 // CheckStepSpec checks the command, the texts and the resource request of a step.

@@ -1,6 +1,7 @@
 package clusterconfig
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -200,7 +201,7 @@ func checkSiteSettings(s *apiv1.Settings) *apiv1.ErrorDetail {
 	if p := s.GetStackProgram(); len(p) > 0 && (!strings.HasPrefix(p[0], "/") || bounds.CheckArgs(p) != nil) {
 		return bad("stack_program", "stack_program must begin with an absolute path, such as [/usr/bin/eu-stack, -p]")
 	}
-	return repair.Check(s)
+	return cmp.Or(admission.CheckSiteDeclarations(s.GetJobOptions()), repair.Check(s))
 }
 
 // maxLicenses bounds the licences that a cluster counts, which are searched linearly.

@@ -2,6 +2,7 @@ package containers
 
 import (
 	"fmt"
+	"path"
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/txn"
@@ -169,6 +170,9 @@ func componentOfGroups(job *apiv1.Job, a *apiv1.Attempt, groups []*apiv1.NodeGro
 func CheckPartition(p *apiv1.Partition) error {
 	if p.ContainerImage == "" && p.ContainerMounts != "" {
 		return fmt.Errorf("partition %s has container_mounts but no container_image", p.Name)
+	}
+	if (p.EnvironmentDir != "" || p.EnvironmentVersion > 0) && (p.ContainerImage == "" || !path.IsAbs(p.EnvironmentDir) || len(p.EnvironmentDir) > 1024) {
+		return fmt.Errorf("the environment of partition %s needs a container_image to begin with, and an absolute environment_dir", p.Name)
 	}
 	if _, err := containerspec.OfPartition(p); err != nil {
 		return fmt.Errorf("the default container of partition %s: %w", p.Name, err)

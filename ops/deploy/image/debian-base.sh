@@ -6,10 +6,10 @@
 set -euo pipefail
 
 arch=$1 suite=bookworm mirror=${DEBIAN_MIRROR:-http://deb.debian.org/debian}
-# runc and squashfs-tools are for jobs with --container-image.
-packages=ca-certificates,procps,runc,squashfs-tools
+# runc and squashfs-tools are for jobs with --container-image. PACKAGES adds others, separated by commas.
+packages=ca-certificates,openssh-server,procps,runc,squashfs-tools${PACKAGES:+,$PACKAGES}
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/muster
-base=$cache/debian-$suite-$arch-$({ cat "$0" && echo "$mirror"; } | sha256sum | cut -c1-12).tar.gz
+base=$cache/debian-$suite-$arch-$({ cat "$0" && echo "$mirror $packages"; } | sha256sum | cut -c1-12).tar.gz
 
 if [[ ! -e $base ]]; then
   if ! command -v mmdebstrap >/dev/null; then
@@ -24,7 +24,7 @@ if [[ ! -e $base ]]; then
   # shellcheck disable=SC2016 # the hook's own shell expands $1
   SOURCE_DATE_EPOCH=1700000000 mmdebstrap --quiet --variant=apt --architectures="$arch" --include="$packages" \
     --dpkgopt='path-exclude=/usr/share/man/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
-    --customize-hook='rm -f "$1/etc/hostname" "$1/etc/resolv.conf"' \
+    --customize-hook='rm -f "$1/etc/hostname" "$1/etc/resolv.conf" "$1"/etc/ssh/ssh_host_*' \
     "$suite" - "deb $mirror $suite main" "deb $mirror-security $suite-security main" | gzip -n >"$partial"
   mv "$partial" "$base"
 fi

@@ -35,11 +35,11 @@ func TestSWFIsReadAsItIsMeant(t *testing.T) {
 func TestTablesOfAllDialectsAreRead(t *testing.T) {
 	for name, c := range map[string]struct{ text, want string }{
 		"ours": {"job,submit,run,gpus,limit,user,queue\n5,2026-01-01 00:01:00,90.5,8,120,3,prod\n4,2026-01-01T00:00:00Z,10,1,,4,\n9,3000000000,10,0,,4,\n",
-			"[{4 0s 10s 4294967295 1 4 0  <nil>} {5 1m0s 1m30.5s 120 8 3 0 prod <nil>}]"},
+			"[{4 0s 10s 4294967295 1 4 0  <nil> <nil>} {5 1m0s 1m30.5s 120 8 3 0 prod <nil> <nil>}]"},
 		"philly": {"timestamp,duration,num_gpus,gpu_time,cluster\n2017-10-09 07:01:55,66.0,1,66.0,11cb48\n2017-10-09 07:00:55,2951.0,16,2951.0,11cb48\n",
-			fmt.Sprintf("[{2 0s 49m11s 4294967295 16 %[1]d 0 11cb48 <nil>} {1 1m0s 1m6s 4294967295 1 %[1]d 0 11cb48 <nil>}]", number("11cb48"))},
+			fmt.Sprintf("[{2 0s 49m11s 4294967295 16 %[1]d 0 11cb48 <nil> <nil>} {1 1m0s 1m6s 4294967295 1 %[1]d 0 11cb48 <nil> <nil>}]", number("11cb48"))},
 		"muri": {"job_id,num_gpu,submit_time,iterations,model_name,batch_size,duration,interval\n0,4,1000,1,a,1,927475000,1\n1,2,0,1,b,1,1500,1\n",
-			"[{1 0s 1.5s 4294967295 2 0 0  <nil>} {0 1s 257h37m55s 4294967295 4 0 0  <nil>}]"},
+			"[{1 0s 1.5s 4294967295 2 0 0  <nil> <nil>} {0 1s 257h37m55s 4294967295 4 0 0  <nil> <nil>}]"},
 	} {
 		w, err := CSV(strings.NewReader(c.text))
 		if err != nil {

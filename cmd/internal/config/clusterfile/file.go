@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/config/textfile"
 	"github.com/muster-hpc/muster/cmd/internal/config/yamlproto"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -58,6 +59,7 @@ func Parse(name, text string) (*File, error) {
 	}
 	f.liftSections()
 	f.checkReservations()
+	f.checkJobOptions()
 	NormalizePartitions(f.content.Partitions)
 	for _, qos := range f.content.Qos {
 		qos.PreemptMode = strings.TrimPrefix(strings.ToLower(qos.PreemptMode), "preempt_mode_")
@@ -69,6 +71,15 @@ func Parse(name, text string) (*File, error) {
 		return nil, err
 	}
 	return f, nil
+}
+
+// checkJobOptions refuses a name that the commands would never pass on.
+func (f *File) checkJobOptions() {
+	for _, o := range f.content.Settings.GetJobOptions() {
+		if o.Name != "" && submit.IsBuiltIn(o.Name) {
+			f.document.ErrorAt(f.document.Line(o, "name"), "--%s is an option of sbatch, srun or salloc, or abbreviates one; choose another name", o.Name)
+		}
+	}
 }
 
 // NormalizePartitions accepts "all" for "ALL", as Slurm does.

@@ -36,8 +36,12 @@ func (f *File) Plan(cluster *apiv1.GetConfigurationResponse, prune bool) (*Plan,
 		return nil, errors.New(f.Locate(&apiv1.ErrorDetail{Subject: "cluster_name", Sentence: fmt.Sprintf(
 			"the file is for cluster %s, but this is cluster %s; correct or remove cluster_name", wanted.ClusterName, p.before.ClusterName)}))
 	}
-	for _, partition := range f.content.Partitions {
+	for i, partition := range f.content.Partitions {
 		old := findNamed(p.before.Partitions, partition.Name)
+		hasSameImage := old != nil && old.ContainerImage == partition.ContainerImage && old.EnvironmentDir == partition.EnvironmentDir
+		if hasSameImage && f.document.Line(partition, "environment_version") == 0 { // `muster env` sets it.
+			wanted.Partitions[i].EnvironmentVersion = old.EnvironmentVersion
+		}
 		if staysEmpty := old != nil && old.Nodes == ""; f.document.Line(partition, "nodes") == 0 && !staysEmpty {
 			return nil, errors.New(f.Locate(&apiv1.ErrorDetail{Subject: "partition " + partition.Name, Sentence: fmt.Sprintf(
 				`partition %s has no nodes; name them, write ALL, or write nodes: "" for none`, partition.Name)}))

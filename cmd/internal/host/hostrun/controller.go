@@ -102,7 +102,8 @@ func (c *controllerHost) serve(ctx context.Context) error {
 	if err := c.enterService(ctx, agent); err != nil {
 		return err
 	}
-	c.background.Go(func() { c.keepLoginTokens(ctx, loginSeed) })
+	c.background.Go(func() { c.keepTokens(ctx, enroll.Login, loginSeed) })
+	c.background.Go(func() { c.keepNodeTokens(ctx) })
 	c.watchController(ctx)
 	return nil
 }

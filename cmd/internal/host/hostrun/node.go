@@ -33,6 +33,7 @@ type NodeOptions struct {
 	TokenFile string
 	// GracePeriod is the time between SIGTERM and SIGKILL.
 	GracePeriod time.Duration
+	Topology    Topology
 }
 
 // RunNode runs a compute node until its agent exits, or until ctx has ended and the node's jobs have had their notice.
@@ -51,6 +52,9 @@ func RunNode(ctx context.Context, host *hostctl.Host, o NodeOptions) error {
 			return err
 		}
 		if err := r.describeDriver(ctx); err != nil {
+			return err
+		}
+		if err := r.describeTopology(ctx, o.Topology); err != nil {
 			return err
 		}
 		agent, err := r.startAgent(ctx, func(ctx context.Context, tlsDir string) error { return r.joinAsNode(ctx, token, tlsDir) })

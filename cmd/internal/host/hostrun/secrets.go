@@ -21,6 +21,7 @@ const (
 	caKeyFile          = "ca.key"
 	controllerSeedFile = "controller-seed"
 	loginSeedFile      = "login-seed"
+	nodeSeedFile       = "node-seed"
 )
 
 // minSeedLength gives more than 128 bits with letters and digits.

@@ -1,6 +1,7 @@
 package personal
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,7 +37,7 @@ type noScript struct{}
 
 func (noScript) Read([]byte) (int, error) { return 0, errNoScript }
 
-var errNoScript = errors.New("the script is missing or cannot be found; name it after the options")
+var errNoScript = errors.New("the script cannot be found; give the options and then its path")
 
 // describeScript finds mistakes before anything is started. It returns nil without arguments.
 func describeScript(args []string) (*apiv1.JobSpec, error) {
@@ -52,7 +53,7 @@ func describeScript(args []string) (*apiv1.JobSpec, error) {
 		Environ: environmentWithout(isOuterVariable), Dir: dir, UID: uint32(os.Getuid()), GID: uint32(os.Getgid()), Now: time.Now,
 	})
 	if err != nil && strings.Contains(err.Error(), errNoScript.Error()) {
-		return nil, errNoScript
+		return nil, fmt.Errorf("%w, not `%s`", errNoScript, strings.Join(args, " "))
 	}
 	return spec, err
 }
@@ -78,7 +79,8 @@ func (c *coordinator) submit(ctx context.Context, spec *apiv1.JobSpec) error {
 	command.Stdout = nil
 	output, err := command.Output()
 	if err != nil {
-		return fmt.Errorf("submit the script: %w", err)
+		return fmt.Errorf("the script was refused (%w). The cluster has only what the outer job asked Slurm for: see its -N, -c, --mem "+
+			"and --gpus-per-node. Inside, ask for GPUs without a type", err)
 	}
 	number, _, _ := strings.Cut(strings.TrimSpace(string(output)), ";")
 	id, err := strconv.ParseUint(number, 10, 32)
@@ -107,7 +109,7 @@ func (c *coordinator) passOnOutput(ctx context.Context) (finish func()) {
 		defer close(done)
 		logs := c.command(ctx, filepath.Join(c.binDir, "muster"), "logs", "--follow", "--timeout=10m", fmt.Sprint(c.record.Job))
 		if err := logs.Run(); err != nil && ctx.Err() == nil {
-			say("the output is no longer copied; `scontrol show job %d` names its file", c.record.Job)
+			say("the output is no longer copied; `muster attach %s scontrol show job %d` names its file", c.dir, c.record.Job)
 		}
 	}()
 	return func() {
@@ -129,7 +131,7 @@ func (c *coordinator) awaitJob(ctx context.Context) (exitCode int, _ error) {
 		case answer.GetEnded():
 			return int(answer.GetExitCode()), nil
 		case answer.State == apiv1.JobState_JOB_STATE_PENDING:
-			obstacle = strings.TrimSpace(value.Reason(answer.Job.Status) + " " + answer.Job.Status.Sentence)
+			obstacle = cmp.Or(answer.Job.Status.Sentence, value.Reason(answer.Job.Status))
 		default:
 			lastRan = time.Now()
 		}

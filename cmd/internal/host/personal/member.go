@@ -27,11 +27,11 @@ const reaperVariable = "MUSTER_MEMBER_HAS_REAPER"
 
 // plan is what the coordinator writes for the members of one allocation, in a directory that also gets their logs.
 type plan struct {
-	Dir       runDir
-	SlurmJob  string
-	Nodes     []string
-	Addresses map[string]string
-	Memory    memoryRequest
+	Dir      runDir
+	SlurmJob string
+	Nodes    []string
+	Machines map[string]machine
+	Memory   memoryRequest
 	// JobIDsAbove is for a new cluster.
 	JobIDsAbove uint64
 	// BatchHost is the node with the coordinator, if that runs in a batch script. Options are for its deputy.
@@ -128,7 +128,7 @@ func (m *member) readOrders() {
 func (m *member) tell(r report) { _ = json.NewEncoder(os.Stdout).Encode(r) } // The coordinator may be dead.
 
 func (m *member) serve(terminated context.Context) error {
-	address := cmp.Or(m.plan.Addresses[m.name], m.name)
+	address := cmp.Or(m.plan.Machines[m.name].Address, m.name)
 	var own []controller
 	for i := range controllerCount {
 		if m.plan.Nodes[i%len(m.plan.Nodes)] != m.name {
@@ -180,7 +180,7 @@ func (m *member) serve(terminated context.Context) error {
 }
 
 func (m *member) startNode(address string, controllers []string) error {
-	s, err := readShare(m.plan.Memory, m.binDir)
+	s, err := readShare(m.plan.Memory, m.plan.Machines[m.name].MemoryMB, m.binDir)
 	if err != nil {
 		return err
 	}

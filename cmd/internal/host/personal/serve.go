@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // Slurm is asked for the time limit, which may change, after a tenth of the time that is left, within these bounds.
@@ -22,7 +23,7 @@ type outcome struct {
 
 // serve runs the script's job, a shell or nothing. spec is nil without a script.
 func (c *coordinator) serve(interrupted context.Context, spec *apiv1.JobSpec) (exitCode int, _ error) {
-	say("the cluster runs on %d nodes; reach it with: muster attach %s", len(c.allocation.nodes), c.dir)
+	say("the cluster runs on %s; reach it with: muster attach %s", notation.Fold(c.allocation.nodes), c.dir)
 	if spec != nil {
 		if err := c.submit(c.alive, spec); err != nil {
 			return 0, err

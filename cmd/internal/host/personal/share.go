@@ -34,7 +34,7 @@ type share struct {
 	gpuProbe string
 }
 
-func readShare(memory memoryRequest, binDir string) (share, error) {
+func readShare(memory memoryRequest, nodeMB uint64, binDir string) (share, error) {
 	s := share{cpus: cmp.Or(readNumber("SLURM_CPUS_ON_NODE"), uint64(runtime.NumCPU()))}
 	online, _ := os.ReadFile("/sys/devices/system/cpu/online")
 	s.hasAllCPUs = s.cpus == uint64(runtime.NumCPU()) && string(online) == fmt.Sprintf("0-%d\n", s.cpus-1)
@@ -49,7 +49,7 @@ func readShare(memory memoryRequest, binDir string) (share, error) {
 	}
 	var machine syscall.Sysinfo_t
 	err := syscall.Sysinfo(&machine)
-	s.memoryMB = min(machine.Totalram*uint64(machine.Unit)>>20, cmp.Or(memory.PerNode, memory.PerCPU*s.cpus, memory.PerGPU*uint64(len(s.gpus))))
+	s.memoryMB = min(machine.Totalram*uint64(machine.Unit)>>20, cmp.Or(memory.PerNode, memory.PerCPU*s.cpus, memory.PerGPU*uint64(len(s.gpus)), nodeMB))
 	return s, err
 }
 

@@ -142,14 +142,24 @@ func findAllocation(ctx context.Context) (allocation, error) {
 	return allocation{job, nodes}, err
 }
 
-// findAddresses returns the address at which Slurm reaches each node, where that is not its name. Sites may hide them.
-func (a allocation) findAddresses(ctx context.Context) map[string]string {
-	addresses := map[string]string{}
-	output, _ := askSlurm(ctx, "sinfo", "--noheader", "--all", "--Node", "--nodes="+notation.Fold(a.nodes), "--format=%N %o")
+// machine is a node as Slurm knows it. MemoryMB may be less than it has.
+type machine struct {
+	Address  string
+	MemoryMB uint64
+}
+
+// findMachines returns the nodes by name. Sites may hide them.
+func (a allocation) findMachines(ctx context.Context) map[string]machine {
+	machines := map[string]machine{}
+	output, _ := askSlurm(ctx, "sinfo", "--noheader", "--all", "--Node", "--nodes="+notation.Fold(a.nodes), "--format=%N %o %m")
 	for line := range strings.Lines(output) {
-		if fields := strings.Fields(line); len(fields) == 2 && fields[0] != fields[1] {
-			addresses[fields[0]] = fields[1]
+		if fields := strings.Fields(line); len(fields) == 3 {
+			m := machine{Address: fields[1]}
+			if size, _ := strconv.ParseUint(fields[2], 10, 64); size > 1 { // 1 is the default of a site that does not count memory.
+				m.MemoryMB = size
+			}
+			machines[fields[0]] = m
 		}
 	}
-	return addresses
+	return machines
 }

@@ -183,7 +183,7 @@ func (c *coordinator) writePlan(ctx context.Context, configuration []byte) (plan
 		slurmlinks.Create(c.dir.path("bin"), c.binDir, true),
 		os.WriteFile(filepath.Join(planDir, "configuration.json"), configuration, 0o600),
 		writeJSON(filepath.Join(planDir, "plan.json"), plan{
-			Dir: c.dir, SlurmJob: c.allocation.job, Nodes: c.allocation.nodes, Addresses: c.allocation.findAddresses(ctx),
+			Dir: c.dir, SlurmJob: c.allocation.job, Nodes: c.allocation.nodes, Machines: c.allocation.findMachines(ctx),
 			Memory: readMemoryRequest(), JobIDsAbove: number % slurmJobModulus * idsPerSlurmJob,
 			BatchHost: c.batchHost(), Options: c.options,
 		}),

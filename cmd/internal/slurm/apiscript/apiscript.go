@@ -24,7 +24,12 @@ type Directives struct{}
 func (Directives) Present(script []byte) bool { return directive.Present(script) }
 
 // Apply completes the specification and the environment of a job from its script.
-func (Directives) Apply(job *apiv1.JobSubmission, owner *apiv1.Principal, cluster, defaultDir string) ([]string, error) {
+func (d Directives) Apply(job *apiv1.JobSubmission, owner *apiv1.Principal, cluster, defaultDir string) ([]string, error) {
+	return d.ApplyAtSite(job, owner, &apiv1.Configuration{ClusterName: cluster}, defaultDir)
+}
+
+// ApplyAtSite also accepts the options that a cluster declares.
+func (Directives) ApplyAtSite(job *apiv1.JobSubmission, owner *apiv1.Principal, cluster *apiv1.Configuration, defaultDir string) ([]string, error) {
 	warnings, err := apply(job, owner, cluster, defaultDir)
 	if err != nil {
 		text := strings.TrimPrefix(err.Error(), "Batch job submission failed: ")
@@ -33,16 +38,16 @@ func (Directives) Apply(job *apiv1.JobSubmission, owner *apiv1.Principal, cluste
 	return warnings, nil
 }
 
-func apply(job *apiv1.JobSubmission, owner *apiv1.Principal, cluster, defaultDir string) ([]string, error) {
+func apply(job *apiv1.JobSubmission, owner *apiv1.Principal, cluster *apiv1.Configuration, defaultDir string) ([]string, error) {
 	explicit := job.Spec
 	if explicit.Kind != apiv1.JobKind_JOB_KIND_UNSPECIFIED && explicit.Kind != apiv1.JobKind_JOB_KIND_BATCH {
 		return nil, errors.New("only a batch job has a script; leave out apply_directives")
 	}
-	options, components, err := parse(job.Script)
+	options, components, err := parse(job.Script, cluster.GetSettings().GetJobOptions())
 	if err != nil {
 		return nil, err
 	}
-	warnings, err := checkCommandOptions(options, cluster)
+	warnings, err := checkCommandOptions(options, cluster.GetClusterName())
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +84,7 @@ func apply(job *apiv1.JobSubmission, owner *apiv1.Principal, cluster, defaultDir
 }
 
 // parse returns the options of a script's first component, and those of the others.
-func parse(script []byte) (first *option.Set, more []*option.Set, err error) {
+func parse(script []byte, site []*apiv1.SiteOption) (first *option.Set, more []*option.Set, err error) {
 	if err := directive.Check(script); err != nil {
 		return nil, nil, err
 	}
@@ -87,7 +92,7 @@ func parse(script []byte) (first *option.Set, more []*option.Set, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	table := &option.Table{Options: submit.Sbatch.Table().Options}
+	table := submit.DirectiveTable(site)
 	var sets []*option.Set
 	total := 0
 	for _, words := range append([][]string{asked.Words}, asked.More...) {

@@ -58,6 +58,8 @@ type Option struct {
 	// Env is the variable that gives the option where the command line and the script do not; of several, divided by commas,
 	// the first that is set.
 	Env string
+	// IsSite marks an option of Table.Site.
+	IsSite bool
 }
 
 // Name is how the option is known after parsing: its long name, or that of the option it is the same as.
@@ -85,6 +87,29 @@ type Table struct {
 	Options []Option
 	// StopAtOperand ends option parsing at the first operand (srun's command has options of its own).
 	StopAtOperand bool
+	// Site, if set, returns the options that the cluster declares. It is called only for a name that Options do not resolve.
+	Site func() ([]Option, error)
+}
+
+// ForDirectives returns the table for the words of a script, where options may follow an operand.
+func (t *Table) ForDirectives() *Table { return &Table{Options: t.Options, Site: t.Site} }
+
+// Takes reports whether Options give a long name, or that abbreviation, a meaning.
+func (t *Table) Takes(name string) bool {
+	_, err := t.resolve(name, name)
+	return err == nil
+}
+
+// resolveAtSite returns the site's option of exactly that name, or the error of the built-in ones.
+func (t *Table) resolveAtSite(name string, unknown error) (*Option, error) {
+	site, err := t.Site()
+	if err != nil {
+		return nil, &UsageError{fmt.Sprintf("%v (the site's own options could not be read: %v)", unknown, err)}
+	}
+	if o := (&Table{Options: site}).find(name); o != nil {
+		return o, nil
+	}
+	return nil, unknown
 }
 
 // find returns the option with that long name.
@@ -178,6 +203,9 @@ func (t *Table) Parse(words []string) (*Set, []string, error) {
 func (t *Table) long(set *Set, word string, rest []string) (int, error) {
 	name, value, glued := strings.Cut(word[2:], "=")
 	o, err := t.resolve(name, word)
+	if err != nil && t.Site != nil {
+		o, err = t.resolveAtSite(name, err)
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/proto/containerspec"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -95,7 +96,12 @@ func Set(p *apiv1.Partition, key, text string) error {
 	case "autoresume":
 		return assign(&p.AutoResume, text, ParseBool)
 	case "containerimage":
-		p.ContainerImage = text
+		if text != containerspec.ImageOfVersion(p, p.EnvironmentVersion) {
+			p.ContainerImage, p.EnvironmentVersion = text, 0
+		}
+		if text == "" {
+			p.EnvironmentDir = ""
+		}
 		if text == "" {
 			p.ContainerMounts = ""
 		}

@@ -41,12 +41,16 @@ const (
 )
 
 // Parse reads a command line. When only a text was asked for, or the line is wrong, done is true and code is the exit code.
-func Parse(s *session.Session, table *option.Table, operands, purpose string, failure Failure) (line *option.Set, words []string, code int, done bool) {
+func Parse(ctx context.Context, s *session.Session, table *option.Table, operands, purpose string, failure Failure) (line *option.Set, words []string, code int, done bool) {
 	if i := slices.IndexFunc(s.Args, func(word string) bool { return !utf8.ValidString(word) }); i >= 0 {
 		s.Errorf("the argument %q is no UTF-8 text; pass such bytes in a variable or a file", s.Args[i])
 		return nil, nil, submit.CodeRefused, true
 	}
 	line, words, err := table.Parse(s.Args)
+	if err == nil && line.Has("help") {
+		site, _ := readSiteOptions(ctx, s, siteHelpTimeout) // The help needs no cluster.
+		table.Options = append(table.Options, site...)
+	}
 	switch {
 	case err != nil:
 		return nil, nil, failure.Say(s, err), true

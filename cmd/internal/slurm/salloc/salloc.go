@@ -42,8 +42,8 @@ type killing struct {
 
 // Run is the command; its exit code is in the package's documentation.
 func Run(ctx context.Context, s *session.Session) int {
-	table := submit.Salloc.Table()
-	line, words, code, done := request.Parse(s, table, operands,
+	table := request.Table(ctx, s, submit.Salloc)
+	line, words, code, done := request.Parse(ctx, s, table, operands,
 		"Allocates nodes and runs a command (or a shell) on this host while it has them.", request.Interactive)
 	if done {
 		return code

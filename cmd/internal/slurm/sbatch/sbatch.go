@@ -26,8 +26,8 @@ const operands = "[SCRIPT [ARGUMENTS...]]"
 // Run is the command. It returns the exit code: 0 after submission, 255 for words that cannot be parsed, 1 for refusals,
 // and the job's own with --wait.
 func Run(ctx context.Context, s *session.Session) int {
-	table := submit.Sbatch.Table()
-	line, words, code, done := request.Parse(s, table, operands, "Submits a batch script; without SCRIPT it is read from standard input.", request.Batch)
+	table := request.Table(ctx, s, submit.Sbatch)
+	line, words, code, done := request.Parse(ctx, s, table, operands, "Submits a batch script; without SCRIPT it is read from standard input.", request.Batch)
 	if done {
 		return code
 	}
@@ -95,8 +95,7 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	if err != nil {
 		return nil, err
 	}
-	directives := &option.Table{Options: table.Options}
-	script, stray, err := directives.Parse(asked.Words)
+	script, stray, err := table.ForDirectives().Parse(asked.Words)
 	if err != nil {
 		return nil, err
 	}
@@ -155,7 +154,7 @@ func further(table *option.Table, s *session.Session, line []*option.Set, script
 		}
 		if i < len(script) {
 			var words []string
-			if asked, words, err = (&option.Table{Options: table.Options}).Parse(script[i]); err != nil {
+			if asked, words, err = table.ForDirectives().Parse(script[i]); err != nil {
 				return nil, nil, err
 			}
 			stray = append(stray, words...)

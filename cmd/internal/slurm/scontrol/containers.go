@@ -22,5 +22,5 @@ func partitionContainerLines(p *apiv1.Partition) []string {
 	if p.GetContainerImage() == "" {
 		return nil
 	}
-	return []string{"   ContainerImage=" + p.GetContainerImage() + " ContainerMounts=" + value.Null(p.GetContainerMounts())}
+	return []string{"   ContainerImage=" + containerspec.ImageOfVersion(p, p.EnvironmentVersion) + " ContainerMounts=" + value.Null(p.GetContainerMounts())}
 }

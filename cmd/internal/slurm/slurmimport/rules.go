@@ -58,7 +58,7 @@ var rules = map[scope][]rule{
 		{keys: "SuspendExcStates", kind: NotCarried, reason: "a node's state does not exempt it; list it in its pool's keep_nodes"},
 		{keys: "Suspend* Resume*", kind: NotCarried, reason: noPowerPrograms, neutral: "-1 infinite"},
 		{keys: "JobSubmitPlugins CliFilterPlugins", kind: NotCarried, reason: "move the site's rules into a submit_hook"},
-		{keys: "PlugStackConfig", kind: NotCarried, reason: "SPANK plugins are not loaded"},
+		{keys: "PlugStackConfig", kind: NotCarried, reason: "SPANK plugins are not loaded; declare their options in job_options"},
 		{keys: "DefMem* MaxMem* DefCpuPerGPU", kind: NotCarried, reason: "the only memory rule is a partition's default_memory_per_cpu; use a submit_hook", neutral: offValues},
 		{keys: "PrologFlags", kind: NotCarried, reason: `the prolog always runs at allocation; to put SSH sessions into jobs see "muster pam-check"`, neutral: "0 no alloc"},
 		{keys: "UsePAM", kind: NotCarried, reason: "tasks run in no PAM session; they inherit the agent's resource limits", neutral: "0 no"},

@@ -53,8 +53,8 @@ type run struct {
 
 // Run is the command. It returns the exit code of the tasks, 255 for words that cannot be parsed, and 1 for refusals.
 func Run(ctx context.Context, s *session.Session) int {
-	table := submit.Srun.Table()
-	line, words, code, done := request.Parse(s, table, operands, "Runs a program on all nodes of an allocation, or makes one for it.", request.Allocation)
+	table := request.Table(ctx, s, submit.Srun)
+	line, words, code, done := request.Parse(ctx, s, table, operands, "Runs a program on all nodes of an allocation, or makes one for it.", request.Allocation)
 	switch {
 	case done:
 		return code

@@ -41,7 +41,7 @@ func (r *run) submission() *apiv1.JobSubmission {
 		asks[i] = proto.CloneOf(asks[i])
 	}
 	spec := proto.CloneOf(r.spec)
-	spec.Kind, spec.Resources, spec.TaskOptions = apiv1.JobKind_JOB_KIND_ALLOCATION, submit.Join(asks), &apiv1.TaskOptions{}
+	spec.Kind, spec.Resources, spec.TaskOptions = apiv1.JobKind_JOB_KIND_ALLOCATION, submit.Join(asks), &apiv1.TaskOptions{SiteOptions: r.spec.GetTaskOptions().GetSiteOptions()}
 	if len(asks) == 1 {
 		spec.Resources = proto.CloneOf(r.spec.Resources)
 	}

@@ -102,6 +102,9 @@ func buildComponent(options *option.Set, c Caller) (*job, error) {
 			return nil, explain(c.Command, r, text, err)
 		}
 	}
+	if err := j.takeSiteOptions(); err != nil {
+		return nil, err
+	}
 	if c.Override != nil {
 		c.Override(j.JobSpec)
 	}

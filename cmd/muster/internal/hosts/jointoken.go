@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/muster-hpc/muster/cmd/internal/host/hostrun"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/ops/enroll"
@@ -20,7 +21,27 @@ func JoinTokenCommand(a *cli.App) *cobra.Command {
 	c := cli.Group("join-token", "Create, list and revoke the tokens with which hosts join",
 		"A join token lets any number of hosts join in one role until it expires or is revoked. Managing tokens needs an admin.")
 	connect := addAsControllerFlags(a, c)
-	c.AddCommand(createJoinTokenCommand(a, connect), listJoinTokensCommand(a, connect), revokeJoinTokenCommand(a, connect))
+	c.AddCommand(createJoinTokenCommand(a, connect), listJoinTokensCommand(a, connect), revokeJoinTokenCommand(a, connect), deriveJoinTokenCommand(a))
+	return c
+}
+
+func deriveJoinTokenCommand(a *cli.App) *cobra.Command {
+	var secretsDir string
+	var controllers []string
+	c := &cobra.Command{
+		Use: "derive --secrets DIR --controllers NAMES", Short: "Print today's token for nodes, from a seed", Args: cli.NoArguments,
+		Long:    "Print today's token for compute nodes without asking the cluster. Controllers of `muster host run` accept it if they have the same node-seed.",
+		Example: "  muster join-token derive --secrets /etc/muster-secrets --controllers c1,c2,c3 | muster join -",
+		RunE: func(*cobra.Command, []string) error {
+			token, err := hostrun.DeriveNodeToken(secretsDir, controllers)
+			if err == nil {
+				fmt.Fprintln(a.Out, token.Text())
+			}
+			return err
+		},
+	}
+	c.Flags().StringVar(&secretsDir, "secrets", ".", "`directory` with the files ca.crt and node-seed")
+	c.Flags().StringSliceVar(&controllers, "controllers", nil, "DNS `names` of all controllers, separated by commas")
 	return c
 }
 

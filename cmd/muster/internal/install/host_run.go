@@ -45,7 +45,7 @@ func hostRunControllerCommand() *cobra.Command {
 	var o hostrun.ControllerOptions
 	c := &cobra.Command{Use: "controller --controllers NAMES --secrets DIR", Short: "Run a controller", Long: hostRunControllerHelp}
 	c.Flags().StringSliceVar(&o.Controllers, "controllers", nil, controllersUsage)
-	c.Flags().StringVar(&o.SecretsDir, "secrets", "", "`directory` with the files ca.crt, ca.key, controller-seed and login-seed")
+	c.Flags().StringVar(&o.SecretsDir, "secrets", "", "`directory` with the files ca.crt, ca.key, controller-seed, login-seed and optionally node-seed")
 	c.Flags().StringVar(&o.ClusterFile, "cluster-file", "", "cluster `file`, as for \"muster apply\" (default: one partition with all nodes)")
 	c.Flags().BoolVar(&o.Maintenance, "maintenance", false, "start no daemon and pass the probes, for a recovery or restore")
 	return completeHostRun(c, &o.Options, func(ctx context.Context, host *hostctl.Host) error { return hostrun.RunController(ctx, host, o) })
@@ -56,6 +56,10 @@ func hostRunNodeCommand() *cobra.Command {
 	c := &cobra.Command{Use: "node", Short: "Run a compute node", Long: hostRunNodeHelp}
 	c.Flags().StringVar(&o.TokenFile, "token-file", "", "`file` with the join token (default: the token in $MUSTER_JOIN_TOKEN)")
 	c.Flags().DurationVar(&o.GracePeriod, "grace-period", defaultGracePeriod, "`time` between SIGTERM and SIGKILL of the container")
+	c.Flags().StringVar(&o.Topology.Machine, "kubernetes-node", "", "`name` of the Kubernetes node whose labels give the block and switches")
+	c.Flags().StringVar(&o.Topology.AccountDir, "service-account", "/var/run/secrets/kubernetes.io/serviceaccount", "`directory` with the token and ca.crt for reading them")
+	c.Flags().StringArrayVar(&o.Topology.BlockLabels, "block-label", nil, "`label` with the block; may be repeated, and the first that is set counts")
+	c.Flags().StringArrayVar(&o.Topology.SwitchLabels, "switch-labels", nil, "`labels` with the switches from the top, separated by commas; may be repeated")
 	return completeHostRun(c, &o.Options, func(ctx context.Context, host *hostctl.Host) error { return hostrun.RunNode(ctx, host, o) })
 }
 

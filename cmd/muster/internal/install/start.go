@@ -26,7 +26,7 @@ The flags below come first; other options go to sbatch. The job's output and exi
 
 If the allocation ends first, the job gets its notice and the exit code is 75. The same command in another allocation continues
 from the job's checkpoints. Without SCRIPT, the cluster runs until a shell exits (on a terminal) or the allocation ends.`,
-		Example:            "  sbatch -N66 --exclusive --no-kill --wrap 'muster start --spares=2 train.sbatch'\n  salloc -N4 --no-kill muster start",
+		Example:            "  sbatch -N66 --exclusive --gpus-per-node=8 --no-kill --wrap 'muster start --spares=2 train.sbatch'\n  salloc -N4 --no-kill muster start",
 		DisableFlagParsing: true,
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			if o.Sbatch, err = takeOwnFlags(c, args); err != nil {

@@ -167,7 +167,12 @@ func (r *restart) changeOptions(ctx context.Context, api *client.Client, id uint
 		if err != nil {
 			return err
 		}
-		changed, ignored, err := changedDirectives(r.script, old.Data, r.request.Script)
+		cluster, err := api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
+		if err != nil {
+			return err
+		}
+		table := submit.DirectiveTable(cluster.GetConfiguration().GetSettings().GetJobOptions())
+		changed, ignored, err := changedDirectives(table, r.script, old.Data, r.request.Script)
 		if err != nil {
 			return err
 		}
@@ -189,13 +194,13 @@ func (r *restart) changeOptions(ctx context.Context, api *client.Client, id uint
 
 // changedDirectives returns the options that a new script sets anew and a restart can change, and the names of the other differences.
 // An option that both scripts have stays as it is, because sbatch's command line may have overridden it.
-func changedDirectives(name string, oldScript, newScript []byte) (changed *option.Set, ignored []string, err error) {
+func changedDirectives(table *option.Table, name string, oldScript, newScript []byte) (changed *option.Set, ignored []string, err error) {
 	parse := func(script []byte) (*option.Set, error) {
 		asked, err := directive.Parse(name, script, false)
 		if err != nil {
 			return nil, err
 		}
-		set, _, err := (&option.Table{Options: submit.Sbatch.Table().Options}).Parse(asked.Words)
+		set, _, err := table.Parse(asked.Words)
 		return set, err
 	}
 	if changed, err = parse(newScript); err != nil {

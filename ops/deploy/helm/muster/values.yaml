@@ -62,6 +62,37 @@ login:
   env: []
   volumes: []
   volumeMounts: []
+  # An SSH server on port 22 of the Service RELEASE-ssh. It takes users' sshKeys, their ~/.ssh/authorized_keys, and keys in LDAP.
+  ssh:
+    enabled: false
+    serviceType: ClusterIP
+    serviceAnnotations: {}
+    # A Secret with the private key host-key. If empty, the chart creates one at install; set it if you set existingSecret.
+    hostKeySecret: ""
+    # Lines of sshd_config, which win over the chart's.
+    config: ""
+
+# A Secret with the key sssd.conf. Login and compute pods then run SSSD, and know the users of LDAP. Their images must have it.
+sssdSecret: ""
+
+# Takes each node's block and switches from the labels of its pod's machine. This adds a ClusterRole that may get nodes.
+topology:
+  enabled: false
+  # The first that the machine has counts. Without any, the block is named after the pool.
+  blockLabels:
+    - nvidia.com/gpu.clique
+    - network.topology.nvidia.com/accelerator
+    - topology.k8s.aws/ultraserver-id
+    - cloud.google.com/gce-topology-subblock
+    - oci.oraclecloud.com/rdma.local_block_id
+  # Each list goes from the top of the network to the leaf. The one of which the machine has the most labels counts.
+  switchLabels:
+    - [network.topology.nvidia.com/core, network.topology.nvidia.com/spine, network.topology.nvidia.com/leaf]
+    - [network.topology.nvidia.com/datacenter, network.topology.nvidia.com/spine, network.topology.nvidia.com/block]
+    - [topology.k8s.aws/network-node-layer-1, topology.k8s.aws/network-node-layer-2, topology.k8s.aws/network-node-layer-3, topology.k8s.aws/network-node-layer-4]
+    - [cloud.google.com/gce-topology-block, cloud.google.com/gce-topology-subblock]
+    - [oci.oraclecloud.com/rdma.hpc_island_id, oci.oraclecloud.com/rdma.network_block_id, oci.oraclecloud.com/rdma.local_block_id]
+    - [topology.nebius.com/tier-2, topology.nebius.com/tier-1]
 
 # Compute pods, by the name of their pool. A pool takes every key of poolDefaults, and needs maxNodes, cpus and memory:
 #
@@ -124,7 +155,7 @@ poolDefaults:
 # The container image of jobs that name none. Every pool then needs runsContainers.
 jobImage: ""
 
-# The users of all pods, such as {name: alice, uid: 1000}. gid defaults to the uid.
+# The users of all pods, such as {name: alice, uid: 1000, sshKeys: ["ssh-ed25519 AAAA…"]}. gid defaults to the uid.
 users: []
 # Further groups, such as {name: physics, gid: 2000, members: [alice]}.
 groups: []

@@ -2131,9 +2131,13 @@ type Partition struct {
 	// As max_cpus_per_node, multiplied by the node's sockets.
 	MaxCpusPerSocket uint32 `protobuf:"varint,23,opt,name=max_cpus_per_socket,json=maxCpusPerSocket,proto3" json:"max_cpus_per_socket,omitempty"`
 	// Its batch jobs get RecoveryPolicy.auto_resume unless they decline it, may not be requeued, or have no_kill (feature level 10).
-	AutoResume    bool `protobuf:"varint,24,opt,name=auto_resume,json=autoResume,proto3" json:"auto_resume,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AutoResume bool `protobuf:"varint,24,opt,name=auto_resume,json=autoResume,proto3" json:"auto_resume,omitempty"`
+	// Absolute directory on shared storage for the versions of container_image that `muster env edit` saves (feature level 10).
+	EnvironmentDir string `protobuf:"bytes,25,opt,name=environment_dir,json=environmentDir,proto3" json:"environment_dir,omitempty"`
+	// The version that new jobs get: the file NAME/VERSION.sqsh in environment_dir. 0 means container_image itself (feature level 10).
+	EnvironmentVersion uint32 `protobuf:"varint,26,opt,name=environment_version,json=environmentVersion,proto3" json:"environment_version,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Partition) Reset() {
@@ -2347,6 +2351,20 @@ func (x *Partition) GetAutoResume() bool {
 		return x.AutoResume
 	}
 	return false
+}
+
+func (x *Partition) GetEnvironmentDir() string {
+	if x != nil {
+		return x.EnvironmentDir
+	}
+	return ""
+}
+
+func (x *Partition) GetEnvironmentVersion() uint32 {
+	if x != nil {
+		return x.EnvironmentVersion
+	}
+	return 0
 }
 
 // Settings are the cluster-wide settings. 0 means the default. docs/limits.md lists the valid ranges.
@@ -5606,7 +5624,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x06quorum\x18\x04 \x01(\rR\x06quorum\x12!\n" +
 	"\fextension_ms\x18\x05 \x01(\rR\vextensionMs\x12\x1f\n" +
 	"\vpolls_peers\x18\x06 \x01(\bR\n" +
-	"pollsPeers\"\x95\a\n" +
+	"pollsPeers\"\xef\a\n" +
 	"\tPartition\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05nodes\x18\x02 \x01(\tR\x05nodes\x12\x1d\n" +
@@ -5637,7 +5655,9 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x11max_cpus_per_node\x18\x16 \x01(\rR\x0emaxCpusPerNode\x12-\n" +
 	"\x13max_cpus_per_socket\x18\x17 \x01(\rR\x10maxCpusPerSocket\x12\x1f\n" +
 	"\vauto_resume\x18\x18 \x01(\bR\n" +
-	"autoResume\"\xa8\x14\n" +
+	"autoResume\x12'\n" +
+	"\x0fenvironment_dir\x18\x19 \x01(\tR\x0eenvironmentDir\x12/\n" +
+	"\x13environment_version\x18\x1a \x01(\rR\x12environmentVersion\"\xa8\x14\n" +
 	"\bSettings\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12&\n" +
 	"\x0ffence_window_ms\x18\x02 \x01(\rR\rfenceWindowMs\x12\"\n" +

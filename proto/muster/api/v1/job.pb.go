@@ -2867,7 +2867,7 @@ type TaskOptions struct {
 	TaskEpilog string `protobuf:"bytes,18,opt,name=task_epilog,json=taskEpilog,proto3" json:"task_epilog,omitempty"`
 	// Container of the tasks. A step takes what it leaves unset from its job, and a job from its partition (feature level 8).
 	Container *Container `protobuf:"bytes,320,opt,name=container,proto3" json:"container,omitempty"`
-	// Values of the options in Settings.job_options, sorted by name (feature level 10).
+	// Values of the options in Settings.job_options (feature level 10).
 	SiteOptions   []*SiteOptionValue `protobuf:"bytes,19,rep,name=site_options,json=siteOptions,proto3" json:"site_options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -39,6 +39,11 @@ type Directives interface {
 	Apply(job *apiv1.JobSubmission, owner *apiv1.Principal, cluster, defaultDir string) (warnings []string, err error)
 }
 
+// siteDirectives are Directives that also accept the options that a cluster declares.
+type siteDirectives interface {
+	ApplyAtSite(job *apiv1.JobSubmission, owner *apiv1.Principal, cluster *apiv1.Configuration, defaultDir string) (warnings []string, err error)
+}
+
 // Config has what a Service needs. Tracer and Directives may be nil; see server.Config.
 type Config struct {
 	Core       *core.Controller

@@ -73,14 +73,18 @@ func fitIntoReservation(view *fsm.View, owner *apiv1.Principal, spec *apiv1.JobS
 	}
 }
 
-func (s *Service) applyDirectives(view *fsm.View, owner *apiv1.Principal, job *apiv1.JobSubmission, home string) ([]string, error) {
+func (s *Service) applyDirectives(view *fsm.View, owner *apiv1.Principal, job *apiv1.JobSubmission, home string) (warnings []string, err error) {
 	if s.directives == nil {
 		return nil, intake.Malformed("apply_directives", "this controller cannot read #SBATCH lines; set the options in spec")
 	}
 	if len(job.Script) > rpc.MaxScriptBytes {
 		return nil, tooLarge("script", len(job.Script), rpc.MaxScriptBytes)
 	}
-	warnings, err := s.directives.Apply(job, owner, view.Configuration().GetClusterName(), home)
+	if site, ok := s.directives.(siteDirectives); ok {
+		warnings, err = site.ApplyAtSite(job, owner, view.Configuration(), home)
+	} else {
+		warnings, err = s.directives.Apply(job, owner, view.Configuration().GetClusterName(), home)
+	}
 	if err != nil {
 		return nil, rpc.Refuse(connect.CodeInvalidArgument, "DIRECTIVE_INVALID", "script", "the script's #SBATCH lines cannot be applied: "+err.Error())
 	}

@@ -111,6 +111,34 @@ image: {{ (last .).image | default (first .).Values.image | quote }}
 imagePullPolicy: {{ (first .).Values.imagePullPolicy }}
 {{- end }}
 
+{{/* These values are missing after `helm upgrade --reuse-values` from a chart without them. Each gives "true" or nothing. */}}
+{{- define "muster.hasSSH" -}}
+{{ if (.Values.login.ssh).enabled }}true{{ end }}
+{{- end }}
+{{- define "muster.hasTopology" -}}
+{{ if (.Values.topology).enabled }}true{{ end }}
+{{- end }}
+
+{{/* (list $ ROLE): the command of a pod in which users work, after the daemons that it needs. They are in its container, to share its files and processes. */}}
+{{- define "muster.command" -}}
+{{- $hasSSH := and (eq (last .) "login") (include "muster.hasSSH" (first .)) }}
+{{- $command := list "muster" "host" "run" (last .) }}
+{{- $script := list }}
+{{- if (first .).Values.sssdSecret }}
+{{- $script = append $script "test -x /usr/sbin/sssd || { echo 'sssdSecret needs an image with SSSD: see docs/operator/kubernetes.md'; exit 1; }" }}
+{{- $script = append $script "install -m 600 /etc/muster-sssd/sssd.conf /etc/sssd/; env -i /usr/sbin/sssd --daemon --logger=stderr" }}
+{{- end }}
+{{- if $hasSSH }}
+{{- $script = append $script "mkdir -p /run/sshd; sshd='/usr/sbin/sshd -f /etc/muster-ssh/sshd_config'; $sshd -t" }}
+{{- $script = append $script "while :; do $sshd -D -e || sleep 1; done &" }}
+{{- end }}
+{{- if $script -}}
+command: {{ concat (list "sh" "-ec" (append $script `exec "$@"` | join "\n") "sh") $command | toJson }}
+{{- else -}}
+command: [{{ join ", " $command }}]
+{{- end }}
+{{- end }}
+
 {{- define "muster.readinessProbe" -}}
 readinessProbe:
   httpGet: {path: /readyz, port: 7810}
@@ -155,6 +183,9 @@ prometheus.io/port: "7811"
 {{- define "muster.userMounts" -}}
 {{ include "muster.mounts" (first .) }}
 - {name: shared, mountPath: {{ (first .).Values.sharedVolume.mountPath | quote }}}
+{{- if (first .).Values.sssdSecret }}
+- {name: sssd, mountPath: /etc/muster-sssd, readOnly: true}
+{{- end }}
 {{- with (last .).volumeMounts }}
 {{ toYaml . }}
 {{- end }}
@@ -173,6 +204,9 @@ prometheus.io/port: "7811"
   {{- else }}
   emptyDir: {}
   {{- end }}
+{{- with $root.Values.sssdSecret }}
+- {name: sssd, secret: {secretName: {{ quote . }}, defaultMode: 256}} # 0400
+{{- end }}
 {{- with (last .).volumes }}
 {{ toYaml . }}
 {{- end }}

@@ -7,6 +7,10 @@
 {{- $_ := set $shape $key $value }}
 {{- end }}
 {{- end }}
+{{- /* Nodes without a pod count as one block, so that a job with --segment gets pods. Each then reports its own. */}}
+{{- if include "muster.hasTopology" $ }}
+{{- $_ := set $shape "block" $name }}
+{{- end }}
 {{- $entry := dict "name" $name "shape" $shape "min_nodes" (int $pool.minNodes) "max_nodes" (int $pool.maxNodes) }}
 {{- $_ := set $entry "idle_time" $pool.idleTime }}
 {{- $_ := set $entry "boot_timeout" $pool.bootTimeout }}

@@ -17,6 +17,9 @@ spec:
         {{- include "muster.labels" (list . "login") | nindent 8 }}
       annotations:
         checksum/users: {{ include (print .Template.BasePath "/users.yaml") . | sha256sum | quote }}
+        {{- if include "muster.hasSSH" . }}
+        checksum/sshd: {{ $values.ssh.config | default "" | sha256sum | quote }}
+        {{- end }}
         {{- merge (deepCopy $values.annotations) (dict "kubectl.kubernetes.io/default-container" "login") | toYaml | nindent 8 }}
     spec:
       automountServiceAccountToken: false
@@ -27,7 +30,7 @@ spec:
       containers:
         - name: login
           {{- include "muster.image" (list . $values) | nindent 10 }}
-          command: [muster, host, run, login]
+          {{- include "muster.command" (list . "login") | nindent 10 }}
           args:
             - --controllers={{ include "muster.controllers" . }}
             - --secrets=/etc/muster-secrets
@@ -41,11 +44,22 @@ spec:
             {{- toYaml $values.resources | nindent 12 }}
           securityContext:
             allowPrivilegeEscalation: false
+            {{- if include "muster.hasSSH" . }}
+            capabilities: {add: [AUDIT_WRITE, SYS_CHROOT]} # CRI-O leaves them out.
+            {{- end }}
           volumeMounts:
             {{- include "muster.userMounts" (list . $values) | nindent 12 }}
             - {name: secrets, mountPath: /etc/muster-secrets, readOnly: true}
+            {{- if include "muster.hasSSH" . }}
+            - {name: ssh, mountPath: /etc/muster-ssh, readOnly: true}
+            - {name: ssh-key, mountPath: /etc/muster-ssh-key, readOnly: true}
+            {{- end }}
       volumes:
         {{- include "muster.userVolumes" (list . $values) | nindent 8 }}
+        {{- if include "muster.hasSSH" . }}
+        - {name: ssh, configMap: {name: {{ .Release.Name }}-ssh}}
+        - {name: ssh-key, secret: {secretName: {{ $values.ssh.hostKeySecret | default (printf "%s-ssh" .Release.Name) | quote }}, defaultMode: 256}}
+        {{- end }}
         - name: secrets
           secret:
             secretName: {{ include "muster.secretName" . | quote }}

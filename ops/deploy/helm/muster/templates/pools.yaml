@@ -29,6 +29,9 @@ template:
       {{- merge (deepCopy $pool.annotations) $keep (include "muster.scrapeAnnotations" $ | fromYaml) | toYaml | nindent 6 }}
   spec:
     automountServiceAccountToken: false
+    {{- if include "muster.hasTopology" $ }}
+    serviceAccountName: {{ $.Release.Name }}-node
+    {{- end }}
     # A token admits one key, so a pod that ends is replaced, not restarted. It has no liveness probe: that would kill its jobs.
     restartPolicy: Never
     terminationGracePeriodSeconds: {{ int $pool.gracePeriodSeconds }}
@@ -41,11 +44,24 @@ template:
     containers:
       - name: node
         {{- include "muster.image" (list $ $pool) | nindent 8 }}
-        command: [muster, host, run, node]
+        {{- include "muster.command" (list $ "node") | nindent 8 }}
         args:
           - --grace-period={{ int $pool.gracePeriodSeconds }}s
           {{- include "muster.options" (list "agent-option" $options) | trim | nindent 10 }}
+          {{- if include "muster.hasTopology" $ }}
+          - --kubernetes-node=$(MUSTER_MACHINE)
+          - --service-account=/etc/muster-topology
+          {{- range $.Values.topology.blockLabels }}
+          - --block-label={{ . }}
+          {{- end }}
+          {{- range $.Values.topology.switchLabels }}
+          - --switch-labels={{ join "," . }}
+          {{- end }}
+          {{- end }}
         env:
+          {{- if include "muster.hasTopology" $ }}
+          - {name: MUSTER_MACHINE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+          {{- end }}
           - name: MUSTER_CPU_LIMIT
             valueFrom: {resourceFieldRef: {resource: limits.cpu, divisor: 1m}}
           - name: MUSTER_MEMORY_LIMIT
@@ -87,7 +103,18 @@ template:
         volumeMounts:
           {{- include "muster.userMounts" (list $ $pool) | nindent 10 }}
           - {name: shm, mountPath: /dev/shm}
+          {{- if include "muster.hasTopology" $ }}
+          - {name: topology, mountPath: /etc/muster-topology, readOnly: true}
+          {{- end }}
     volumes:
       {{- include "muster.userVolumes" (list $ $pool) | nindent 6 }}
       - {name: shm, emptyDir: {medium: Memory, sizeLimit: {{ $pool.shmSize | default $pool.memory }}}}
+      {{- if include "muster.hasTopology" $ }}
+      - name: topology
+        projected:
+          defaultMode: 256 # 0400, which keeps the token from jobs
+          sources:
+            - serviceAccountToken: {path: token}
+            - configMap: {name: kube-root-ca.crt}
+      {{- end }}
 {{- end }}

@@ -32,3 +32,33 @@ subjects:
   - kind: ServiceAccount
     name: {{ .Release.Name }}-controller
     namespace: {{ .Release.Namespace | quote }}
+{{- if include "muster.hasTopology" . }}
+{{- $name := printf "muster:%s:%s:topology" .Release.Namespace .Release.Name | quote }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  {{- include "muster.metadata" (list . "node" "node") | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $name }}
+rules:
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $name }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: {{ $name }}
+subjects:
+  - kind: ServiceAccount
+    name: {{ .Release.Name }}-node
+    namespace: {{ .Release.Namespace | quote }}
+{{- end }}

@@ -8,6 +8,9 @@ data:
   passwd: |
     root:*:0:0::/root:/bin/bash
     nobody:*:65534:65534::/nonexistent:/usr/sbin/nologin
+    {{- if include "muster.hasSSH" . }}
+    sshd:*:65533:65534::/run/sshd:/usr/sbin/nologin
+    {{- end }}
     {{- range .Values.users }}
     {{ .name }}:*:{{ int .uid }}:{{ .gid | default .uid | int }}::{{ $.Values.sharedVolume.mountPath }}/{{ .name }}:/bin/bash
     {{- end }}

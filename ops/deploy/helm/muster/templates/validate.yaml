@@ -55,6 +55,12 @@
 {{- end }}
 
 {{- $taken := dict "name root" true "name nobody" true "uid 65534" true }}
+{{- if include "muster.hasSSH" . }}
+{{- $taken = merge $taken (dict "name sshd" true "uid 65533" true) }}
+{{- if and .Values.existingSecret (not .Values.login.ssh.hostKeySecret) }}
+{{- fail "with existingSecret, set login.ssh.hostKeySecret too: kubectl create secret generic NAME --from-file=host-key=FILE, with a key from ssh-keygen" }}
+{{- end }}
+{{- end }}
 {{- range .Values.users }}
 {{- range list (printf "name %s" .name) (printf "uid %d" (int .uid)) }}
 {{- if hasKey $taken . }}

@@ -1,0 +1,100 @@
+package hostrun
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// Topology says which labels of a Kubernetes node give the network position of a pod on it.
+type Topology struct {
+	// Machine is the Kubernetes node; empty means that no labels are read.
+	Machine string
+	// AccountDir has the files token and ca.crt of a service account that may get nodes.
+	AccountDir string
+	// BlockLabels are tried in order. So are SwitchLabels, each of which lists the levels from the top, separated by commas.
+	BlockLabels, SwitchLabels []string
+}
+
+// describeTopology waits for the API server: a node that joined without its position would be placed wrongly for its whole life.
+func (r *runner) describeTopology(ctx context.Context, t Topology) error {
+	if t.Machine == "" {
+		return nil
+	}
+	return r.retry(ctx, "read the labels of the Kubernetes node "+t.Machine, func(ctx context.Context) error {
+		labels, err := t.readLabels(ctx)
+		if err != nil {
+			return err
+		}
+		block, switches := t.place(labels)
+		r.log.Info("read the network position", "machine", t.Machine, "block", block, "switches", switches)
+		for _, option := range [][2]string{{"block", block}, {"switches", switches}} {
+			if option[1] != "" {
+				r.defaultAgentOption(option[0], option[1])
+			}
+		}
+		return nil
+	})
+}
+
+// place prefers the list of which the machine has the most labels, because lists may share some. A dot would separate levels.
+func (t Topology) place(labels map[string]string) (block, switches string) {
+	valuesOf := func(names []string) (values []string) {
+		for _, name := range names {
+			if value := labels[name]; value != "" {
+				values = append(values, strings.ReplaceAll(value, ".", "-"))
+			}
+		}
+		return values
+	}
+	if blocks := valuesOf(t.BlockLabels); len(blocks) > 0 {
+		block = blocks[0]
+	}
+	var path []string
+	for _, levels := range t.SwitchLabels {
+		if values := valuesOf(strings.Split(levels, ",")); len(values) > len(path) {
+			path = values
+		}
+	}
+	return block, strings.Join(path, ".")
+}
+
+// readLabels makes its one request itself, because only the controller links a Kubernetes client.
+func (t Topology) readLabels(ctx context.Context) (map[string]string, error) {
+	token, noToken := os.ReadFile(filepath.Join(t.AccountDir, "token"))
+	authority, noAuthority := os.ReadFile(filepath.Join(t.AccountDir, "ca.crt"))
+	if err := errors.Join(noToken, noAuthority); err != nil {
+		return nil, finalError{err}
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(authority)
+	server := net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT"))
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+server+"/api/v1/nodes/"+url.PathEscape(t.Machine), nil)
+	if err != nil {
+		return nil, finalError{err}
+	}
+	request.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(token)))
+	response, err := (&http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}).RoundTrip(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	var answer struct {
+		Message  string
+		Metadata struct{ Labels map[string]string }
+	}
+	err = json.NewDecoder(response.Body).Decode(&answer)
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("the API server answers %s: %s", response.Status, answer.Message)
+	}
+	return answer.Metadata.Labels, err
+}
