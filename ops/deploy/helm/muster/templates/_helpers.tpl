@@ -129,7 +129,7 @@ imagePullPolicy: {{ (first .).Values.imagePullPolicy }}
 {{- $script = append $script "install -m 600 /etc/muster-sssd/sssd.conf /etc/sssd/; env -i /usr/sbin/sssd --daemon --logger=stderr" }}
 {{- end }}
 {{- if $hasSSH }}
-{{- $script = append $script "mkdir -p /run/sshd; sshd='/usr/sbin/sshd -f /etc/muster-ssh/sshd_config'; $sshd -t" }}
+{{- $script = append $script "install -d -m 755 -o root /run/sshd; sshd='/usr/sbin/sshd -f /etc/muster-ssh/sshd_config'; $sshd -t" }}
 {{- $script = append $script "while :; do $sshd -D -e || sleep 1; done &" }}
 {{- end }}
 {{- if $script -}}
