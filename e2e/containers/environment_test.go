@@ -8,7 +8,7 @@ import (
 
 // makeEnvironment makes an image that borrows the machine's /usr, and with it the real apt and dpkg, and a repository with one package.
 const makeEnvironment = `set -e; umask 022
-mkdir -p package/DEBIAN package/opt repository image; cd image
+mkdir -p package/DEBIAN package/opt repository image versions; cd image
 mkdir -p etc/apt/apt.conf.d etc/apt/preferences.d var/lib/dpkg/updates var/lib/apt/lists/partial var/cache/apt/archives/partial var/log/apt usr
 for dir in bin lib lib64 sbin; do ln -s usr/$dir $dir; done
 printf 'root:x:0:0::/root:/bin/sh\n_apt:x:42:65534::/:/bin/false\n' >etc/passwd; echo root:x:0: >etc/group; : >var/lib/dpkg/status

@@ -133,7 +133,7 @@ var rules = []rule{
 	{"ops/hostlayout", nil},
 	{"ops/nss", nil},
 	{"ops/mounts", nil},
-	{"ops/imagespec", nil},
+	{"ops/imagespec", []string{"proto/muster/api", "proto/muster/supervisor"}},
 	{"ops/procstat", []string{"ops/procstat"}},
 	{"ops/filepattern", nil},
 	{"ops/stepbinding", nil},
@@ -154,7 +154,7 @@ var rules = []rule{
 	{"cmd/internal/slurm", []string{"proto", "rpc", "ops/version", "ops/nss", "ops/mounts", "ops/filepattern", "ops/stepbinding", "cmd/internal", "ops/clustertime"}},
 	{"cmd/internal/job/launch", []string{"proto", "rpc/client", "rpc", "cmd/internal/job/launch", "cmd/internal/job/wholelines"}},
 	{"cmd/internal/tools/bench", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched", "node/simulated", "cmd"}},
-	{"cmd/internal/container", []string{"proto/muster/api", "proto/muster/supervisor", "proto/containerspec", "node/run", "ops/nss", "cmd/internal", "ops/subprocess"}},
+	{"cmd/internal/container", []string{"proto/muster/api", "proto/muster/supervisor", "proto/containerspec", "node/run", "ops/nss", "ops/imagespec", "cmd/internal", "ops/subprocess"}},
 	{"cmd/internal/daemon/controllermetrics", []string{"proto", "ops", "fsm", "checkpoint"}},
 	{"cmd/internal/host/disaster", []string{"proto", "rpc", "ops", "fsm"}},
 	// These check files with the state machine's own rules, or write a controller's directory, while no cluster runs.

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"os/user"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -21,12 +20,13 @@ import (
 	"github.com/muster-hpc/muster/node/run/container/oci"
 	"github.com/muster-hpc/muster/node/run/container/taskenv"
 	"github.com/muster-hpc/muster/ops/imagespec"
+	"github.com/muster-hpc/muster/ops/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
-	"github.com/muster-hpc/muster/rpc/agentsocket"
 )
 
 // Shell runs a command in a container outside any job, for `muster env shell`. args are the container's options as JSON, and the command.
+// MUSTER_AGENT_SOCKET must be set.
 // The command's failure is an *exec.ExitError.
 func Shell(args []string) error {
 	options := new(apiv1.Container)
@@ -75,7 +75,7 @@ func Shell(args []string) error {
 // lockShellCache opens the user's directory on the host's own disk: an overlay cannot write to NFS.
 func lockShellCache() (*os.File, error) {
 	path := filepath.Join(cmp.Or(os.Getenv("MUSTER_ENV_CACHE"), "/var/tmp"), fmt.Sprint("muster-env-", os.Getuid()))
-	_ = os.Mkdir(path, 0o700) // Opening it shows a failure.
+	_ = os.MkdirAll(path, 0o700) // Opening it shows a failure.
 	dir, err := os.OpenFile(path, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
 	var status unix.Stat_t
 	if err == nil && (unix.Fstat(int(dir.Fd()), &status) != nil || int(status.Uid) != os.Getuid() || status.Mode&0o077 != 0) {
@@ -93,17 +93,32 @@ func planShell(options *apiv1.Container, cache string) (*supervisorv1.ContainerP
 	if err := cmp.Or(noRuntime, err); err != nil {
 		return nil, fmt.Errorf("this host cannot run containers: %w", err)
 	}
-	fetched, err := image.FetchLocally(context.Background(), options.Image, cache, os.Stderr)
+	fetched, err := image.FetchLocally(context.Background(), options.Image, cache, os.Stderr, removeUnused)
 	if err != nil {
 		return nil, fmt.Errorf("image %s: %w", options.Image, err)
 	}
 	plan := &supervisorv1.ContainerPlan{
 		Options: options, Program: program, Runtime: runtime, User: os.Getenv("USER"), Home: os.Getenv("HOME"), Commands: filepath.Dir(program),
 		Image:         imagespec.Plan(options.Image, fetched.Root, fetched.Config.Expand(os.Environ())),
-		ReadOnlyPaths: []string{filepath.Dir(cmp.Or(os.Getenv("MUSTER_AGENT_SOCKET"), agentsocket.DefaultPath()))},
+		ReadOnlyPaths: []string{filepath.Dir(os.Getenv("MUSTER_AGENT_SOCKET"))},
 	}
-	if me, err := user.Current(); err == nil {
-		plan.User, plan.Home = me.Username, cmp.Or(plan.Home, me.HomeDir)
+	if me, err := nss.System.UserByID(uint32(os.Getuid())); err == nil {
+		plan.User, plan.Home = me.Name, cmp.Or(plan.Home, me.Home)
 	}
 	return plan, nil
+}
+
+func removeUnused(images string) error {
+	entries, err := os.ReadDir(images)
+	for _, entry := range entries {
+		if root, missing := os.Open(filepath.Join(images, entry.Name(), imagespec.RootName)); missing == nil {
+			isUsed := named.Lock(root, unix.LOCK_EX|unix.LOCK_NB) != nil
+			if root.Close(); isUsed {
+				continue
+			}
+		}
+		_ = os.Remove(filepath.Join(images, entry.Name(), image.RecordFile)) // An unfinished one has none.
+		err = errors.Join(err, named.RemoveTree(images, entry.Name()))
+	}
+	return err
 }

@@ -10,16 +10,13 @@ import (
 	"path/filepath"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
-	"github.com/muster-hpc/muster/node/run/container/named"
 	"github.com/muster-hpc/muster/ops/imagespec"
 	"github.com/muster-hpc/muster/proto/imageref"
 )
 
 // FetchLocally unpacks an image into a directory of the user's own, on a host without a cache. The caller holds that directory's lock.
-// Other images there are deleted, unless a container uses them.
-func FetchLocally(ctx context.Context, reference, dir string, messages io.Writer) (image imagespec.Image, err error) {
+// removeUnused deletes the entries of a directory of images that no container uses.
+func FetchLocally(ctx context.Context, reference, dir string, messages io.Writer, removeUnused func(images string) error) (image imagespec.Image, err error) {
 	s := &session{
 		request: imagespec.Request{Reference: reference, DigestDir: filepath.Join(dir, "digests")},
 		events:  json.NewEncoder(io.Discard), space: &space{ask: func(total int64) (int64, error) { return total, nil }},
@@ -38,7 +35,7 @@ func FetchLocally(ctx context.Context, reference, dir string, messages io.Writer
 		return s.readDirectory()
 	}
 	s.request.Destination = filepath.Join(images, strings.ReplaceAll(s.request.Digest, ":", "-")) // A colon separates an overlay's layers.
-	record := filepath.Join(s.request.Destination, recordFile)
+	record := filepath.Join(s.request.Destination, RecordFile)
 	if text, err := os.ReadFile(record); err == nil && json.Unmarshal(text, &image) == nil {
 		return image, nil
 	}
@@ -54,20 +51,5 @@ func FetchLocally(ctx context.Context, reference, dir string, messages io.Writer
 	return *result.Fetched, errors.Join(err, os.WriteFile(record, text, 0o600))
 }
 
-// recordFile marks an image as complete.
-const recordFile = "image.json"
-
-func removeUnused(images string) error {
-	entries, err := os.ReadDir(images)
-	for _, entry := range entries {
-		if root, missing := os.Open(filepath.Join(images, entry.Name(), imagespec.RootName)); missing == nil {
-			isUsed := named.Lock(root, unix.LOCK_EX|unix.LOCK_NB) != nil
-			if root.Close(); isUsed {
-				continue
-			}
-		}
-		_ = os.Remove(filepath.Join(images, entry.Name(), recordFile)) // An unfinished one has none.
-		err = errors.Join(err, named.RemoveTree(images, entry.Name()))
-	}
-	return err
-}
+// RecordFile marks a locally fetched image as complete.
+const RecordFile = "image.json"

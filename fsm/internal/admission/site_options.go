@@ -43,7 +43,7 @@ func CheckSiteDeclarations(all []*apiv1.SiteOption) *apiv1.ErrorDetail {
 		case o.Type < 0 || o.Type > apiv1.SiteOption_TYPE_FLAG:
 			return bad("the job option %s has an unknown type; use text, integer or flag", o.Name)
 		case o.Help == "" || !isSiteText(o.Help) || !isSiteText(strings.Join(o.Choices, ",")):
-			return bad("the job option %s needs one line of help; that and its choices may each have %d bytes", o.Name, maxSiteTextBytes)
+			return bad("the job option %s needs one line of help, and takes at most %d bytes of help or of choices", o.Name, maxSiteTextBytes)
 		case len(o.Choices) > 0 && o.Type > apiv1.SiteOption_TYPE_TEXT:
 			return bad("the job option %s has choices, so its type must be text", o.Name)
 		}

@@ -13,7 +13,7 @@ variable "configuration" {
   default     = "{}"
   validation {
     condition     = can(keys(yamldecode(var.configuration)))
-    error_message = "Give a YAML mapping, as in file(\"cluster.yaml\")."
+    error_message = "Give a YAML mapping with at least one section, or leave the variable out."
   }
 }
 

@@ -23,6 +23,9 @@ func Table(ctx context.Context, s *session.Session, command submit.Command) *opt
 }
 
 func readSiteOptions(ctx context.Context, s *session.Session, timeout time.Duration) ([]option.Option, error) {
+	if s.Dial == nil { // The session only prints texts.
+		return nil, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	cluster, err := s.Cluster(ctx)

@@ -278,8 +278,8 @@ func (q *query) inState(r *record.Row) bool {
 		start = time.Time{} // That of an earlier attempt.
 	}
 	isEligibleLater := status.GetRestarts() == 0 && (eligible.Truncate(time.Second).After(q.to) || r.Pending() && eligible.IsZero())
-	// A job that ends with the window's first second belongs to the window before, unless the window is open.
-	hasEndedBefore := q.options.Has("starttime") && (q.options.Has("endtime") || q.filtersStates()) && !end.IsZero() && !end.Truncate(time.Second).After(q.from)
+	// A job that ends with the window's first second belongs to the window before.
+	hasEndedBefore := q.options.Has("starttime") && !end.IsZero() && !end.Truncate(time.Second).After(q.from)
 	if !q.filtersStates() {
 		return !hasEndedBefore && (q.named || !isEligibleLater)
 	}

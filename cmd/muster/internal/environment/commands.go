@@ -70,6 +70,9 @@ func listCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if !slices.ContainsFunc(all, func(v version) bool { return v.IsCurrent }) {
+				fmt.Fprintf(a.ErrOut, "muster: warning: new jobs need %s, which is not there; mount its storage, or roll back\n", s.image(s.EnvironmentVersion))
+			}
 			if a.JSON {
 				return a.PrintValue(all)
 			}
@@ -133,7 +136,7 @@ func pruneCommand(a *cli.App) *cobra.Command {
 			return withLock(ctx, api, args[0], func(s store) error { return s.prune(ctx, a, api, int(keep)) })
 		}),
 	}
-	c.Flags().Uint16Var(&keep, "keep", 3, "`number` of newest versions to keep")
+	c.Flags().Uint16Var(&keep, "keep", 3, "`number` of newest versions to keep, at least 1")
 	return c
 }
 

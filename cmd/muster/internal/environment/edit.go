@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"os/user"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -19,7 +18,9 @@ import (
 	"golang.org/x/term"
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	"github.com/muster-hpc/muster/ops/nss"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/agentsocket"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -46,6 +47,9 @@ func editCommand(a *cli.App) *cobra.Command {
 version that new jobs get. Admins only.`,
 		Example: "  muster env edit gpu\n  muster env edit gpu -- sh -c 'apt-get update && apt-get install -y htop'",
 		RunE: a.Connected(func(ctx context.Context, api *client.Client, args []string) error {
+			if len(args) == 1 && !term.IsTerminal(int(os.Stdin.Fd())) {
+				return cli.Usagef("there is no terminal for a shell; give a command after --, such as `sh` for a script on standard input")
+			}
 			return withLock(ctx, api, args[0], func(s store) error { return e.run(ctx, api, s, args[1:]) })
 		}),
 	}
@@ -61,15 +65,15 @@ func (e *edit) run(ctx context.Context, api *client.Client, s store, command []s
 	}
 	defer os.RemoveAll(dir)
 	saved := filepath.Join(dir, "image.sqsh")
-	isTyped := len(command) == 0 && term.IsTerminal(int(os.Stdin.Fd()))
-	failure := e.runStep(ctx, s, saved, command, isTyped)
+	isTyped := len(command) == 0
+	failure := e.runStep(ctx, s, saved, command)
 	// A shell exits with the code of its last command, which says little about the work before it.
 	if _, err := os.Stat(saved); err != nil || ctx.Err() != nil || failure != nil && !isTyped {
 		return fmt.Errorf("the edit failed, and nothing has changed: %w", cmp.Or(failure, err, ctx.Err()))
 	}
 	note := version{Base: s.EnvironmentVersion, Time: time.Now(), User: strconv.Itoa(os.Getuid()), Message: cmp.Or(e.message, strings.Join(command, " "))}
-	if me, err := user.Current(); err == nil {
-		note.User = me.Username
+	if me, err := nss.System.UserByID(uint32(os.Getuid())); err == nil {
+		note.User = me.Name
 	}
 	number, err := s.add(saved, note)
 	if err != nil {
@@ -85,7 +89,7 @@ func (e *edit) run(ctx context.Context, api *client.Client, s store, command []s
 	return nil
 }
 
-func (e *edit) runStep(ctx context.Context, s store, saved string, command []string, isTyped bool) error {
+func (e *edit) runStep(ctx context.Context, s store, saved string, command []string) error {
 	program, err := findSibling("muster-srun")
 	if err != nil {
 		return err
@@ -95,11 +99,8 @@ func (e *edit) runStep(ctx context.Context, s store, saved string, command []str
 	if s.ContainerMounts != "" {
 		options = append(options, "--container-mounts="+s.ContainerMounts)
 	}
-	if isTyped {
-		options = append(options, "--pty")
-	}
 	if len(command) == 0 {
-		command = anyShell
+		options, command = append(options, "--pty"), anyShell
 	}
 	own := []string{"--container-image=" + s.image(s.EnvironmentVersion), "--container-save=" + saved, "--"}
 	srun := exec.CommandContext(ctx, program, slices.Concat(options, e.srun, own, command)...)
@@ -119,11 +120,9 @@ func findSibling(name string) (string, error) {
 	return filepath.Join(filepath.Dir(self), name), err
 }
 
-// environmentFor passes --socket on.
+// environmentFor names the agent's socket, which a container could not find by itself.
 func environmentFor(a *cli.App) []string {
-	if a.Socket == "" {
-		return os.Environ()
-	}
+	socket := cmp.Or(a.Socket, os.Getenv(client.SocketVariable), agentsocket.DefaultPath())
 	others := slices.DeleteFunc(os.Environ(), func(entry string) bool { return strings.HasPrefix(entry, client.SocketVariable+"=") })
-	return append(others, client.SocketVariable+"="+a.Socket)
+	return append(others, client.SocketVariable+"="+socket)
 }

@@ -41,13 +41,14 @@ func (s store) note(number uint32) string {
 	return strings.TrimSuffix(s.image(number), "sqsh") + "json"
 }
 
-// lock creates the directory if need be. Every user's jobs read it, whatever the operator's umask is.
+// lock creates the directory if need be, but not environment_dir, whose storage may not be mounted. Every user's jobs read it,
+// whatever the admin's umask is.
 func (s store) lock() (unlock func() error, _ error) {
-	defer syscall.Umask(syscall.Umask(0o002))
-	if err := os.MkdirAll(s.dir(), 0o775); err != nil {
-		return nil, fmt.Errorf("%w; environment_dir must be on shared storage that you may write", err)
+	defer syscall.Umask(syscall.Umask(0o022))
+	if err := os.Mkdir(s.dir(), 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+		return nil, fmt.Errorf("%w; create %s on shared storage, writable for you", err, s.EnvironmentDir)
 	}
-	file, err := os.OpenFile(filepath.Join(s.dir(), "lock"), os.O_CREATE|os.O_RDWR, 0o660)
+	file, err := os.OpenFile(filepath.Join(s.dir(), "lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, err
 	}
