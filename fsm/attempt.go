@@ -276,6 +276,9 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	}
 	next.ChargedUntil = m.chargeUse(a, e.at, true).ChargedUntil
 	next.Suspension = lifted(a.Suspension, e.at)
+	if a.Suspension.GetByOperator() && e.class != classRequeued && m.s.Level() >= level.KeptSuspensions {
+		next.Suspension.ByOperator = true // A restart then waits for the operator.
+	}
 	next.State, next.EndTime, next.Failure, next.EndSentence, next.Revision = attemptEnding, e.at, e.class, e.sentence, m.rev
 	if n := m.s.Node(e.fault); n != nil && !(e.usersFault && m.s.Level() >= level.UnstartedNeedsNoCleanup) {
 		next.FaultNode = n.Spec.Name
@@ -324,6 +327,9 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 
 // recordOutcome writes what follows into next, the ended copy of a. It returns the reason of a job that is not queued again.
 func (m *Machine) recordOutcome(job *apiv1.Job, a, next *apiv1.Attempt, e ending, f followUp) (reason apiv1.WaitReason) {
+	if next.Suspension.GetByOperator() && f.Action == actionInPlace { // A held job keeps no nodes.
+		f.Action = actionFront
+	}
 	if m.s.Level() >= level.Recovery {
 		m.recordFollowUp(next, f)
 	}
@@ -347,6 +353,9 @@ func (m *Machine) showOutcome(s *apiv1.JobStatus, a *apiv1.Attempt, e ending, f 
 	case a.FinalState == jobPending:
 		carryTimeLimit(m.s.Level(), s, a)
 		m.scheduleRestart(s, e, f)
+		if a.Suspension.GetByOperator() {
+			s.Held, s.Ahead, s.Sentence = heldByOperator, false, "held, because an operator had suspended it: "+e.sentence
+		}
 	default:
 		s.Reason, s.EndTime, s.Ahead = reason, e.at, false
 		if a.FinalState == jobCancelled {

@@ -442,14 +442,7 @@ func standing(s *apiv1.JobStatus) apiv1.WaitReason {
 	case s.Dependency == "":
 		return apiv1.WaitReason_WAIT_REASON_UNSPECIFIED
 	}
-	all, anyOf, err := dependency.Parse(s.Dependency)
-	never := 0
-	for _, c := range all {
-		if c.Never {
-			never++
-		}
-	}
-	if err == nil && never > 0 && (!anyOf || never == len(all)) {
+	if records.HasFailedDependency(s) {
 		return reasonNever
 	}
 	return reasonDepends

@@ -83,10 +83,7 @@ func nextGeneration(old *apiv1.NodeMembership) *apiv1.NodeMembership {
 
 // copyMembership shares the lists. old may be nil.
 func copyMembership(old *apiv1.NodeMembership) *apiv1.NodeMembership {
-	return &apiv1.NodeMembership{
-		Generation: old.GetGeneration(), Changes: old.GetChanges(), Vacant: old.GetVacant(), Joined: old.GetJoined(), Drains: old.GetDrains(),
-		Reported: old.GetReported(), StoppedGroupsMs: old.GetStoppedGroupsMs(),
-	}
+	return state.CopyNodeMembership(cmp.Or(old, &apiv1.NodeMembership{}))
 }
 
 // afterCleanupOf returns the membership of an attempt in which a node has confirmed its cleanup.

@@ -137,6 +137,16 @@ func TestOperatorsSuspendAndTheTimeIsNotCharged(t *testing.T) {
 	}
 }
 
+func TestAJobThatAnOperatorHasSuspendedDoesNotRunAgainAfterAFailure(t *testing.T) {
+	r := tiers(t, nil)
+	job, _ := r.training(2)
+	r.must(root, byOperator(job, true))
+	r.must(member, &logv1.EndAttempt{JobId: job, Fence: r.m.s.Attempt(job, 1).Fence, Failure: classHardware, FaultNode: 2, Sentence: "node n2 is dead"})
+	if s := r.check().Job(job).Status; s.Held != heldByOperator || r.m.s.Attempt(job, 1).FinalState != jobPending {
+		t.Errorf("it does not wait for the operator: %s", text(s))
+	}
+}
+
 func TestSuspendingNeedsItsLevel(t *testing.T) {
 	r := newRig(t)
 	r.bootAt(4)

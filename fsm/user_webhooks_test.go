@@ -76,7 +76,7 @@ func TestAFailedDependencyAndTheEndOfAnArrayAreEvents(t *testing.T) {
 	array := r.submit(alice, first)
 	second := batchSpec()
 	second.Dependencies = []*apiv1.Dependency{{Kind: apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_OK, JobId: array}}
-	r.submit(alice, second)
+	dependent := r.submit(alice, second)
 
 	r.must(alice, &logv1.CancelJobs{Elements: []*apiv1.ArrayElements{{JobId: array, Indexes: "1-2"}}})
 	r.finish(array, r.start(array, r.placement(1, 0, 1)), 0)
@@ -84,6 +84,9 @@ func TestAFailedDependencyAndTheEndOfAnArrayAreEvents(t *testing.T) {
 		if event := r.m.s.WebhookEvent("stages", sequence); event.GetType() == "job.array_ended" && (event.Data.Job.ArrayIndexes != "1-3" || event.Data.Job.Comment != "sweep") {
 			t.Errorf("the array is described as %v", event.Data.Job)
 		}
+	}
+	for _, hold := range []bool{true, false} {
+		r.must(alice, &logv1.UpdateJobs{Request: &apiv1.UpdateJobRequest{JobIds: []uint32{dependent}, Change: &apiv1.UpdateJobRequest_Hold{Hold: hold}}})
 	}
 	r.expectEvents("stages", "job.blocked 2 PENDING>PENDING", "job.array_ended 1 >CANCELLED")
 }

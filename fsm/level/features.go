@@ -273,4 +273,8 @@ const (
 	SiteOptions = 10
 	// Environments keeps versions of a partition's image.
 	Environments = 10
+	// KeptSuspensions holds a job that has to restart while an operator has suspended it.
+	KeptSuspensions = 10
+	// BlockedOnce sends job.blocked once for a failed dependency, whatever holds come and go.
+	BlockedOnce = 10
 )

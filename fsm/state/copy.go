@@ -208,6 +208,19 @@ func CopyAttempt(from *apiv1.Attempt) *apiv1.Attempt {
 	}
 }
 
+// CopyNodeMembership returns a shallow copy of an attempt's changes of nodes.
+func CopyNodeMembership(from *apiv1.NodeMembership) *apiv1.NodeMembership {
+	return &apiv1.NodeMembership{
+		Generation:      from.Generation,
+		Changes:         from.Changes,
+		Vacant:          from.Vacant,
+		Joined:          from.Joined,
+		Drains:          from.Drains,
+		Reported:        from.Reported,
+		StoppedGroupsMs: from.StoppedGroupsMs,
+	}
+}
+
 // CopyStep returns a shallow copy of a step.
 func CopyStep(from *apiv1.Step) *apiv1.Step {
 	return &apiv1.Step{

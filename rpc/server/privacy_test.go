@@ -50,7 +50,8 @@ func answerNamingSecrets(q *peerv1.AskPlanRequest) *peerv1.AskPlanResponse {
 		answer.Answer = &peerv1.AskPlanResponse_Try{Try: &apiv1.TryJobResponse{Sentence: text}}
 	default:
 		answer.Answer = &peerv1.AskPlanResponse_Drain{Drain: &apiv1.PlanDrainResponse{
-			Running: []*apiv1.DisturbedJob{{JobId: secretRunning}}, Waiting: []*apiv1.DisturbedJob{{JobId: secretArray}}}}
+			LostGpuS: secretRunning, // The total is as secret as the id.
+			Running:  []*apiv1.DisturbedJob{{JobId: secretRunning, LostGpuS: secretRunning}}, Waiting: []*apiv1.DisturbedJob{{JobId: secretArray}}}}
 	}
 	return answer
 }

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -166,7 +167,7 @@ func JobChanged(tx txn.Tx, old, job *apiv1.Job) {
 	if hasNewIntervention(before, after) {
 		emitWithMessage(tx, eventJobNeedsPerson, job, after.Intervention.Message)
 	}
-	if isBlocked(after) && !isBlocked(before) {
+	if isBlocked(tx.View(), after) && !isBlocked(tx.View(), before) {
 		emit(eventJobBlocked)
 	}
 	hasEnded := state.Ended(after.State) && !state.Ended(before.State)
@@ -192,7 +193,10 @@ func emitWithMessage(tx txn.Tx, eventType string, job *apiv1.Job, message string
 	})
 }
 
-func isBlocked(s *apiv1.JobStatus) bool {
+func isBlocked(v *state.View, s *apiv1.JobStatus) bool {
+	if v.Level() >= level.BlockedOnce { // A hold hides the reason.
+		return s.State == apiv1.JobState_JOB_STATE_PENDING && records.HasFailedDependency(s)
+	}
 	return s.State == apiv1.JobState_JOB_STATE_PENDING && s.Reason == apiv1.WaitReason_WAIT_REASON_DEPENDENCY_NEVER_SATISFIED
 }
 

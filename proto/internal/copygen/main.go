@@ -38,6 +38,7 @@ var records = []record{
 	{name: "JobStatus", noun: "a job's status", message: reflect.TypeFor[apiv1.JobStatus](), hasInto: true},
 	{name: "JobSpec", noun: "a specification", message: reflect.TypeFor[apiv1.JobSpec](), hasInto: true},
 	{name: "Attempt", noun: "an attempt", message: reflect.TypeFor[apiv1.Attempt]()},
+	{name: "NodeMembership", noun: "an attempt's changes of nodes", message: reflect.TypeFor[apiv1.NodeMembership]()},
 	{name: "Step", noun: "a step", message: reflect.TypeFor[apiv1.Step]()},
 	{name: "Node", noun: "a node", message: reflect.TypeFor[apiv1.Node]()},
 	{name: "Blob", noun: "a blob", message: reflect.TypeFor[logv1.BlobRecord]()},

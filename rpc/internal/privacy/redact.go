@@ -144,6 +144,11 @@ func (v *Viewer) RedactPlan(answer *peerv1.AskPlanResponse) {
 		answer.Try.Sentence = v.Text(answer.Try.Sentence)
 	case *peerv1.AskPlanResponse_Drain:
 		isHidden := func(job *apiv1.DisturbedJob) bool { return v.hidesID(job.JobId) }
+		for _, job := range answer.Drain.Running {
+			if isHidden(job) { // The total would show its size and the age of its checkpoint.
+				answer.Drain.LostGpuS -= min(job.LostGpuS, answer.Drain.LostGpuS)
+			}
+		}
 		answer.Drain.Running = slices.DeleteFunc(answer.Drain.Running, isHidden)
 		answer.Drain.Waiting = slices.DeleteFunc(answer.Drain.Waiting, isHidden)
 	}

@@ -10,8 +10,9 @@
 // back to Healthy from any state.
 //
 // A Tracker takes in Syncs (Hear, Grant) and answers of witnesses (Answer). Survey classifies the nodes, applies the outage limit and
-// chooses commands and questions; PlanWitnesses keeps the witness sets complete. The package has no clock, goroutine or I/O, so the
-// leader's loop and the tests in virtual time run the same code.
+// chooses commands and questions; PlanWitnesses keeps the witness sets complete. The package has no goroutine or I/O, and is
+// given the present time, so the leader's loop and the tests in virtual time run the same code. It uses clustertime only to convert
+// between the state's times and this machine's.
 //
 // A node failure passes between this package and fsm in this order:
 //  1. Survey proposes that the node is suspect, and Apply stops placing work on it.
