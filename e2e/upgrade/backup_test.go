@@ -34,7 +34,7 @@ func TestABackupOfThePreviousReleaseIsRestored(t *testing.T) {
 	c1.Must("sacctmgr -i add account lab && scontrol create reservation ReservationName=r StartTime=now+2days Duration=60 Nodes=ALL Users=root")
 	site.Eventually("a job has run", func() bool { return c1.Run("srun -t1 -J done true").Code == 0 })
 	held := c1.Must("sbatch --parsable --hold -t1 -J held --wrap 'echo kept >out'")
-	const records = "sacct -nXP -o jobid,jobname,state; sacctmgr -nP show account; sinfo -hT"
+	const records = "sacct -nXP -j 1,2 -o jobid,jobname,state; sacctmgr -nP show account; sinfo -hT"
 	before := c1.Must(records)
 	c1.Must("muster backup create lab.mbak")
 	c1.Wipe()

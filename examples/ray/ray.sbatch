@@ -14,13 +14,18 @@ on_node() {
   # Each attempt has its own port and directory, so that jobs can share nodes.
   export RAY_ADDRESS=$MASTER_ADDR:$MASTER_PORT RAY_USAGE_STATS_ENABLED=0
   local options=(--num-cpus="$SLURM_CPUS_PER_TASK" --num-gpus="${SLURM_GPUS_ON_NODE:-0}" --min-worker-port=0 --max-worker-port=0 ${RAY_OPTIONS:-})
+  local head_is_up=.ray-$SLURM_JOB_ID-$MUSTER_ATTEMPT
   if [ "$SLURM_NODEID" != 0 ]; then
+    # A worker that starts with the head takes the head's socket if they share /tmp.
+    until [ -e "$head_is_up" ]; do sleep 0.5; done
     exec ray start --block --address="$RAY_ADDRESS" "${options[@]}"
   fi
   ray start --head --node-ip-address="$MASTER_ADDR" --port="$MASTER_PORT" --temp-dir="/tmp/ray-$SLURM_JOB_ID-$MUSTER_ATTEMPT" "${options[@]}" || return
+  touch "$head_is_up"
   "$@"
 }
 export -f on_node
+trap 'rm -f ".ray-$SLURM_JOB_ID"-*' EXIT
 
 # The workers run for ever, so the script ends when the head's task says that the program has succeeded.
 while IFS= read -r line; do
