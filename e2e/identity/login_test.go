@@ -36,7 +36,9 @@ func testCommandsAfterLogin(t *testing.T, c *cluster.Cluster) {
 	if got := l.Must(l.Dir, "squeue", "--me", "-h", "-o", "%i %u"); got != job+" "+guest {
 		t.Errorf("squeue --me printed %q", got)
 	}
-	if got := l.Must(l.Dir, "sacct", "-X", "-n", "-P", "-o", "JobID"); got != job {
+	cancelled := l.Must(l.Dir, "sbatch", "--parsable", "--hold", "--wrap", "true") // sacct lists no job that is still held.
+	c.Must(c.Dir, "scancel", cancelled, c.Must(c.Dir, "sbatch", "--parsable", "--hold", "--wrap", "true"))
+	if got := l.Must(l.Dir, "sacct", "-X", "-n", "-P", "-o", "JobID"); got != cancelled {
 		t.Errorf("sacct printed %q", got)
 	}
 	l.wantOutput("muster whoami", "role user")
