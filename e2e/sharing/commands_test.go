@@ -42,7 +42,7 @@ func TestSmallCommands(t *testing.T) {
 	s.run("scontrol update NodeName=n2 AvailableFeatures=burnin ActiveFeatures=burnin")
 	s.prints("srun -C burnin printenv SLURMD_NODENAME", "^n2\n$")
 	s.prints("srun -N2 -n4 --exclusive -m pack printenv SLURM_NODEID | sort", "^0\n0\n0\n1\n$")
-	s.prints(`printf '#!/bin/sh\necho $0\n' >prog && chmod +x prog && srun --bcast=copy ./prog`, "/copy\n$")
+	s.prints(`printf '#!/bin/sh\necho $0\n' >prog && chmod +x prog && srun -Q --bcast=copy ./prog`, "/copy\n$")
 
 	id := s.run(`sbatch --parsable -t10 -o log --wrap 'echo $$ >pid; srun -n1 -c1 sleep 1000'`)
 	s.await("cat pid", `\d`)
