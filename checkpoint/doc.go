@@ -11,5 +11,5 @@
 //
 // Called by fsm, rpc/server, the agent and the commands. It never looks at files, and it decides nothing for a job: fsm and the agent do.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package checkpoint

@@ -23,5 +23,5 @@
 // package never reads a clock, never draws random numbers, never ranges over a map where the order could matter, starts no
 // goroutine, does no I/O besides snapshots' readers and writers, does not log, and has no floating point.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package fsm

@@ -21,5 +21,5 @@
 // cmd/muster-agent runs it, and node/serve reads from it. It never decides where work runs, and never imports the state machine or
 // the planner.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package node

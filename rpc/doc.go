@@ -12,5 +12,5 @@
 // It is called by rpc/server, rpc/client, node/serve and the agent. It never stores anything, never dials, and knows
 // nothing of jobs.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package rpc

@@ -19,5 +19,5 @@
 // reservation, [Claim] a running job's allocation, [Yield] its preemption settings, and the policy [Promises] is
 // conservative backfill.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package sched

@@ -6,7 +6,7 @@
 //
 // Called by checkpoint/layout, which knows what the files mean. Pure: it reads through io's interfaces.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package content
 
 import "errors"

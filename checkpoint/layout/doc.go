@@ -10,5 +10,5 @@
 //
 // Called by checkpoint/store in a process of its own, because file systems hang. It has io/fs's interfaces and does no I/O but through them.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package layout

@@ -11,5 +11,5 @@
 //
 // Called by the agent and by the commands that look at a checkpoint for a user.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package store

@@ -4,5 +4,5 @@
 // device-milliseconds: they do not depend on the order of jobs, and the rows add up to the total. The controller's handler feeds a
 // Report from the replicated state and from the history store, which keeps each job as Job.Encode writes it.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package usage

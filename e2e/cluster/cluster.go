@@ -2,7 +2,7 @@
 // environment and its API. Each test has its own directory and ports; at its end nothing of the cluster is left, also no
 // process of a job, and the logs are kept when the test failed.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package cluster
 
 import (

@@ -4,5 +4,5 @@
 // LDAP server, and a node; "n1" and "n2" are nodes. Further controllers run outside the guests. Emulation is slow, and most stages have
 // the default lease, so the test needs two free cores.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package guests

@@ -10,5 +10,5 @@
 //
 // No host uses systemd or cgroups. When the test ends, every process of the site is killed; a failed test keeps the files.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package hosts

@@ -26,7 +26,7 @@ const apiFile = "testdata/api.txt"
 // supportedPackages are those that the README offers to other programs, beside the generated ones.
 var supportedPackages = []string{"rpc/client"}
 
-const compatibilityNotice = "Its exported names are kept only for compatibility"
+const privateNotice = "It is not meant for other programs."
 
 func isGenerated(path string) bool { return within(path, []string{"proto/muster"}) }
 
@@ -156,10 +156,10 @@ func TestPackagesThatAreNotForOtherProgramsSaySo(t *testing.T) {
 		}
 		hasNotice := slices.ContainsFunc(p.GoFiles, func(name string) bool {
 			file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(p.Dir, name), nil, parser.PackageClauseOnly|parser.ParseComments)
-			return err == nil && strings.Contains(file.Doc.Text(), compatibilityNotice)
+			return err == nil && strings.Contains(file.Doc.Text(), privateNotice)
 		})
 		if !hasNotice {
-			t.Errorf("the package comment of %s lacks %q", path, compatibilityNotice)
+			t.Errorf("the package comment of %s lacks %q", path, privateNotice)
 		}
 	}
 }

@@ -23,5 +23,5 @@
 // After a deliberate change of output, run `go test ./e2e/manual -update` and review the diff: it replaces each
 // output that does not match, wildcards included.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package manual

@@ -1,6 +1,6 @@
 // Package registry runs Debian's docker-registry on loopback for tests, with password authentication, and pushes images to it.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package registry
 
 import (

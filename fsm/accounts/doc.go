@@ -5,5 +5,5 @@
 //
 // Called by fsm, which stores what Change returns. A pure function of a view and a request.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package accounts

@@ -8,5 +8,5 @@
 //
 // fsm and the replica (to fill Command.level) call it. It never looks at the state.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package level

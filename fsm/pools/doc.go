@@ -6,5 +6,5 @@
 // The package only reads views. The state machine decides by these rules, and the planner and the provider loop call the same
 // functions, so that they propose only what Apply accepts.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package pools

@@ -3,7 +3,7 @@
 // It is computed from the replicated state alone, so that the planner's translation and Apply agree. It decides nothing: the planner chooses the
 // victims, the leader gives them notice, Apply checks both.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package preempt
 
 import (

@@ -5,5 +5,5 @@
 //
 // Called by fsm, which charges use, by sched/control, which orders jobs, and by rpc/server, which explains the order. It changes nothing.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package priority

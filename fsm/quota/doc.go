@@ -9,5 +9,5 @@
 //
 // Called by fsm, sched/control and rpc/server. The sums are fsm/tally's. It changes nothing.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package quota

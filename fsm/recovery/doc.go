@@ -4,5 +4,5 @@
 // Everything is a pure function over the API's messages, which it never changes: lists and entries that differ are new. Only fsm calls it, from
 // Apply; what it returns is part of the replicated state, so that a changed answer is a new feature level.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package recovery

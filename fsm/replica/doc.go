@@ -39,5 +39,5 @@
 // It does not decide anything about jobs or nodes, knows no API, and does not retry proposals: a proposal whose fate is unknown
 // is reported as such, and the request id in the command makes it safe for the caller to ask again.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package replica

@@ -3,5 +3,5 @@
 // It is pure arithmetic on reservations and times in whole seconds, and reads no state: Apply, the API and the planner's translation ask it and get the
 // same answer. A Book has all reservations at one revision and never changes.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package reserve

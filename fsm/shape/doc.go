@@ -7,5 +7,5 @@
 // fsm validates submissions and lays out steps with it; sched/control may use it to translate requests. It knows nothing of free
 // resources, partitions or users.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package shape

@@ -10,5 +10,5 @@
 //
 // fsm/state calls it; offline verification may too.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package snapshot

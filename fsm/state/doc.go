@@ -8,5 +8,5 @@
 // of goroutines while the State goes on. The package reads no clock, does no I/O besides the reader and writer it is given, and
 // starts no goroutine.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package state

@@ -7,5 +7,5 @@
 // Only fsm/state uses it. Exactly one goroutine may change or clone a table; clones may be read by any number of
 // goroutines meanwhile. It never does I/O and knows nothing of what the records mean.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package table

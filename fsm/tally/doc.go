@@ -6,5 +6,5 @@
 //
 // Called by fsm/state, which keeps one Tally beside its tables. It is no part of the digest, and reads no clock.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package tally

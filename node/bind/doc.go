@@ -8,5 +8,5 @@
 //
 // It is called by package node when it prepares a step. It binds nothing itself, and reads neither files nor the process.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package bind

@@ -11,5 +11,5 @@
 // It is called by package node when it prepares and starts a step. It never reads the process's environment, files or
 // clocks.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package environ

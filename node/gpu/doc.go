@@ -15,5 +15,5 @@
 // It is called by package node. It never changes a device, never ends a process but its own probes, and never decides what becomes of
 // work: it says what it found, whose matter that is and what would clear it.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package gpu

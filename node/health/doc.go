@@ -16,5 +16,5 @@
 // It is called by package node. It decides nothing about work: BeforeJob says why a job can't start here, and Conditions what the
 // controllers are to know.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package health

@@ -13,5 +13,5 @@
 //
 // It is called by package node. It never interprets a report.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package journal

@@ -15,5 +15,5 @@
 // It is called by package node, which says what the controllers want. It never decides what a job resumes from, nor what is kept: that is
 // package checkpoint's, with the whole ledger before it.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package ledger

@@ -5,5 +5,5 @@
 //
 // It is called by package node, which tells tasks the file's name in MUSTER_NOTICE_FILE from their beginning on.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package notice

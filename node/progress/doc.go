@@ -11,5 +11,5 @@
 //
 // It is called by package node. It ends nothing: it reports, and the controllers decide.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package progress

@@ -7,5 +7,5 @@
 // It is called by package node and node/serve. It never looks a user up, and it does not bound how long a file system takes: callers that must
 // go on use Within, which leaves the thread behind.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package rights

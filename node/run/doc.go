@@ -36,5 +36,5 @@
 // Callers: package node. The package never decides that a step should end, never removes a step's directory, and never
 // kills anything but processes that carry the step's cookie or are in its control group.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package run

@@ -13,5 +13,5 @@
 //
 // All of it is mounted by cmd/muster-agent, which gives it an agent as Host. The package never changes what runs.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package serve

@@ -5,5 +5,5 @@
 // `true` exits with 0 as it starts, and any other step runs until it is ended. It starts no process and writes no file, and it relays
 // no Syncs.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package simulated

@@ -12,5 +12,5 @@
 //   - A new deadline counts from before the question was asked, not from the answer.
 //   - Other nodes move only the deadline. They never grant a lease, so nothing is started on their word.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package witness

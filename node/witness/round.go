@@ -9,9 +9,9 @@ import (
 
 // These divide the length of an extension, which is two minutes by default, or of a lease.
 const (
-	// marginShare is the end of an extension that the node does not use. It covers the kill and clock drift.
+	// marginShare is a divisor: the node leaves the last 1/24 of an extension unused, for the kill and clock drift.
 	marginShare = 24
-	// refreshShare is the time after which an extension is renewed. The rest is for late answers and a slow return of the controllers.
+	// refreshShare is a divisor too: an extension is renewed after a quarter. The rest is for late answers and a slow return of the controllers.
 	refreshShare = 4
 	// timeoutShare is the time after which a round is given up for a new one.
 	timeoutShare = 8

@@ -12,5 +12,5 @@
 //
 // The package never proposes a user's request and checks no access: package rpc/server does both.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package archive

@@ -4,5 +4,5 @@
 // writers are therefore safe, and the last rename wins. The file gets exactly the given mode, whatever the umask or the mode
 // of the old file. A failed write removes its temporary file; a killed process may leave one behind.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package atomicfile

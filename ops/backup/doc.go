@@ -20,5 +20,5 @@
 // (1 byte), the name, and chunks (4 bytes of length, data) up to an empty one. An empty name ends the list. The manifest comes
 // first. A reader skips sections that it does not know, so adding one needs no new format.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package backup

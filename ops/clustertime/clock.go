@@ -12,7 +12,8 @@ const (
 	Tolerance = 15 * time.Second
 	// holdFor is how long a confirmation counts. It ends because a host that holds a wrong time may be unable to connect and learn better.
 	holdFor = 10 * time.Minute
-	// setBackAfter is how long an earlier time is doubted. A controller that was paused tells one until it has asked the others.
+	// setBackAfter is how long controllers must report an earlier time before the clock follows. A controller that was paused reports
+	// an earlier time until it has asked the others.
 	setBackAfter = 30 * time.Second
 )
 

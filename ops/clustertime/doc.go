@@ -6,5 +6,5 @@
 // Use Now for times that other hosts read or have written. Measure leases and other intervals with time.Now, whose monotonic reading
 // never jumps, and convert with ToLocal and FromLocal where the two meet.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package clustertime

@@ -4,5 +4,5 @@
 // that a browser loads is embedded in the binary. Under internal, site has the router, layout and script, session the logins, page the
 // contract of a page and ui its components; each other package is one area of pages.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package console

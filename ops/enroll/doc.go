@@ -9,5 +9,5 @@
 //
 // It is called by the commands that create, join and restore a cluster. It starts no daemon and writes no configuration.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package enroll

@@ -3,5 +3,5 @@
 //
 // Package checkpoint has its own matcher for these patterns: Apply calls it, so its results must never change.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package filepattern

@@ -3,5 +3,5 @@
 // The installer, the daemons and the commands all take them from here. The package reads one environment variable and
 // touches no file.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package hostlayout

@@ -6,5 +6,5 @@
 //
 // Invariants: no Event carries a credential. Fields are only added, because an agent outlives an upgrade of the program.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package imagespec

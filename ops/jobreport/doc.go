@@ -3,5 +3,5 @@
 //
 // It makes no calls and reads no clock. Its texts may contain users' text, which the caller makes safe for its medium.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package jobreport

@@ -17,5 +17,5 @@
 //
 // The package does no I/O and links no OpenTelemetry; ops/telemetry/traces exports its spans.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package jobtrace

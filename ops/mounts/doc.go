@@ -6,5 +6,5 @@
 // The package only reads. Its calls use the caller's rights and block as long as the file system does; agents run them under a
 // time limit.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package mounts

@@ -11,5 +11,5 @@
 //     entry can show that.
 //   - A name is never passed to getent as an option or as a number.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package nss

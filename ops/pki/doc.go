@@ -17,5 +17,5 @@
 // It is called by the controller, the agent, the local cluster and the clients. It never opens a connection, never
 // logs, and never reads a clock other than to date or check a certificate.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package pki

@@ -9,5 +9,5 @@
 //
 // muster-controller runs it for each leader term, and chooses the providers.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package pool

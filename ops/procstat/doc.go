@@ -3,5 +3,5 @@
 // github.com/prometheus/procfs does not fit the supervisor, which starts once for each step: that library does not report
 // the address of the environment (field 50), and its initialization adds 0.4 ms to every start.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package procstat

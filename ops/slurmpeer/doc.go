@@ -5,5 +5,5 @@
 //   - The cluster has a private directory, munge key, database and ports. A Slurm that is configured on the machine is never contacted.
 //   - Each daemon has PID, mount and UTS namespaces of its own, so Stop leaves no process behind, not even a task.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package slurmpeer

@@ -3,5 +3,5 @@
 // A job or step that is submitted from a task must not inherit them: they describe other CPUs. The submitting commands and the
 // agent both remove them, because either may be the older release.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package stepbinding

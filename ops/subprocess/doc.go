@@ -4,5 +4,5 @@
 // Its writers accept everything and never fail, so a child is not blocked or ended by the bound. The package never interprets or
 // escapes the output.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package subprocess

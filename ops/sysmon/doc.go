@@ -9,5 +9,5 @@
 //
 // The controller, the agent and the supervisor call Relax. Nothing depends on its success.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package sysmon

@@ -5,5 +5,5 @@
 //
 // Only muster-controller and muster-agent import it. The commands and the supervisor link no OpenTelemetry, because they start often.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package telemetry

@@ -1,6 +1,6 @@
 // Package version knows which build this is. Every program imports it; it imports only the standard library.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package version
 
 import "runtime/debug"

@@ -1,5 +1,5 @@
 // Package wake has the ways in which goroutines wait: for a signal, for a time, for a randomized retry delay, and for
 // the restart of a loop that has panicked.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package wake

@@ -3,7 +3,7 @@
 // The condition takes all CPUs of the node out of use, because the controllers count the devices of that work as free. It neither
 // drains the node nor ends work.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package adoption
 
 import (

@@ -3,5 +3,5 @@
 // A cluster that is too old for them takes the job without them, with a warning. Controllers drop them below feature level 8, and
 // commands drop them for a controller that does not know them.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package advisory

@@ -12,5 +12,5 @@
 //
 // The state machine refuses by it, and the planner chooses by it. It knows nothing of nodes but their features.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package constraint

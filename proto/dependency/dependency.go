@@ -3,7 +3,7 @@
 // The commands read what people write, and fsm keeps in JobStatus.dependency what is left, in the form that Slurm shows: each condition with its
 // state behind it, "afterok:17(unfulfilled)". What Write writes Parse reads. The package has no state and does no I/O.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package dependency
 
 import (

@@ -7,5 +7,5 @@
 //
 // The state machine refuses by it, and the planner chooses by it.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package fabric

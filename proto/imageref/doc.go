@@ -6,5 +6,5 @@
 //
 // It does no I/O and imports only the standard library, so that the commands can refuse a bad reference at submission.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package imageref

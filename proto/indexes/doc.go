@@ -5,5 +5,5 @@
 //
 // fsm keeps such texts in its records, the planner's translation and the commands read them. The package has no state and does no I/O.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package indexes

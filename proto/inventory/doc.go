@@ -2,5 +2,5 @@
 //
 // The state machine drains a node by this comparison, and the commands show it. The package is pure.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package inventory

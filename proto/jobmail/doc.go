@@ -3,5 +3,5 @@
 // The commands, the state machine and the leader share it. A recipient becomes an argument of the site's mail program, which runs
 // as the controller's user, so only text that no mail program reads as an option, a file or a command is a recipient.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package jobmail

@@ -2,5 +2,5 @@
 //
 // The functions are pure. The controllers' node map and the console's page of one node both use them, so the two agree.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package nodestatus

@@ -6,5 +6,5 @@
 //
 // Every room may import it. It never reads files, clocks or configuration.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package notation

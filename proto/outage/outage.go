@@ -3,7 +3,7 @@
 // The condition takes all CPUs of the node out of use. Controllers of every version therefore place no new work there, without draining
 // the node, ending its work or charging it a failure. The agent's first health report replaces the condition.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package outage
 
 import (

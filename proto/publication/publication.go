@@ -3,7 +3,7 @@
 // Each side keeps the revision of the newest publication in each incarnation. One revision would not do: a job that publishes again
 // after a restore would hide the publication that the restore has lost.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package publication
 
 import (

@@ -1,5 +1,5 @@
 // Package resumecheck defines how an agent tells the leader that its last scan for checkpoints is not done, and how a job is
 // told of a checkpoint that it has not resumed from. It never reads files or state.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package resumecheck

@@ -2,5 +2,5 @@
 //
 // The state machine, the servers and the commands share it. It decides nothing.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package roles

@@ -1,7 +1,7 @@
 // Package suspension is the arithmetic of time in which an attempt's processes are stopped. The state machine charges by it, the planner expects ends by
 // it, and commands show it. It is pure; a nil Suspension stands for an attempt that never was suspended.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package suspension
 
 import (

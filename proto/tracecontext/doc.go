@@ -2,5 +2,5 @@
 //
 // It exists so that commands can pass a trace on without linking OpenTelemetry. It is pure.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package tracecontext

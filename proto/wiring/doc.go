@@ -10,5 +10,5 @@
 // It is called by package node/gpu, which knows the wiring, and by packages sched and fsm/shape, which decide where work runs. It has no I/O, clock or
 // randomness, and imports nothing of ours.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package wiring

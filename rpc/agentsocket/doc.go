@@ -7,5 +7,5 @@
 //
 // It is called by rpc/client and by the Slurm-named commands. It never reaches the network.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package agentsocket

@@ -5,5 +5,5 @@
 //
 // It is called by rpc/client and by the commands. It links no TLS, because muster-slurm asks it at every start.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package login

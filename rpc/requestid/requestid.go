@@ -3,7 +3,7 @@
 // The random bits come from the runtime's ChaCha8 generator, which the kernel seeds. The packages behind crypto/rand would slow
 // the start of every command.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package requestid
 
 import (

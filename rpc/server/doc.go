@@ -18,5 +18,5 @@
 // It is used by cmd/muster-controller and by tests. It never imports the scheduler or the agent, keeps no state that
 // matters across a restart, and never decides where work runs.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package server

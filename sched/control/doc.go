@@ -20,5 +20,5 @@
 // cmd/muster-controller passes Lead to the replica; rpc/server calls ReportLiveness, JoinNode and Status. It calls no agents but the
 // witnesses of silent nodes, and keeps nothing on disk.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package control

@@ -11,5 +11,5 @@
 //
 // Called by cmd/internal/tools/replay, which reads the files, and by tests.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package simulate

@@ -3,5 +3,5 @@
 // Each checker is a pure function of a history.Record. What the jobs did is taken from their own logs, not from Muster. A checker
 // that found nothing to check fails. An exception that the guarantees state is reported, but is not a failure.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package check

@@ -8,5 +8,5 @@
 // clocks differ by less than a token's leeway. Only a node that wakes from a long pause may overlap with the next attempt, which
 // package check allows for a moment.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package faults

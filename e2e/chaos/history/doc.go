@@ -3,5 +3,5 @@
 //
 // Times are from the machine's real clock, unless a field says that it is state time. The package talks to no cluster.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package history

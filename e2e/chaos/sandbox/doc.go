@@ -4,5 +4,5 @@
 // afterwards. When the first process of the sandbox ends, the kernel kills all others, which releases their mounts, links and
 // loop devices. So the cleanup does not depend on how the test ended.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package sandbox

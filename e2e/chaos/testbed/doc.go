@@ -8,5 +8,5 @@
 //
 // It works only inside a sandbox. It never decides which fault happens when.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package testbed

@@ -4,5 +4,5 @@
 // private copy of the vDSO, the way a debugger sets a breakpoint. Programs that the process starts see the real time. Only amd64 is
 // supported.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package wallclock

@@ -6,5 +6,5 @@
 //
 // The workload injects no faults, judges nothing, and reaches the cluster only through Config.Socket and Config.Dial.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package workload

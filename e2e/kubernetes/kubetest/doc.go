@@ -4,5 +4,5 @@
 // Every program gets an environment of its own, so neither the user's kubeconfig nor the variables of a surrounding pod can
 // point a test at another cluster.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package kubetest

@@ -3,5 +3,5 @@
 // The file e2e/upgrade/releases lists them. A release is built from git history into ~/.cache/muster/releases. Callers are suites that
 // run in a directory directly below e2e.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package release

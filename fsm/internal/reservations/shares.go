@@ -79,7 +79,7 @@ func (h *honour) offerOf(n *apiv1.Node) offer {
 			free = free.minus(heldOn(a, n.Number))
 		}
 	}
-	if h.had(n.Number) { // Jobs that were ignored then do not take it away now.
+	if h.had(n.Number) { // The reservation keeps its share, even beside jobs that it ignored when it was made.
 		had := shareOf(h.old, n.Number)
 		free = devices{max(free.cpus, had.cpus), max(free.gpus, had.gpus)}
 	}
@@ -204,7 +204,7 @@ func (c *Scope) CheckShares(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDetai
 	return nil
 }
 
-// leftAt returns what partial reservations and other jobs leave the job of a node at a time.
+// leftAt returns the CPUs and GPUs of a node that the job may use at a time, after partial reservations and other jobs have had theirs.
 func (c *Scope) leftAt(n *apiv1.Node, at int64) devices {
 	left := devicesOf(n)
 	usedIn := map[string]devices{} // only looked up

@@ -25,5 +25,5 @@
 // the same job's groups at a time: making and removing tolerate that something exists, or is gone. The package has no
 // goroutine, keeps no descriptor open but those it returns, and never decides that a process should end.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package cgroup

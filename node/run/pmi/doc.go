@@ -29,5 +29,5 @@
 //
 // It is called by node/run/supervise. It never starts or ends processes itself, and never reads the environment or files.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package pmi

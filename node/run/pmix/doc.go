@@ -12,5 +12,5 @@
 //
 // It is called by node/run/supervise, which starts and reaps the process. cmd/muster-pmix uses its wire functions.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package pmix

@@ -17,5 +17,5 @@
 // Callers: package node makes and removes the directories; package supervise enters, on a thread that then prepares the
 // step, and passes the namespace on to the stage of each task. Needs root.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package private

@@ -12,5 +12,5 @@
 //
 // The package is linked into muster-supervisor: it uses no network and reads no key.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package standby

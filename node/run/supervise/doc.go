@@ -43,5 +43,5 @@
 //
 // KILL goes to the tree and to the group. At the end the step's groups are removed; the job's are the agent's.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package supervise

@@ -3,5 +3,5 @@
 //
 // An export is a sequence of length-delimited logv1.ArchiveItem messages. Its last item says how complete the exported store was.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package export

@@ -3,5 +3,5 @@
 // An array may have a million records and a log entry has 256 KiB, so elements that ended alike are merged as far as the conditions
 // cannot tell the difference.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package outcome

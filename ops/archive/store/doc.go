@@ -8,5 +8,5 @@
 // One goroutine writes, and any number read without blocking it. SQLite has no checksums, so every record carries its own.
 // The package knows nothing of Raft or the state: package archive decides what is written and when the store may answer.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package store

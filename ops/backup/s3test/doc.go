@@ -1,4 +1,4 @@
 // Package s3test runs a real S3 server, MinIO, on the loopback interface for tests. .ci/install-s3 installs it.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package s3test

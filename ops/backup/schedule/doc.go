@@ -7,5 +7,5 @@
 // Invariant: retention deletes only scheduled backups of this cluster and incarnation that still have the name Muster gave them, and
 // only after a backup that stays was read back intact.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package schedule

@@ -3,5 +3,5 @@
 // An archive appears under its name only when it is complete. S3 credentials come from the environment or a file of the host
 // that runs the code; they are never part of a location, and never appear in an error.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package store

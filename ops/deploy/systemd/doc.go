@@ -3,5 +3,5 @@
 //
 // The package writes unit files and sends readiness notifications. It never runs systemctl.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package systemd

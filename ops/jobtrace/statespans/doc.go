@@ -6,5 +6,5 @@
 //
 // It is called by muster-controller when tracing is on.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package statespans

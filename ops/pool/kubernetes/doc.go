@@ -12,5 +12,5 @@
 //
 // Only muster-controller links this package. It uses client-go's REST client, because the typed clients link every API group.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package kubernetes

@@ -10,5 +10,5 @@
 //
 // Which nodes are requested, and which are released for being idle or faulty, is decided in sched/control.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package lifecycle

@@ -4,5 +4,5 @@
 // A program runs in its own session and writes to a file, so it survives the end of the leader's term and the death of
 // the controller. The provider cannot list machines, so the resume program is never run twice for one request.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package programs

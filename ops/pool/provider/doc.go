@@ -4,5 +4,5 @@
 // Only the leader's loop in package pool calls a provider. One Provider serves one pool of one cluster. It keeps nothing
 // that must survive a change of leader, does not retry, and returns when its context ends. Calls may be concurrent.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package provider

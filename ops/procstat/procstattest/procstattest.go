@@ -1,6 +1,6 @@
 // Package procstattest starts processes in unusual states, for tests of code that reads /proc.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package procstattest
 
 import (

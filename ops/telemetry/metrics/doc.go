@@ -7,5 +7,5 @@
 // Invariants: nothing is sent anywhere unless the environment names an OTLP endpoint; a metric that names a job begins with
 // [JobPrefix], so that it can be withheld from a reader. Only the daemons' own packages import this one.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package metrics

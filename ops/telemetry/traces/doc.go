@@ -5,5 +5,5 @@
 //
 // It is called by muster-controller and muster-agent.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package traces

@@ -6,5 +6,5 @@
 //
 // Called by cmd/muster and by tests; sched/simulate replays what it returns.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package trace

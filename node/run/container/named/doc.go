@@ -10,5 +10,5 @@
 // Callers: the agent (UserDir, Expire), and as the user muster-container and "muster containers" (Open). The package reads no file of
 // a container.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package named

@@ -2,5 +2,5 @@
 //
 // Callers: the agent, to advertise the node's ability, and muster-container. The package starts no process.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package oci

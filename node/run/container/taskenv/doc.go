@@ -4,5 +4,5 @@
 //
 // Callers: the supervisor, for each task, and muster-container, for the entrypoint. The package does no I/O.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package taskenv

@@ -20,5 +20,5 @@
 //
 // Callers: package supervise, and muster-container for an entrypoint. The package never logs and never waits for anything but the kernel.
 //
-// Its exported names are kept only for compatibility; it is not meant for other programs.
+// It is not meant for other programs.
 package stage
