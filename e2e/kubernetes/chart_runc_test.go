@@ -172,7 +172,7 @@ func (r *podRunner) connect(pod *runcPod) {
 	for _, p := range r.running {
 		hosts += fmt.Sprintf("%s %s.%s.hpc.svc.cluster.local %[2]s\n", p.address, p.Spec.Hostname, p.Spec.Subdomain)
 	}
-	r.check(os.WriteFile(filepath.Join(r.rootfs, "etc/hosts"), []byte(hosts), 0o644))
+	r.check(os.WriteFile(filepath.Join(r.dir, "hosts"), []byte(hosts), 0o644))
 }
 
 func (r *podRunner) createVolume(pod *runcPod, volume corev1.Volume) {
@@ -246,9 +246,10 @@ func (r *podRunner) writeBundle(pod *runcPod, container corev1.Container) {
 	spec := specs.Spec{
 		Version:  "1.0.2",
 		Hostname: pod.Spec.Hostname,
-		Root:     &specs.Root{Path: r.rootfs, Readonly: isReadOnly},
+		Root:     &specs.Root{Path: r.mountRoot(pod, container), Readonly: isReadOnly},
 		Process:  r.describeProcess(pod, container),
 		Mounts: []specs.Mount{
+			{Destination: "/etc/hosts", Type: "bind", Source: filepath.Join(r.dir, "hosts"), Options: []string{"bind"}},
 			{Destination: "/proc", Type: "proc", Source: "proc"},
 			{Destination: "/dev", Type: "tmpfs", Source: "tmpfs", Options: []string{"mode=755"}},
 			{Destination: "/dev/pts", Type: "devpts", Source: "devpts", Options: []string{"newinstance", "ptmxmode=0666"}},
@@ -315,4 +316,15 @@ func (r *podRunner) waitReady(names ...string) {
 func (r *podRunner) execute(name string, command ...string) string {
 	r.t.Helper()
 	return strings.TrimSpace(mustSucceed(r.t, r.runc(append([]string{"exec", r.find(name).id}, command...)...)))
+}
+
+// mountRoot gives a container a writable layer of its own over the image, so that it does not see other pods' sockets and locks.
+func (r *podRunner) mountRoot(pod *runcPod, container corev1.Container) string {
+	root := filepath.Join(pod.dir, "root-"+container.Name)
+	for _, dir := range []string{root, root + ".upper", root + ".work"} {
+		r.check(os.Mkdir(dir, 0o755))
+	}
+	r.check(syscall.Mount("overlay", root, "overlay", 0, fmt.Sprintf("lowerdir=%s,upperdir=%[2]s.upper,workdir=%[2]s.work", r.rootfs, root)))
+	r.t.Cleanup(func() { r.check(syscall.Unmount(root, syscall.MNT_DETACH)) })
+	return root
 }
