@@ -1,7 +1,7 @@
 # Muster. `make` lists the targets.
 SHELL   := /bin/bash
 GO      ?= go
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
+VERSION ?= $(shell git describe --tags --match 'v[0-9]*' --dirty 2>/dev/null || sed -n 's/^const release = "\(.*\)"/\1/p' ops/version/version.go)
 LDFLAGS := -s -w -X github.com/muster-hpc/muster/ops/version.Version=$(VERSION)
 # PGO is the CPU profile that guides the compiler, or off. Changing it recompiles everything, so only the builds that are shipped or
 # compared with Slurm use one; `make build` and the tests share their compiled packages.

@@ -17,7 +17,7 @@ import (
 
 const (
 	// releaseCommit is the release from which the packages are upgraded, to currentVersion.
-	releaseCommit  = "7a1c3511"
+	releaseCommit  = "0bfeabf6"
 	currentVersion = "v99.0.0"
 	// packagesVariable tells the test in the sandbox, which has no network, where the packages were built.
 	packagesVariable = "MUSTER_TEST_PACKAGES"

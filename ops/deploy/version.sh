@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Usage: version.sh VERSION [COMMIT_TIME]
 #
-# Turns the output of `git describe --tags --always --dirty` into a version that dpkg and rpm accept, and order as the commits are
+# Turns a release, a commit or the output of `git describe` into a version that dpkg and rpm accept, and order as the commits are
 # ordered. COMMIT_TIME (YYYYMMDDhhmmss) orders the commits of a repository without tags.
 set -euo pipefail
 export LC_ALL=C

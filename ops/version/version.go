@@ -3,18 +3,21 @@
 // It is not meant for other programs.
 package version
 
-import "runtime/debug"
+import (
+	"runtime/debug"
+	"strings"
+)
 
-const unknown = "unknown"
+// release is the version of a build without a git tag. The Makefile reads this line.
+const release = "0.10.0"
 
-// Version is a tag or a commit. The Makefile sets it; after `go install` it is the module's version.
-var Version = unknown
+// Version is the version of this build. The Makefile sets it; after `go install` of a tagged module it is that tag.
+var Version = release
 
 func init() {
-	if Version != unknown {
-		return
-	}
-	if build, ok := debug.ReadBuildInfo(); ok && build.Main.Version != "" && build.Main.Version != "(devel)" {
+	build, ok := debug.ReadBuildInfo()
+	isTagged := ok && strings.HasPrefix(build.Main.Version, "v") && !strings.HasPrefix(build.Main.Version, "v0.0.0-")
+	if Version == release && isTagged {
 		Version = build.Main.Version
 	}
 }
