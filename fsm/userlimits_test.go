@@ -130,7 +130,7 @@ func TestNoJobDependsOnAPrivateJob(t *testing.T) {
 	after := func(job uint32) []*apiv1.Dependency {
 		return []*apiv1.Dependency{{Kind: apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_OK, JobId: job}}
 	}
-	for job, want := range map[uint32]string{secret: "PERMISSION_DENIED", own: ""} {
+	for job, want := range map[uint32]string{secret: "PERMISSION_DENIED", own: "", 9999: "PERMISSION_DENIED"} {
 		spec := batchSpec()
 		spec.Dependencies = after(job)
 		if got := firstReason(r.do(bob, submissionOf(spec, script))); got != want {

@@ -163,6 +163,22 @@ func strangersHaveNoAccess(s *site) {
 	if outcome := asStranger("muster", "show", "job", id); !strings.Contains(outcome.Stderr, "there is no job") {
 		s.t.Errorf("a private job is shown as %s%s", outcome.Stdout, outcome.Stderr)
 	}
+	dependOn := func(job string, options ...string) string {
+		outcome := asStranger("sbatch", append(options, "--hold", "--parsable", "-d", "afterany:"+job, "--wrap", "true")...)
+		return strings.ReplaceAll(outcome.Stdout+outcome.Stderr, "job "+job, "job N")
+	}
+	for _, options := range [][]string{nil, {"--test-only"}, {"-N999"}} {
+		if hidden, unknown := dependOn(id, options...), dependOn("999999", options...); hidden != unknown || !strings.Contains(hidden, "private") {
+			s.t.Errorf("with %v, a dependency on a hidden job gives %q, and on an unknown one %q", options, hidden, unknown)
+		}
+	}
+	archived := strings.TrimSpace(asStranger("sbatch", "--hold", "--parsable", "--wrap", "true").Stdout)
+	asStranger("scancel", archived)
+	s.awaitArchived()
+	if answer := dependOn(archived); strings.Contains(answer, "error") {
+		s.t.Errorf("a dependency on an archived job of one's own: %s", answer)
+	}
+	s.Must(s.Dir, "scancel", "--user", "nobody")
 }
 
 func expiredJobsAreUnknown(s *site) {

@@ -277,4 +277,6 @@ const (
 	KeptSuspensions = 10
 	// BlockedOnce sends job.blocked once for a failed dependency, whatever holds come and go.
 	BlockedOnce = 10
+	// PrivateDependencies answers a dependency on an unknown job like one on a hidden job.
+	PrivateDependencies = 10
 )

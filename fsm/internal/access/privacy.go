@@ -2,6 +2,7 @@ package access
 
 import (
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -44,10 +45,14 @@ func IsHiddenID(v *state.View, p *apiv1.Principal, id uint32) bool {
 }
 
 // CheckDependencyAccess refuses a dependency on a hidden job, which would reveal that job's outcome. Treating the job as unknown
-// would start the dependent job too early. During Apply the archived jobs that a command names are in the state as stand-ins.
+// would start the dependent job too early, so an unknown job gets this refusal too. During Apply the archived jobs that a command names
+// are in the state as stand-ins.
 func CheckDependencyAccess(v *state.View, p *apiv1.Principal, dependencies []*apiv1.Dependency) *apiv1.ErrorDetail {
+	hidesExistence := v.Level() >= level.PrivateDependencies && !SeesAllJobs(v, p)
 	for _, d := range dependencies {
-		if id := d.GetJobId(); id != 0 && IsHiddenID(v, p, id) {
+		id := d.GetJobId()
+		isUnknown := v.Job(id) == nil && v.ArrayUse(id) == state.ArrayUse{}
+		if id != 0 && (IsHiddenID(v, p, id) || hidesExistence && isUnknown) {
 			return txn.Refuse("PERMISSION_DENIED", txn.JobSubject(id), "job %d is not yours, and jobs are private on this cluster: depend only on your own jobs", id)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/ops/archive/outcome"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/server/internal/core"
 	"github.com/muster-hpc/muster/rpc/server/internal/jobview"
 )
@@ -116,4 +117,22 @@ func (s *Service) dropArchivedDependencies(ctx context.Context, view *fsm.View, 
 		isUnreadable = err != nil
 		return with != view && jobview.VisibleJob(ctx, with, d.JobId) != nil
 	})
+}
+
+// checkDependencyAccess is fsm.CheckDependencyAccess with the archived jobs in sight. If they cannot be read, the lookup reports that.
+func (s *Service) checkDependencyAccess(ctx context.Context, view *fsm.View, dependencies []*apiv1.Dependency) *apiv1.ErrorDetail {
+	caller := rpc.PrincipalOf(ctx)
+	if fsm.SeesAllJobs(view, caller) {
+		return nil
+	}
+	for i, d := range dependencies {
+		with, err := s.archived.ViewWithJob(ctx, view, d.GetJobId())
+		if err != nil {
+			continue
+		}
+		if refusal := fsm.CheckDependencyAccess(with, caller, dependencies[i:i+1]); refusal != nil {
+			return refusal
+		}
+	}
+	return nil
 }

@@ -212,7 +212,7 @@ func (s *Service) PrepareTrial(ctx context.Context, spec *apiv1.JobSpec) (*apiv1
 
 // checkSpec says why a job is not taken; nil if it is. Each check looks closer than the one before, and relies on it.
 func (s *Service) checkSpec(ctx context.Context, view *fsm.View, spec *apiv1.JobSpec) *apiv1.ErrorDetail {
-	if refusal := fsm.CheckDependencyAccess(view, rpc.PrincipalOf(ctx), spec.Dependencies); refusal != nil {
+	if refusal := s.checkDependencyAccess(ctx, view, spec.Dependencies); refusal != nil {
 		return refusal
 	}
 	if refusal, _ := fsm.ValidateSpec(view, spec, rpc.PrincipalOf(ctx)); refusal != nil {
