@@ -298,6 +298,9 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 		m.forgetOutputs(next)
 	}
 	m.s.PutAttempt(next)
+	if e.class == classHardware && f.diagnosis == nil && m.s.Level() >= level.Diagnoses {
+		m.dueForReview = append(m.dueForReview, state.PackAttempt(a.JobId, a.Number))
+	}
 	if !diagnosis.IsOpen(f.diagnosis) {
 		totals.CountFailure(m.tx(), e.class)
 		incidents.RecordAttempt(m.tx(), next)

@@ -29,6 +29,9 @@ import (
 // maxAvoidedNodes bounds a list that goes to every node of the job with each order.
 const maxAvoidedNodes = 256
 
+// maxOtherFailedNodes keeps an attempt's record small when a rack fails.
+const maxOtherFailedNodes = 64
+
 // diagnoseAttempt opens the diagnosis of an attempt that is ending, or makes it at once if no further evidence can change it.
 func (m *Machine) diagnoseAttempt(job *apiv1.Job, a *apiv1.Attempt, e ending) followUp {
 	d := diagnosis.With(&apiv1.Diagnosis{Symptom: cmp.Or(e.symptom, e.class)}, m.evidenceOfEnding(a, e), diagnosis.OfBadOutput(a))
@@ -108,7 +111,27 @@ func (m *Machine) reviewDiagnoses() {
 		m.dueForReview = nil
 		for _, key := range due {
 			m.diagnoseIfDue(m.s.Attempt(state.UnpackAttempt(key)), false)
+			m.noteOtherFailedNodes(m.s.Attempt(state.UnpackAttempt(key)))
 		}
+	}
+}
+
+// noteOtherFailedNodes records the nodes that have failed together with the one that ended an attempt without a diagnosis.
+func (m *Machine) noteOtherFailedNodes(a *apiv1.Attempt) {
+	if a.GetFailure() != classHardware || a.Diagnosis != nil {
+		return
+	}
+	failed := slices.Clone(a.OtherFailedNodes)
+	for _, node := range a.Unaccounted {
+		if len(failed) == maxOtherFailedNodes {
+			break
+		}
+		if n := m.s.Node(node); diagnosis.IsLost(n) && m.isUnheard(a, node) && !slices.Contains(failed, n.Spec.Name) {
+			failed = append(failed, n.Spec.Name)
+		}
+	}
+	if len(failed) > len(a.OtherFailedNodes) {
+		m.changeAttempt(a, func(a *apiv1.Attempt) { a.OtherFailedNodes = failed })
 	}
 }
 

@@ -182,3 +182,17 @@ func TestAJobWhoseOnlyNodeIsLostSaysThatItNeedsAPerson(t *testing.T) {
 	s.awaitStart(id, 0, 2)
 	s.finish(id)
 }
+
+func TestAPostmortemNamesBothOfTwoDeadNodes(t *testing.T) {
+	for _, option := range []string{"--requeue", "--no-requeue"} {
+		t.Run(option, func(t *testing.T) {
+			s := startSite(t, 10)
+			id := s.submit("srun "+s.rank, "-N4", option)
+			s.awaitStarts(id, "n2", "n3", "n4", "n5")
+			s.Dev("kill", "n3")
+			s.Dev("kill", "n4")
+			asOneKind := strings.NewReplacer("stopped responding", "is dead", "did not respond", "is dead") // Either may be noticed first.
+			s.await(id, func() string { return asOneKind.Replace(s.output("muster", "postmortem", id)()) }, "n3 is dead", "n4 is dead")
+		})
+	}
+}

@@ -205,6 +205,7 @@ func CopyAttempt(from *apiv1.Attempt) *apiv1.Attempt {
 		LocalCheckpoint:      from.LocalCheckpoint,
 		LimitNoticeS:         from.LimitNoticeS,
 		UnusedCheckpointStep: from.UnusedCheckpointStep,
+		OtherFailedNodes:     from.OtherFailedNodes,
 	}
 }
 

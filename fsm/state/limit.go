@@ -10,8 +10,8 @@ import (
 // no node asks only a sample. In a larger cluster, a new list for every agent after each loss costs too much.
 const forgetMost = 256
 
-// LostLimit is the threshold b of docs/architecture.md: so many nodes may be without a lease while others are still declared lost, a fifth of
-// the nodes that are not switched off by default, at least one. The leader and the agents must count alike.
+// LostLimit is how many nodes may be without a lease before the leader stops declaring nodes lost. By default it is a fifth of the
+// powered nodes, and at least one. The leader and the agents must count alike.
 func (v *View) LostLimit() uint32 {
 	share := uint64(v.PoweredNodeCount()) * uint64(v.Settings().GetLostLimitPercent())
 	return uint32(max(1, (share+99)/100))

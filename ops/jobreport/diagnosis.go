@@ -2,8 +2,10 @@ package jobreport
 
 import (
 	"fmt"
+	"slices"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // maxEvidenceShown keeps the loss of a rack to a screen.
@@ -18,6 +20,16 @@ func Evidence(d *apiv1.Diagnosis) (lines []string) {
 		lines = append(lines, e.Message)
 	}
 	return lines
+}
+
+// OtherFailedNodes returns the evidence about further nodes of an attempt that has no diagnosis; nil if there is none.
+func OtherFailedNodes(attempt *apiv1.Attempt) []string {
+	if len(attempt.OtherFailedNodes) == 0 {
+		return nil
+	}
+	names := slices.Clone(attempt.OtherFailedNodes)
+	notation.Sort(names)
+	return []string{notation.Fold(names) + " stopped responding too"}
 }
 
 // Decision says what followed on an attempt, and why; empty if nothing did.

@@ -200,6 +200,7 @@ func (q *inquest) examine(i int) *failure {
 		Warnings: jobreport.Warnings(at), outcome: jobreport.Outcome(at), GroupFailures: q.groupFailures(at),
 		Evidence: jobreport.Evidence(at.Diagnosis), BlamedNodes: slices.Clone(at.Diagnosis.GetBlamedNodes()), ActionReason: at.Diagnosis.GetActionMessage(),
 	}
+	f.Evidence = append(f.Evidence, jobreport.OtherFailedNodes(at)...)
 	f.Hang = describeHang(at.Hang)
 	if restart := at.Restart.GetMessage(); restart != at.EndSentence {
 		f.Restart = restart

@@ -143,7 +143,7 @@ func (v *view) cause(attempt *apiv1.Attempt, faultyNode *apiv1.Node) g.Node {
 			lines = append(lines, h.Div(g.Text(finding)))
 		}
 	}
-	for _, evidence := range jobreport.Evidence(attempt.Diagnosis) {
+	for _, evidence := range append(jobreport.Evidence(attempt.Diagnosis), jobreport.OtherFailedNodes(attempt)...) {
 		if evidence != attempt.EndSentence {
 			lines = append(lines, h.Div(g.Text(sentence(evidence))))
 		}

@@ -5470,8 +5470,11 @@ type Attempt struct {
 	LimitNoticeS uint32 `protobuf:"varint,48,opt,name=limit_notice_s,json=limitNoticeS,proto3" json:"limit_notice_s,omitempty"`
 	// Step of a complete checkpoint that was in the job's directories when the attempt started from nothing (feature level 10).
 	UnusedCheckpointStep *uint64 `protobuf:"varint,49,opt,name=unused_checkpoint_step,json=unusedCheckpointStep,proto3,oneof" json:"unused_checkpoint_step,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// Further nodes that stopped responding before they had confirmed cleanup, at most 64. Set only after a node failure that has no
+	// diagnosis, whose evidence would name them (feature level 10).
+	OtherFailedNodes []string `protobuf:"bytes,50,rep,name=other_failed_nodes,json=otherFailedNodes,proto3" json:"other_failed_nodes,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Attempt) Reset() {
@@ -5853,6 +5856,13 @@ func (x *Attempt) GetUnusedCheckpointStep() uint64 {
 		return *x.UnusedCheckpointStep
 	}
 	return 0
+}
+
+func (x *Attempt) GetOtherFailedNodes() []string {
+	if x != nil {
+		return x.OtherFailedNodes
+	}
+	return nil
 }
 
 // Observations is what the leader has found by comparing the nodes of a running attempt.
@@ -12332,7 +12342,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"batch_only\x18\x04 \x01(\bR\tbatchOnly\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04full\x12\"\n" +
 	"\fnotification\x18\x06 \x01(\tR\fnotificationB\a\n" +
-	"\x05_step\"\x9e\x14\n" +
+	"\x05_step\"\xcc\x14\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -12399,7 +12409,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"scriptBlob\x12E\n" +
 	"\x10local_checkpoint\x18/ \x01(\v2\x1a.muster.api.v1.ResumePointR\x0flocalCheckpoint\x12$\n" +
 	"\x0elimit_notice_s\x180 \x01(\rR\flimitNoticeS\x129\n" +
-	"\x16unused_checkpoint_step\x181 \x01(\x04H\x00R\x14unusedCheckpointStep\x88\x01\x01B\x19\n" +
+	"\x16unused_checkpoint_step\x181 \x01(\x04H\x00R\x14unusedCheckpointStep\x88\x01\x01\x12,\n" +
+	"\x12other_failed_nodes\x182 \x03(\tR\x10otherFailedNodesB\x19\n" +
 	"\x17_unused_checkpoint_step\"\xbc\x01\n" +
 	"\fObservations\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x128\n" +

@@ -948,7 +948,7 @@ type PeerBook struct {
 	Version uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	// Number of registered nodes.
 	Nodes uint32 `protobuf:"varint,2,opt,name=nodes,proto3" json:"nodes,omitempty"`
-	// Threshold b of docs/architecture.md: so many nodes may be without a lease while others are still declared lost.
+	// If more nodes than this are without a lease, the leader declares none of them lost.
 	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Nodes, at most 256.
 	Peers         []*Peer `protobuf:"bytes,4,rep,name=peers,proto3" json:"peers,omitempty"`
