@@ -156,8 +156,9 @@ func (s store) prune(ctx context.Context, a *cli.App, api *client.Client, keep i
 		fmt.Fprintf(a.Out, "Deleted version %d.\n", v.Number)
 	}
 	entries, err := os.ReadDir(s.dir())
-	for _, entry := range entries { // what killed edits have left
-		if strings.HasPrefix(entry.Name(), unfinishedPrefix) {
+	for _, entry := range entries {
+		info, statErr := entry.Info()
+		if statErr == nil && strings.HasPrefix(entry.Name(), unfinishedPrefix) && time.Since(info.ModTime()) > abandonedAfter {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir(), entry.Name())))
 		}
 	}

@@ -28,6 +28,9 @@ const (
 	editJobName = "muster-env-edit"
 	// unfinishedPrefix begins the name of the directory to which an edit saves.
 	unfinishedPrefix = "unfinished-"
+	// abandonedAfter is the age at which such a directory counts as left by a killed edit. The lock does not prove that, because on
+	// some file systems it holds on one machine only.
+	abandonedAfter = 7 * 24 * time.Hour
 )
 
 // anyShell runs bash where the image has it.
@@ -67,6 +70,8 @@ func (e *edit) run(ctx context.Context, api *client.Client, s store, command []s
 	saved := filepath.Join(dir, "image.sqsh")
 	isTyped := len(command) == 0
 	failure := e.runStep(ctx, s, saved, command)
+	// A change of the directory ends what an NFS client has cached of it, such as that the image is missing.
+	_ = os.Mkdir(filepath.Join(dir, "ended"), 0o700)
 	// A shell exits with the code of its last command, which says little about the work before it.
 	if _, err := os.Stat(saved); err != nil || ctx.Err() != nil || failure != nil && !isTyped {
 		return fmt.Errorf("the edit failed, and nothing has changed: %w", cmp.Or(failure, err, ctx.Err()))
