@@ -48,7 +48,7 @@ func checkNodesCharged(r history.Record) Result {
 	for _, charge := range r.Charges {
 		from := findFailureTime(r, charge)
 		hasOwnFault := slices.ContainsFunc(findRecentFaults(r, from, charge.Time.Add(heartbeatGap)), func(f history.Fault) bool {
-			return strikes(f, []string{charge.Node}) && isOfKind(f, powerFaults, pauses, networkFaults, diskFaults)
+			return strikes(f, []string{charge.Node}) && isOfKind(f, powerFaults, pauses, networkFaults, diskFaults, []string{brokenHardware})
 		})
 		if !hasOwnFault {
 			message := fmt.Sprintf("%s had no fault, but was charged at %s for job %d: %s", charge.Node, clock(charge.Time), charge.JobID, charge.Message)

@@ -17,6 +17,7 @@ const (
 	raiseLevel     = "raise-level"
 	powerCut       = "power-cut"
 	lostSupervisor = "lost-supervisor"
+	brokenHardware = "broken-hardware"
 )
 
 var (

@@ -125,7 +125,7 @@ func stopPeriod(attempt history.Attempt, events []history.Event) (from, to time.
 }
 
 // isExplained reports whether recent faults may have ended an attempt in a period. These may:
-//   - a loss of power or of a supervisor, a pause, or a fault of the network or the disk on one of its nodes;
+//   - a loss of power or of a supervisor, a pause, or a fault of the hardware, the network or the disk on one of its nodes;
 //   - a mild one of those only together with another fault;
 //   - a fault of the agent there, if the attempt ran beside the previous release, which has no lease keeper;
 //   - an outage of the controllers while a fault silences a node, because a silent peer counts as having a lease.
@@ -134,7 +134,7 @@ func stopPeriod(attempt history.Attempt, events []history.Event) (from, to time.
 func isExplained(r history.Record, attempt history.Attempt, recent []history.Fault, from, to time.Time) bool {
 	isNodeSilent := false
 	for _, f := range recent {
-		if strikes(f, r.Nodes) && !isOfKind(f, releaseChanges) && f.Kind != lostSupervisor {
+		if strikes(f, r.Nodes) && !isOfKind(f, releaseChanges) && f.Kind != lostSupervisor && f.Kind != brokenHardware {
 			isNodeSilent = true
 		}
 		if !strikes(f, attempt.Nodes) {
@@ -144,7 +144,7 @@ func isExplained(r history.Record, attempt history.Attempt, recent []history.Fau
 			return other.Kind != powerFence && !other.Start.Equal(f.Start)
 		})
 		switch {
-		case isOfKind(f, powerFaults, []string{powerCut}) && isActive(f, from, to), f.Kind == lostSupervisor:
+		case isOfKind(f, powerFaults, []string{powerCut}) && isActive(f, from, to), f.Kind == lostSupervisor, f.Kind == brokenHardware:
 			return true
 		case isOfKind(f, pauses, networkFaults, diskFaults) && (!f.IsMild || hasCompany):
 			return true

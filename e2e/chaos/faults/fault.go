@@ -39,6 +39,7 @@ const (
 	network
 	disk
 	programs
+	hardware
 )
 
 // claimParts returns the claims to the given parts of each host.
@@ -101,6 +102,7 @@ func Kinds() []Kind {
 		{Name: "power-cut", draw: drawPowerCut, shortest: shortestPowerCut, needsLevel: true},
 		{Name: "kill-supervisor", draw: drawSupervisorKill, needsLevel: true},
 		{Name: "unusable-directory", draw: drawUnusableDirectory, needsLevel: true},
+		{Name: "broken-hardware", draw: drawBrokenHardware, needsLevel: true},
 	}
 }
 

@@ -50,6 +50,14 @@ func (h *Host) Insist(ctx context.Context, line string) (output string, err erro
 	return output, err
 }
 
+// Await waits until a line succeeds on the admin's host.
+func (b *Testbed) Await(ctx context.Context, line string) error {
+	return retryFor(ctx, procedureTimeout, func() error {
+		_, err := b.Host(Admin).Run(ctx, line)
+		return err
+	})
+}
+
 // AwaitControllers waits until all controllers vote and none reports trouble.
 func (b *Testbed) AwaitControllers(ctx context.Context) error {
 	return Retry(ctx, func() error {

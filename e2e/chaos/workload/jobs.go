@@ -124,12 +124,18 @@ func (w *Workload) awaitLevel(ctx context.Context, least uint32) bool {
 	return true
 }
 
-// runElastic submits a trainer that shrinks for failures and urgent jobs, and soon grows again.
+// useAutoResume leaves the restart after a crash to --auto-resume instead of a rule.
+func useAutoResume(job *apiv1.JobSubmission) {
+	job.Spec.Recovery.AutoResume, job.Spec.Recovery.Rules = new(true), nil
+}
+
+// runElastic submits a trainer with --auto-resume that crashes now and then, shrinks for failures and urgent jobs, and soon grows again.
 func (w *Workload) runElastic(ctx context.Context, _ *rand.Rand) {
-	if !w.awaitLevel(ctx, level.Resizing) {
+	if !w.awaitLevel(ctx, level.AutoResume) {
 		return
 	}
-	job := w.newJob(history.Trainer, "elastic", 1, "train", "every", "8")
+	job := w.newJob(history.Trainer, "elastic", 1, "train", "every", "8", "crash_after", "45")
+	useAutoResume(job)
 	job.Spec.Resources.NodesMax, job.Spec.Recovery.Elastic = uint32(len(w.config.Nodes)), &apiv1.Elasticity{GrowIntervalS: 15}
 	job.Spec.WarnSignal = &apiv1.WarnSignal{Signal: uint32(syscall.SIGTERM), LeadS: defaultGraceS}
 	if _, err := w.submitTrainer(ctx, w.userAPI, job); err != nil {
@@ -158,13 +164,16 @@ func (w *Workload) runPipelines(ctx context.Context, random *rand.Rand) {
 // runPipeline submits a chain of stages, and waits for the last. The first fails once, for which no node may be charged.
 func (w *Workload) runPipeline(ctx context.Context, name string) {
 	var previous uint32
-	hasKeys := w.featureLevel(ctx) >= level.IdempotencyKeys
+	clusterLevel := w.featureLevel(ctx)
 	for stage := range stageCount {
 		job := w.newJob(history.Stage, fmt.Sprintf("%s.%d", name, stage+1), 1, "work", shortSteps)
 		if stage == 0 {
 			job.Spec.Args[0] = "fail_once"
 		}
-		if hasKeys {
+		if clusterLevel >= level.AutoResume {
+			useAutoResume(job)
+		}
+		if clusterLevel >= level.IdempotencyKeys {
 			job.IdempotencyKey = job.Spec.Name
 		}
 		if previous != 0 {

@@ -4,6 +4,7 @@
 #   rank.sh work STEPS         does that many steps
 #   rank.sh fail_once STEPS    the same, but its first attempt then fails
 #   rank.sh train every N      goes on until the file "stop" exists; rank 0 saves every N steps
+#   ... crash_after STEPS      the same, but rank 0 fails when the attempt has done that many steps
 #   rank.sh train paced KEEP   the same, but it saves only while there are at most KEEP checkpoints
 #   rank.sh replica            is a replica group of one node until "stop" exists; it logs its group as rank, and its restarts as step
 set -eu
@@ -92,7 +93,7 @@ train() {
 	if ((step > 0)) && [[ $(tail -c 16 "$MUSTER_CHECKPOINT_PATH") != $(printf '%016d' $step) ]]; then
 		log unreadable
 	fi
-	local is_last=0
+	local is_last=0 crash_step=$((${4:-0} > 0 ? step + ${4:-0} : -1))
 	until ((is_last)); do
 		if [[ -e stop ]]; then is_last=1; fi
 		advance
@@ -100,6 +101,10 @@ train() {
 		if ((SLURM_PROCID == 0)); then
 			list_checkpoints
 			"save_$1" "$2" $is_last
+			if ((step == crash_step && !is_last)); then
+				log failed
+				exit 1
+			fi
 		fi
 	done
 }

@@ -92,7 +92,7 @@ func Start(ctx context.Context, config Config) (*Workload, error) {
 	for number := range clientCount {
 		actors = append(actors, func(ctx context.Context, random *rand.Rand) { w.runClient(ctx, random, number+1) })
 	}
-	for i, actor := range append(actors, w.runReplicas, w.runElastic, w.runRestarts) {
+	for i, actor := range append(actors, w.runReplicas, w.runElastic, w.runRestarts, w.enableRepairs) {
 		w.actors.Go(func() { actor(ctx, rand.New(rand.NewPCG(config.Seed, uint64(i)))) })
 	}
 	return w, nil
