@@ -124,10 +124,13 @@ func (s *sim) loseMember() {
 		}
 	}
 	if len(busy) > 0 {
-		m := busy[s.rng.IntN(len(busy))]
-		m.cut = true
-		s.after(s.between(s.lease(), time.Hour), func() { m.cut = false })
+		s.cutOff(busy[s.rng.IntN(len(busy))])
 	}
+}
+
+func (s *sim) cutOff(m *machine) {
+	m.cut = true
+	s.after(s.between(s.lease(), time.Hour), func() { m.cut = false })
 }
 
 func (p *supervisor) group() *apiv1.StepGroup { return p.step.want.Step.Spec.GetGroup() }
@@ -230,6 +233,9 @@ func (p *supervisor) trainLocally(o *nodev1.DesiredAttempt) {
 		}
 		p.trained, s.members.current[p.job] = r.Step, []localSet{set}
 		s.members.changed.localResumes++
+	} else if len(before) > 0 && s.now < s.dusk && s.chance(5000) {
+		// The attempt fails before its first save, so the nodes' newest sets are those that it has abandoned.
+		s.after(localSaveEvery/4, func() { s.cutOff(p.m) })
 	}
 	var save func()
 	save = func() {

@@ -64,7 +64,7 @@ func TestPlantedBugsAreNoticed(t *testing.T) {
 }
 
 func TestPlantedBugsOfSlotsAndLocalCheckpointsAreNoticed(t *testing.T) {
-	for comment, violation := range map[string]string{"planted-early-group": "G2: slot"} { // No known day shows "planted-any-local-set".
+	for comment, violation := range map[string]string{"planted-early-group": "G2: slot", "planted-any-local-set": "local sets"} {
 		t.Run(comment, func(t *testing.T) {
 			t.Parallel()
 			var err error

@@ -523,6 +523,11 @@ func (s *sim) checkEnd(j *apiv1.Job, a *apiv1.Attempt) error {
 	if code != 0 {
 		signal = 0
 	}
+	isRelease := func(c *apiv1.NodeChange) bool { return c.Cause == apiv1.NodeChange_CAUSE_RELEASED }
+	wasShrunk := j.Spec.Kind == apiv1.JobKind_JOB_KIND_RUN && slices.ContainsFunc(a.Membership.GetChanges(), isRelease)
+	if wasShrunk && code == 0 && signal == 0 && j.Status.ExitSignal == 15 {
+		signal = 15 // The tasks on the released nodes were terminated, and srun reports that.
+	}
 	switch {
 	case known == 0:
 		return fmt.Errorf("it has an exit code, and none of its processes ended by itself")
