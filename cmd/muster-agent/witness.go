@@ -27,8 +27,8 @@ const witnessVerb = "witness"
 
 const witnessUsage = `Usage: muster-agent witness --dir DIR [--for DURATION]
 
-Ask this node's witnesses, or below feature level 9 its peers, whether they hold a lease. If enough have none, print a new
-fencing deadline for this node's jobs (nanoseconds on the boot-time clock) and exit 0; otherwise exit 1.
+Ask this node's witnesses to extend the fencing deadline of its jobs. If enough agree, print the new deadline (nanoseconds
+on the boot-time clock) and exit 0; otherwise exit 1.
 
 Supervisors run this command when their agent stops extending the deadline. The agent's certificate and the addresses of
 other nodes are read from DIR.

@@ -7,7 +7,7 @@
 //   - each planted flaw produces a counterexample.
 //
 // The model is not generated from the code. Its steps name the functions that they stand for, so change both together. It leaves
-// out clock drift, restores, revocation, overlapping Syncs of one node, and how the leader counts the peers of a node that polls.
+// out stretched leases, restores, revocation, overlapping Syncs of one node, and how the leader counts the peers of a node that polls.
 //
 // To read a counterexample, run this in a copy of testdata. -m bounds the length of the trace; raise it if none is found.
 //

@@ -11,19 +11,19 @@ import (
 
 // upgradeScriptSetup builds empty packages of a commit without a tag. ssh runs its command here, and apt-get only simulates.
 const upgradeScriptSetup = `
-version=$("$REPOSITORY/ops/deploy/version.sh" 7a1c3511 20260101000000)-1
-mkdir -p bin tree/DEBIAN 7a1c3511 && chmod 755 tree/DEBIAN && touch status
+version=$("$REPOSITORY/ops/deploy/version.sh" 835eafe2 20260101000000)-1
+mkdir -p bin tree/DEBIAN 835eafe2 && chmod 755 tree/DEBIAN && touch status
 for package in "muster $(dpkg --print-architecture)" "muster-slurm all"; do
 	set -- $package
 	printf 'Package: %s\nVersion: %s\nArchitecture: %s\nMaintainer: test\nDescription: test\n' $1 $version $2 > tree/DEBIAN/control
-	dpkg-deb --build tree 7a1c3511
+	dpkg-deb --build tree 835eafe2
 done
 printf '#!/bin/sh\nshift; exec sh -c "$*"\n' > bin/ssh
 printf '#!/bin/sh\necho systemctl "$@"\n' > bin/systemctl
 printf '#!/bin/sh\nexec %s --simulate %s "$@"\n' $(command -v apt-get) \
 	"-o Dir::State::status=$PWD/status -o Dir::Etc::sourcelist=/dev/null -o Dir::Etc::sourceparts=/dev/null -o Dir::Cache=$PWD" > bin/apt-get
 chmod +x bin/*
-export PATH=$PWD/bin:$PATH MUSTER_UPGRADE_HOST=n1.invalid MUSTER_UPGRADE_DAEMON=agent MUSTER_UPGRADE_VERSION=7a1c3511
+export PATH=$PWD/bin:$PATH MUSTER_UPGRADE_HOST=n1.invalid MUSTER_UPGRADE_DAEMON=agent MUSTER_UPGRADE_VERSION=835eafe2
 `
 
 func TestTheUpgradeScriptInstallsTheVersionThatMembersReport(t *testing.T) {

@@ -58,7 +58,7 @@ func followUpgradePage(t *testing.T, from release.Release) {
 	s.await(old, "[ $(wc -l <starts) = 4 ]")
 
 	upgrade := pageCommand(t, "muster cluster upgrade run")
-	rollback := strings.Replace(pageCommand(t, "muster cluster upgrade rollback"), "7a1c3511", old, 1)
+	rollback := strings.Replace(pageCommand(t, "muster cluster upgrade rollback"), "835eafe2", old, 1)
 	finalize := pageCommand(t, "muster cluster upgrade finalize\n")
 	versions := "{ sinfo -hN -o %v; muster cluster members | awk 'NR>1 {print $7}'; } | sort -u"
 	s.checkRefusals(old, current, upgrade)

@@ -24,7 +24,7 @@ func TestAWideJobOutlastsAnUpgradeAnOutageAndARollback(t *testing.T) {
 		s.nodes = append(s.nodes, fmt.Sprint("n", len(s.nodes)+1))
 	}
 	old, current := s.addRelease(previous.Build(t)), s.addRelease(cluster.Bin(t))
-	s.buildGoClient(previous)
+	s.prepareClients(previous)
 	s.start(old)
 	s.await(old, fmt.Sprintf("muster cluster upgrade check c1 && [ $(sinfo -hN -t idle | wc -l) = %d ]", nodes))
 	s.write("rank", "#!/bin/bash\necho >>starts\nuntil [ -e finish ]; do sleep 1; done\n")
@@ -51,7 +51,7 @@ func TestAWideJobOutlastsAnUpgradeAnOutageAndARollback(t *testing.T) {
 	s.await(current, "for c in c1 c2 c3; do muster cluster upgrade check $c || exit; done")
 
 	upgrade := pageCommand(t, "muster cluster upgrade run") + " --batch 4"
-	rollback := strings.Replace(pageCommand(t, "muster cluster upgrade rollback"), "7a1c3511", old, 1) + " --batch 4"
+	rollback := strings.Replace(pageCommand(t, "muster cluster upgrade rollback"), "835eafe2", old, 1) + " --batch 4"
 	for _, command := range []string{upgrade, rollback, upgrade, pageCommand(t, "muster cluster upgrade finalize\n")} {
 		s.must(current, command)
 	}
@@ -59,14 +59,24 @@ func TestAWideJobOutlastsAnUpgradeAnOutageAndARollback(t *testing.T) {
 
 	s.write("hello", "#!/bin/sh\nsrun echo hello\n")
 	s.must(old, "./submit key hello | grep -x hello")
+	s.write("client.py", pythonClient)
+	s.must(old, `muster token create python --user "$(id -un)" --json >credentials.json && PYTHONPATH=source/rpc/python python3 client.py | grep -x hello`)
 	s.must(old, "sbatch --wait -o out hello && grep -x hello out && salloc -N2 srun true && sinfo && muster show job "+job)
 	s.write("finish", "")
 	s.await(old, "sacct -nX -j "+job+" -o state | grep COMPLETED")
 	s.must(old, startedOnce+" && scontrol show job "+job+" | grep Restarts=0 && [ -z \"$(sinfo -hR)\" ]")
 }
 
-// buildGoClient builds the example "submit" from the sources of a release.
-func (s *site) buildGoClient(r release.Release) {
+const pythonClient = `import os
+from muster_client import Client
+cluster = Client.from_credentials("credentials.json")
+job = cluster.submit("python", open("hello").read(), env={"PATH": os.environ["PATH"]}, work_dir=os.getcwd())
+assert cluster.wait(job).succeeded
+print("".join(cluster.logs(job)), end="")
+`
+
+// prepareClients unpacks the sources of a release, which have its Python client, and builds its example "submit".
+func (s *site) prepareClients(r release.Release) {
 	checkout, err := filepath.Abs("../..")
 	must(s.t, err)
 	s.must("", fmt.Sprintf("mkdir source && git -C %q archive %s | tar -xC source && go -C source build -o ../submit ./examples/submit", checkout, r.Commit))
