@@ -92,8 +92,10 @@ SIDE := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 CLUSTER_SIDE := $(shell echo $$((3 * $$(getconf _NPROCESSORS_ONLN) / 2)))
 # The suites of e2e that `make test` runs. `make test-integration` runs all others, so a new suite is never left out.
 QUICK_SUITES := $(wildcard ./e2e/manual ./e2e/api ./e2e/ettr ./e2e/house) ./e2e/chaos/check ./e2e/chaos/history ./e2e/chaos/planted
-SLOW_SUITES  := $(filter-out $(QUICK_SUITES) ./e2e/cluster ./e2e/internal ./e2e/outage,$(patsubst %/,%,$(wildcard ./e2e/*/)))
-LONG_SUITES  := $(addprefix ./e2e/,inslurm recovery failover launch virtual upgrade elastic pytorch frameworks)
+# These suites only compute, and wait for no clock.
+MODEL_SUITES := ./e2e/virtual ./e2e/replay ./e2e/leasemodel
+SLOW_SUITES  := $(filter-out $(QUICK_SUITES) $(MODEL_SUITES) ./e2e/cluster ./e2e/internal ./e2e/outage,$(patsubst %/,%,$(wildcard ./e2e/*/)))
+LONG_SUITES  := $(addprefix ./e2e/,pytorch recovery containers disaster kubernetes inslurm packages clients failover)
 # These tests assert tight bounds of time, so nothing else runs beside them.
 TIMED_SUITES := ./e2e/budgets ./e2e/recovery ./e2e/failover ./e2e/upgrade
 TIMED_TESTS  := ^Test(EverydayCommands|AGangRunsAgainWithinSeconds|KillingTheLeaderLosesNothing|APausedLeaderIsReplaced|AGracefulTransferFails|ShortPausesCost|TheUpgradePage)
@@ -111,7 +113,7 @@ check: build ## lint, and test the packages that differ from SINCE (the upstream
 
 .PHONY: test-integration
 test-integration: build ## slow cluster tests, and tests that need root or other programs (.ci/run installs them)
-	@for part in test-parallel test-alone test-planted; do $(MAKE) --no-print-directory $$part || exit; done
+	@for part in test-parallel test-alone test-outages test-models test-planted; do $(MAKE) --no-print-directory $$part || exit; done
 
 .PHONY: test-parallel
 test-parallel: ## the tests that mostly wait, side by side (part of test-integration)
@@ -119,9 +121,16 @@ test-parallel: ## the tests that mostly wait, side by side (part of test-integra
 	$(TEST) -tags integration -p $(CLUSTER_SIDE) -parallel 2 -timeout 45m -skip '$(TIMED_TESTS)' $(LONG_SUITES) $(SLOW_SUITES) $(TAGGED)
 
 .PHONY: test-alone
-test-alone: ## the tests with tight bounds of time, and the outages, one at a time (part of test-integration)
+test-alone: ## the tests with tight bounds of time, one at a time (part of test-integration)
 	$(TEST) -tags integration -p 1 -timeout 45m -run '$(TIMED_TESTS)' $(TIMED_SUITES)
+
+.PHONY: test-outages
+test-outages: ## outages of the controllers and networks under 100 agents (part of test-integration)
 	$(TEST) -tags integration -timeout 45m ./e2e/outage
+
+.PHONY: test-models
+test-models: ## the days in virtual time, the replay and the Spin model (part of test-integration)
+	$(TEST) -tags integration -timeout 45m $(MODEL_SUITES)
 
 .PHONY: test-planted
 test-planted: ## plant bugs with an overlay, and see the tests of the guarantees catch them (part of test-integration)

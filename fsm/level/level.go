@@ -484,6 +484,7 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.NOTICE_CAUSE_RESTART":              Restarts,
 	"muster.api.v1.Attempt.restart":                   Restarts,
 	"muster.api.v1.Attempt.script_blob":               Restarts,
+	"muster.api.v1.Attempt.other_failed_nodes":        Diagnoses,
 	"muster.api.v1.Attempt.unused_checkpoint_step":    Restarts,
 	"muster.api.v1.Checkpoint.abandoned":              Restarts,
 	"muster.api.v1.Checkpoint.skip_message":           Restarts,
