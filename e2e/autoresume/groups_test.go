@@ -21,7 +21,9 @@ func TestACrashedGroupRestartsAloneAndAHopelessOneStaysDown(t *testing.T) {
 	s.await(id, s.output("muster", "postmortem", id), "group 1, user-code", "group 2, hardware: node n6: fabric: port 1 is down")
 
 	t.Log("a group keeps crashing, on whichever nodes")
-	s.Must(s.Dir, "muster", "nodes", "resume", "n6")
+	if said := s.output("muster", "nodes", "resume", "n6")(); !strings.Contains(said, "n6 gets jobs although it still has a fault") {
+		t.Errorf("the resume of a faulty node says %q", said)
+	}
 	s.touch("bad.n4", "bad.n5", "bad.n6")
 	s.remove("link-down.n6")
 	s.await(id, s.file("out."+id), "warning: group 1 stays down while the others run")

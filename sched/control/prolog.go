@@ -75,6 +75,9 @@ func (r *leaderTerm) describePreparation(v *fsm.View, job *apiv1.Job) string {
 		}
 	}
 	parts := []string{preparing}
+	if before := v.Attempt(job.Id, job.Status.Attempt-1); len(before.GetUnaccounted()) > 0 {
+		parts = append(parts, describeCleanup(v, before))
+	}
 	for _, awaited := range slices.Sorted(maps.Keys(waiting))[:min(len(waiting), namedNodes)] {
 		parts = append(parts, fmt.Sprintf("on %s it waits for %.200s", foldNodes(v, waiting[awaited]), notation.Printable(awaited)))
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 )
@@ -61,6 +62,31 @@ func TestWhyNamesTheNodeWhosePrologIsSlow(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		answer, err := r.control.AskPlan(t.Context(), &peerv1.AskPlanRequest{Question: question})
 		if got := answer.GetExplain().GetSentence(); got != "its nodes are preparing; on n2 it waits for the prolog" {
+			t.Errorf("%q, %v", got, err)
+		}
+	})
+}
+
+func TestWhyNamesTheSilentNodeThatHoldsUpARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil, Faults{})
+		defer r.end()
+		agents := r.cluster(6)
+		for _, a := range agents {
+			a.tidy.Store(true)
+		}
+		s := spec(2)
+		s.Requeue, s.AutomaticRecovery = true, true
+		job := r.submit(s)
+		r.eventually(5*time.Second, "it runs", r.running(job))
+		agents[1].stop()
+		r.must(&logv1.Command{Op: &logv1.Command_EndAttempt{EndAttempt: &logv1.EndAttempt{
+			JobId: job, Fence: r.log.View().Attempt(job, 1).Fence, Failure: apiv1.FailureClass_FAILURE_CLASS_HARDWARE, FaultNode: 2,
+		}}})
+		r.eventually(5*time.Second, "it is placed again", func() bool { return r.job(job).Status.Attempt == 2 })
+		question := &peerv1.AskPlanRequest_Explain{Explain: &apiv1.ExplainJobRequest{JobId: job}}
+		answer, err := r.control.AskPlan(t.Context(), &peerv1.AskPlanRequest{Question: question})
+		if got := answer.GetExplain().GetSentence(); !strings.Contains(got, "preparing; attempt 1 has ended, and waits for n2") {
 			t.Errorf("%q, %v", got, err)
 		}
 	})

@@ -125,7 +125,7 @@ func checkControllers(c *check, status *apiv1.GetClusterResponse) string {
 		}
 	}
 	for _, alarm := range status.Scheduler.GetAlarms() {
-		c.warn(alarm, "it ends with its cause; the leader's log has the details")
+		c.warn(alarm, "do what the alarm says, if it names a remedy; the leader's log has the details")
 	}
 	tolerated := (voters - 1) / 2
 	if tolerated == 0 {

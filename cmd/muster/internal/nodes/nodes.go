@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/cmd/internal/config"
 	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/nodestatus"
@@ -155,7 +156,25 @@ func updateNodes(ctx context.Context, a *cli.App, c *client.Client, in *apiv1.Up
 	if in.EndWorkAfterS > 0 && len(answer.Refusals) == 0 {
 		warnOfShortLead(ctx, a, c, in)
 	}
+	if in.GetResume() && len(answer.Refusals) == 0 {
+		warnOfWaivedFaults(ctx, a, c, in.Names)
+	}
 	return a.ReportRefusals(answer.Refusals)
+}
+
+// warnOfWaivedFaults names the resumed nodes that still have a fault, because they now get jobs in spite of it.
+func warnOfWaivedFaults(ctx context.Context, a *cli.App, c *client.Client, names []string) {
+	list, err := c.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Names: names})
+	if err != nil {
+		fmt.Fprintf(a.ErrOut, "muster: cannot check whether the nodes still have faults: %s\n", rpc.Sentence(err))
+		return
+	}
+	for _, n := range list.Nodes {
+		if at := slices.IndexFunc(n.Conditions, (*apiv1.Condition).GetWaived); at >= 0 {
+			fmt.Fprintf(a.ErrOut, "muster: warning: %s gets jobs although it still has a fault (%s); if it is not fixed, drain the node again\n",
+				n.Spec.Name, value.Safe(n.Conditions[at].Reason))
+		}
+	}
 }
 
 // warnOfShortLead says which jobs can't save before their end. The nodes are drained already: that nobody could tell is no failure.
