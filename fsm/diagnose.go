@@ -197,6 +197,7 @@ func (m *Machine) concludeDiagnosis(a *apiv1.Attempt) {
 		}
 	case d.Remedy == apiv1.Diagnosis_REMEDY_SKIP_CHECKPOINT:
 		ledger.SkipTo(m.tx(), job, c.Older)
+		m.clearSuspects(m.s.Job(job.Id), c.Suspects)
 	case d.Action == actionHold:
 		ledger.Unskip(m.tx(), job, d.Streak.SkippedStep)
 		m.clearSuspects(m.s.Job(job.Id), c.Suspects)

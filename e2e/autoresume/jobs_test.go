@@ -42,6 +42,16 @@ func TestANodeThatKeepsFailingFirstIsReplaced(t *testing.T) {
 	s.checkDrained("")
 }
 
+func TestABugIsHeldAlthoughOtherJobsHaveAllNodesButItsSuspects(t *testing.T) {
+	s := startSite(t, 6)
+	s.configure(func(c *apiv1.Configuration) { c.Settings.KeepNodesS = 12 })
+	s.awaitStarts(s.submit("srun "+s.rank, "-N2", "--nodelist=n[5-6]"), "n5", "n6")
+	s.touch("bad.n3", "bad.n4")
+	id := s.submit("srun -K "+s.rank, "-N2", "--auto-resume")
+	s.await(id, s.output("muster", "why", id), "it pauses between restarts")
+	s.await(id, s.output("squeue", "-h", "-j", id), "JobHeldRecovery")
+}
+
 func TestTheDeathsOfDifferentNodesUseNoRestartBudget(t *testing.T) {
 	s := startSite(t, 11)
 	id := s.submit("srun "+s.rank, "-N2", "--requeue")
@@ -78,6 +88,9 @@ func TestAJobGoesBackOneCheckpointIfTheNewestCrashesItsLoader(t *testing.T) {
 	}
 	s.await(id, s.output("muster", "postmortem", id), "so it goes back to step 100")
 	s.await(id, s.output("muster", "checkpoint", "list", id), "skipped")
+	if shown := s.Must(s.Dir, "muster", "show", "job", id); strings.Contains(shown, "Avoided nodes") {
+		t.Errorf("a node is still blamed for the checkpoint:\n%s", shown)
+	}
 	if _, err := os.Stat(filepath.Join(s.Dir, "ck"+id, "200", "weights")); err != nil {
 		t.Errorf("the skipped checkpoint is gone: %v", err)
 	}

@@ -226,6 +226,10 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 	if answer.Sentence == "" && job.Status.Reason == answer.Reason {
 		answer.Sentence = job.Status.Sentence
 	}
+	last := a.v.Attempt(job.Id, job.Status.Attempt).GetDiagnosis()
+	if last.GetDelayS() > 0 && answer.Reason == apiv1.WaitReason_WAIT_REASON_CLEANING {
+		answer.Sentence = "it pauses between restarts: " + last.ActionMessage
+	}
 	answer.Expected = expectedStart(a.v, job.Id, f.Start, f.Partition, f.Nodes)
 	if f.Start == a.now {
 		answer.Sentence = "it is about to start"

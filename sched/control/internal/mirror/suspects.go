@@ -22,6 +22,9 @@ func avoidSuspects(v *fsm.View, j *apiv1.Job, job *sched.Job, needed int) {
 	if len(names) == 0 {
 		return
 	}
+	if hasWaitedInVain(v, j, job.Keep) {
+		names = names[len(names)-1:]
+	}
 	members, surplus := v.PartitionNodes(j.Status.Partition), -needed
 	for n := range v.Nodes() {
 		if members.Has(n.Number) && isInService(n) && !slices.Contains(job.Request.Exclude, n.Spec.Name) {
@@ -29,6 +32,14 @@ func avoidSuspects(v *fsm.View, j *apiv1.Job, job *sched.Job, needed int) {
 		}
 	}
 	exclude(job, names[len(names)-min(len(names), max(0, surplus)):])
+}
+
+// hasWaitedInVain reports whether a job that keeps failing has got no replacement while it kept its nodes. It has failed without its
+// earlier suspects too, so it takes those back. Otherwise a bug would leave it queued beside idle nodes, and never held.
+func hasWaitedInVain(v *fsm.View, j *apiv1.Job, keep *sched.Keep) bool {
+	last := v.Attempt(j.Id, j.Status.Attempt)
+	hadKeptNodes := last.GetAction() == apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE && len(last.Placement.Epochs) > len(last.Diagnosis.GetBlamedNodes())
+	return keep == nil && hadKeptNodes && j.Status.StalledRestarts > 0
 }
 
 func isInService(n *apiv1.Node) bool {
