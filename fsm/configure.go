@@ -27,9 +27,11 @@ func (m *Machine) configure(c *logv1.Configure) *logv1.Result {
 	if c.Accounts != nil {
 		clusterconfig.StoreAccounts(m.tx(), entries)
 	}
+	deadline := longestDeadline(&m.s.View)
 	if err := m.s.Configure(c.Configuration, m.rev); err != nil {
 		panic("fsm: checked configuration: " + err.Error()) // CheckConfiguration expanded the same lists
 	}
+	m.keepFormerLease(deadline)
 	return &logv1.Result{}
 }
 

@@ -279,4 +279,6 @@ const (
 	BlockedOnce = 10
 	// PrivateDependencies answers a dependency on an unknown job like one on a hidden job.
 	PrivateDependencies = 10
+	// FormerLeases keeps to a lease that was shortened for as long as a node may hold it.
+	FormerLeases = 10
 )

@@ -17,5 +17,11 @@ func (s *State) SetRollback(rollback *logv1.Rollback) { s.rollback = rollback }
 // Outage returns the last outage of the control plane; nil if none is known.
 func (v *View) Outage() *logv1.Outage { return v.outage }
 
+// FormerLease returns the lease from before the settings were last shortened; nil if they never were.
+func (v *View) FormerLease() *logv1.FormerLease { return v.formerLease }
+
+// SetFormerLease replaces that record.
+func (s *State) SetFormerLease(lease *logv1.FormerLease) { s.formerLease = lease }
+
 // SetOutage replaces the record of the last outage.
 func (s *State) SetOutage(outage *logv1.Outage) { s.outage = outage }

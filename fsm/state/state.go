@@ -138,7 +138,7 @@ func (v *View) Cluster() *logv1.Cluster {
 	return &logv1.Cluster{
 		ClusterId: v.clusterID, Level: v.level, Configuration: v.configuration, ConfigurationRevision: v.configuredAt,
 		NextJobId: v.nextJob, NextNodeNumber: v.nextNode, StateTime: v.now, Revision: v.revision,
-		HealthDrains: v.healthDrains, Terms: v.terms, Rollback: v.rollback, Outage: v.outage,
+		HealthDrains: v.healthDrains, Terms: v.terms, Rollback: v.rollback, Outage: v.outage, FormerLease: v.formerLease,
 		DefaultUserLimits: v.defaultUserLimits, LastAuditNumber: v.lastAudit,
 	}
 }

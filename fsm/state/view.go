@@ -36,6 +36,7 @@ type View struct {
 	terms         []*logv1.TermStart       // likewise
 	rollback      *logv1.Rollback
 	outage        *logv1.Outage
+	formerLease   *logv1.FormerLease
 	lastAudit     uint64
 	// defaultUserLimits gives the per-user limits that the settings leave unset their defaults.
 	defaultUserLimits bool

@@ -6463,6 +6463,61 @@ func (x *BlobRecord) GetRevision() *v1.Revision {
 	return nil
 }
 
+// FormerLease is a lease that nodes may still hold although the settings have become shorter.
+type FormerLease struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its length together with its fence window.
+	DeadlineMs uint64 `protobuf:"varint,1,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
+	// State time after which no node holds it.
+	EndTime       *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FormerLease) Reset() {
+	*x = FormerLease{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FormerLease) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FormerLease) ProtoMessage() {}
+
+func (x *FormerLease) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FormerLease.ProtoReflect.Descriptor instead.
+func (*FormerLease) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *FormerLease) GetDeadlineMs() uint64 {
+	if x != nil {
+		return x.DeadlineMs
+	}
+	return 0
+}
+
+func (x *FormerLease) GetEndTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EndTime
+	}
+	return nil
+}
+
 // Cluster is the singleton part of the state.
 type Cluster struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6490,6 +6545,8 @@ type Cluster struct {
 	Rollback *Rollback `protobuf:"bytes,11,opt,name=rollback,proto3" json:"rollback,omitempty"`
 	// The last outage of the control plane. Kept from feature level 9.
 	Outage *Outage `protobuf:"bytes,12,opt,name=outage,proto3" json:"outage,omitempty"`
+	// Set when the lease or the fence window was last shortened. Kept from feature level 10.
+	FormerLease *FormerLease `protobuf:"bytes,13,opt,name=former_lease,json=formerLease,proto3" json:"former_lease,omitempty"`
 	// As in Bootstrap.
 	DefaultUserLimits bool `protobuf:"varint,230,opt,name=default_user_limits,json=defaultUserLimits,proto3" json:"default_user_limits,omitempty"`
 	// Number of the newest audit record; 0 if there has been none.
@@ -6500,7 +6557,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6512,7 +6569,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6525,7 +6582,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Cluster) GetClusterId() string {
@@ -6612,6 +6669,13 @@ func (x *Cluster) GetOutage() *Outage {
 	return nil
 }
 
+func (x *Cluster) GetFormerLease() *FormerLease {
+	if x != nil {
+		return x.FormerLease
+	}
+	return nil
+}
+
 func (x *Cluster) GetDefaultUserLimits() bool {
 	if x != nil {
 		return x.DefaultUserLimits
@@ -6653,7 +6717,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[65]
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6665,7 +6729,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[65]
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6678,7 +6742,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Record) GetItem() isRecord_Item {
@@ -6916,7 +6980,7 @@ type Ledger struct {
 
 func (x *Ledger) Reset() {
 	*x = Ledger{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[66]
+	mi := &file_muster_log_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6928,7 +6992,7 @@ func (x *Ledger) String() string {
 func (*Ledger) ProtoMessage() {}
 
 func (x *Ledger) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[66]
+	mi := &file_muster_log_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6941,7 +7005,7 @@ func (x *Ledger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
 func (*Ledger) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Ledger) GetJobId() uint32 {
@@ -6980,7 +7044,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[67]
+	mi := &file_muster_log_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6992,7 +7056,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[67]
+	mi := &file_muster_log_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7005,7 +7069,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Tombstone) GetKind() string {
@@ -7046,7 +7110,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[68]
+	mi := &file_muster_log_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7058,7 +7122,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[68]
+	mi := &file_muster_log_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7071,7 +7135,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -7113,7 +7177,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[69]
+	mi := &file_muster_log_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7125,7 +7189,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[69]
+	mi := &file_muster_log_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7138,7 +7202,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SnapshotTrailer) GetRecords() uint64 {
@@ -7163,7 +7227,7 @@ type ReviewAttempt struct {
 
 func (x *ReviewAttempt) Reset() {
 	*x = ReviewAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[70]
+	mi := &file_muster_log_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7175,7 +7239,7 @@ func (x *ReviewAttempt) String() string {
 func (*ReviewAttempt) ProtoMessage() {}
 
 func (x *ReviewAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[70]
+	mi := &file_muster_log_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7188,7 +7252,7 @@ func (x *ReviewAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewAttempt.ProtoReflect.Descriptor instead.
 func (*ReviewAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReviewAttempt) GetJobId() uint32 {
@@ -7724,7 +7788,11 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x04uids\x18\x05 \x03(\rR\x04uids\x129\n" +
 	"\n" +
 	"begin_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\tbeginTime\x123\n" +
-	"\brevision\x18\a \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"\xbf\x05\n" +
+	"\brevision\x18\a \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"e\n" +
+	"\vFormerLease\x12\x1f\n" +
+	"\vdeadline_ms\x18\x01 \x01(\x04R\n" +
+	"deadlineMs\x125\n" +
+	"\bend_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aendTime\"\xfe\x05\n" +
 	"\aCluster\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -7740,7 +7808,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x05terms\x18\n" +
 	" \x03(\v2\x18.muster.log.v1.TermStartR\x05terms\x123\n" +
 	"\brollback\x18\v \x01(\v2\x17.muster.log.v1.RollbackR\brollback\x12-\n" +
-	"\x06outage\x18\f \x01(\v2\x15.muster.log.v1.OutageR\x06outage\x12/\n" +
+	"\x06outage\x18\f \x01(\v2\x15.muster.log.v1.OutageR\x06outage\x12=\n" +
+	"\fformer_lease\x18\r \x01(\v2\x1a.muster.log.v1.FormerLeaseR\vformerLease\x12/\n" +
 	"\x13default_user_limits\x18\xe6\x01 \x01(\bR\x11defaultUserLimits\x12+\n" +
 	"\x11last_audit_number\x18\xe7\x01 \x01(\x04R\x0flastAuditNumber\"\xa0\x05\n" +
 	"\x06Record\x127\n" +
@@ -7791,7 +7860,7 @@ func file_muster_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_log_proto_rawDescData
 }
 
-var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
 var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Batch)(nil),                       // 0: muster.log.v1.Batch
 	(*Command)(nil),                     // 1: muster.log.v1.Command
@@ -7857,115 +7926,116 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                       // 61: muster.log.v1.Entry
 	(*RequestRecord)(nil),               // 62: muster.log.v1.RequestRecord
 	(*BlobRecord)(nil),                  // 63: muster.log.v1.BlobRecord
-	(*Cluster)(nil),                     // 64: muster.log.v1.Cluster
-	(*Record)(nil),                      // 65: muster.log.v1.Record
-	(*Ledger)(nil),                      // 66: muster.log.v1.Ledger
-	(*Tombstone)(nil),                   // 67: muster.log.v1.Tombstone
-	(*SnapshotHeader)(nil),              // 68: muster.log.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),             // 69: muster.log.v1.SnapshotTrailer
-	(*ReviewAttempt)(nil),               // 70: muster.log.v1.ReviewAttempt
-	(*timestamppb.Timestamp)(nil),       // 71: google.protobuf.Timestamp
-	(*v1.Principal)(nil),                // 72: muster.api.v1.Principal
-	(*ArchiveLookup)(nil),               // 73: muster.log.v1.ArchiveLookup
-	(*SettleRestore)(nil),               // 74: muster.log.v1.SettleRestore
-	(*ChangeBackups)(nil),               // 75: muster.log.v1.ChangeBackups
-	(*ChangeTokens)(nil),                // 76: muster.log.v1.ChangeTokens
-	(*ChangeCertificates)(nil),          // 77: muster.log.v1.ChangeCertificates
-	(*OpenBatch)(nil),                   // 78: muster.log.v1.OpenBatch
-	(*ReleaseBatch)(nil),                // 79: muster.log.v1.ReleaseBatch
-	(*RecallJobs)(nil),                  // 80: muster.log.v1.RecallJobs
-	(*ChangeWebhook)(nil),               // 81: muster.log.v1.ChangeWebhook
-	(*AcknowledgeWebhook)(nil),          // 82: muster.log.v1.AcknowledgeWebhook
-	(*RecordAudit)(nil),                 // 83: muster.log.v1.RecordAudit
-	(*ReportMail)(nil),                  // 84: muster.log.v1.ReportMail
-	(*ChangePower)(nil),                 // 85: muster.log.v1.ChangePower
-	(*v1.Fence)(nil),                    // 86: muster.api.v1.Fence
-	(*v1.Straggler)(nil),                // 87: muster.api.v1.Straggler
-	(*v1.Placement)(nil),                // 88: muster.api.v1.Placement
-	(*v1.ErrorDetail)(nil),              // 89: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 90: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 91: muster.api.v1.SubmitResult
-	(*v1.Configuration)(nil),            // 92: muster.api.v1.Configuration
-	(*Restore)(nil),                     // 93: muster.log.v1.Restore
-	(*v1.JobSpec)(nil),                  // 94: muster.api.v1.JobSpec
-	(*v1.TraceContext)(nil),             // 95: muster.api.v1.TraceContext
-	(*SubmissionKey)(nil),               // 96: muster.log.v1.SubmissionKey
-	(*v1.ArrayElements)(nil),            // 97: muster.api.v1.ArrayElements
-	(*v1.UpdateJobRequest)(nil),         // 98: muster.api.v1.UpdateJobRequest
-	(*v1.PreparedNode)(nil),             // 99: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 100: muster.api.v1.JobStorage
-	(*v1.ResumePoint)(nil),              // 101: muster.api.v1.ResumePoint
-	(v1.FailureClass)(0),                // 102: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 103: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 104: muster.api.v1.StepState
-	(*v1.PinnedImage)(nil),              // 105: muster.api.v1.PinnedImage
-	(*v1.InfrastructureFault)(nil),      // 106: muster.api.v1.InfrastructureFault
-	(*v1.BadOutput)(nil),                // 107: muster.api.v1.BadOutput
-	(*v1.Checkpoint)(nil),               // 108: muster.api.v1.Checkpoint
-	(*v1.TaskExit)(nil),                 // 109: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 110: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 111: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 112: muster.api.v1.StorageFault
-	(*v1.GpuUsage)(nil),                 // 113: muster.api.v1.GpuUsage
-	(*v1.RankProgress)(nil),             // 114: muster.api.v1.RankProgress
-	(*v1.Stack)(nil),                    // 115: muster.api.v1.Stack
-	(*v1.RepairResult)(nil),             // 116: muster.api.v1.RepairResult
-	(*v1.Instance)(nil),                 // 117: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 118: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 119: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 120: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 121: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 122: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 123: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 124: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 125: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 126: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 127: muster.api.v1.AcceptHardwareRequest
-	(*v1.RecordRepairRequest)(nil),      // 128: muster.api.v1.RecordRepairRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 129: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 130: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 131: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 132: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 133: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 134: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 135: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 136: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 137: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 138: muster.api.v1.Account
-	(*v1.User)(nil),                     // 139: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 140: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 141: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 142: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 143: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 144: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 145: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 146: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 147: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 148: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 149: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 150: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 151: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 152: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 153: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 154: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 155: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 156: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 157: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 158: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 159: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 160: muster.api.v1.PoolStatus
-	(*v1.ReservationUsage)(nil),         // 161: muster.api.v1.ReservationUsage
-	(*v1.Incident)(nil),                 // 162: muster.api.v1.Incident
-	(*v1.Job)(nil),                      // 163: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 164: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 165: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 166: muster.api.v1.Node
+	(*FormerLease)(nil),                 // 64: muster.log.v1.FormerLease
+	(*Cluster)(nil),                     // 65: muster.log.v1.Cluster
+	(*Record)(nil),                      // 66: muster.log.v1.Record
+	(*Ledger)(nil),                      // 67: muster.log.v1.Ledger
+	(*Tombstone)(nil),                   // 68: muster.log.v1.Tombstone
+	(*SnapshotHeader)(nil),              // 69: muster.log.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),             // 70: muster.log.v1.SnapshotTrailer
+	(*ReviewAttempt)(nil),               // 71: muster.log.v1.ReviewAttempt
+	(*timestamppb.Timestamp)(nil),       // 72: google.protobuf.Timestamp
+	(*v1.Principal)(nil),                // 73: muster.api.v1.Principal
+	(*ArchiveLookup)(nil),               // 74: muster.log.v1.ArchiveLookup
+	(*SettleRestore)(nil),               // 75: muster.log.v1.SettleRestore
+	(*ChangeBackups)(nil),               // 76: muster.log.v1.ChangeBackups
+	(*ChangeTokens)(nil),                // 77: muster.log.v1.ChangeTokens
+	(*ChangeCertificates)(nil),          // 78: muster.log.v1.ChangeCertificates
+	(*OpenBatch)(nil),                   // 79: muster.log.v1.OpenBatch
+	(*ReleaseBatch)(nil),                // 80: muster.log.v1.ReleaseBatch
+	(*RecallJobs)(nil),                  // 81: muster.log.v1.RecallJobs
+	(*ChangeWebhook)(nil),               // 82: muster.log.v1.ChangeWebhook
+	(*AcknowledgeWebhook)(nil),          // 83: muster.log.v1.AcknowledgeWebhook
+	(*RecordAudit)(nil),                 // 84: muster.log.v1.RecordAudit
+	(*ReportMail)(nil),                  // 85: muster.log.v1.ReportMail
+	(*ChangePower)(nil),                 // 86: muster.log.v1.ChangePower
+	(*v1.Fence)(nil),                    // 87: muster.api.v1.Fence
+	(*v1.Straggler)(nil),                // 88: muster.api.v1.Straggler
+	(*v1.Placement)(nil),                // 89: muster.api.v1.Placement
+	(*v1.ErrorDetail)(nil),              // 90: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 91: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 92: muster.api.v1.SubmitResult
+	(*v1.Configuration)(nil),            // 93: muster.api.v1.Configuration
+	(*Restore)(nil),                     // 94: muster.log.v1.Restore
+	(*v1.JobSpec)(nil),                  // 95: muster.api.v1.JobSpec
+	(*v1.TraceContext)(nil),             // 96: muster.api.v1.TraceContext
+	(*SubmissionKey)(nil),               // 97: muster.log.v1.SubmissionKey
+	(*v1.ArrayElements)(nil),            // 98: muster.api.v1.ArrayElements
+	(*v1.UpdateJobRequest)(nil),         // 99: muster.api.v1.UpdateJobRequest
+	(*v1.PreparedNode)(nil),             // 100: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 101: muster.api.v1.JobStorage
+	(*v1.ResumePoint)(nil),              // 102: muster.api.v1.ResumePoint
+	(v1.FailureClass)(0),                // 103: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 104: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 105: muster.api.v1.StepState
+	(*v1.PinnedImage)(nil),              // 106: muster.api.v1.PinnedImage
+	(*v1.InfrastructureFault)(nil),      // 107: muster.api.v1.InfrastructureFault
+	(*v1.BadOutput)(nil),                // 108: muster.api.v1.BadOutput
+	(*v1.Checkpoint)(nil),               // 109: muster.api.v1.Checkpoint
+	(*v1.TaskExit)(nil),                 // 110: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 111: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 112: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 113: muster.api.v1.StorageFault
+	(*v1.GpuUsage)(nil),                 // 114: muster.api.v1.GpuUsage
+	(*v1.RankProgress)(nil),             // 115: muster.api.v1.RankProgress
+	(*v1.Stack)(nil),                    // 116: muster.api.v1.Stack
+	(*v1.RepairResult)(nil),             // 117: muster.api.v1.RepairResult
+	(*v1.Instance)(nil),                 // 118: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 119: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 120: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 121: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 122: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 123: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 124: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 125: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 126: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 127: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 128: muster.api.v1.AcceptHardwareRequest
+	(*v1.RecordRepairRequest)(nil),      // 129: muster.api.v1.RecordRepairRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 130: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 131: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 132: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 133: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 134: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 135: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 136: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 137: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 138: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 139: muster.api.v1.Account
+	(*v1.User)(nil),                     // 140: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 141: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 142: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 143: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 144: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 145: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 146: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 147: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 148: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 149: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 150: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 151: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 152: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 153: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 154: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 155: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 156: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 157: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 158: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 159: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 160: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 161: muster.api.v1.PoolStatus
+	(*v1.ReservationUsage)(nil),         // 162: muster.api.v1.ReservationUsage
+	(*v1.Incident)(nil),                 // 163: muster.api.v1.Incident
+	(*v1.Job)(nil),                      // 164: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 165: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 166: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 167: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
-	71,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
-	72,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
-	73,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
+	72,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
+	73,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
+	74,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
 	10,  // 4: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
 	12,  // 5: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
 	13,  // 6: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
@@ -7997,199 +8067,201 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	54,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
 	55,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
 	57,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
-	74,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
-	75,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
+	75,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
+	76,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
 	44,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
 	58,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
 	59,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
 	60,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
-	76,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
-	77,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
-	78,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
-	79,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
-	80,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
-	81,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
-	82,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
-	83,  // 48: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
-	84,  // 49: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
-	85,  // 50: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
+	77,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
+	78,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
+	79,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
+	80,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
+	81,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
+	82,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
+	83,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
+	84,  // 48: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
+	85,  // 49: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
+	86,  // 50: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
 	36,  // 51: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
 	4,   // 52: muster.log.v1.Command.change_spares:type_name -> muster.log.v1.ChangeSpares
 	3,   // 53: muster.log.v1.Command.replace_nodes:type_name -> muster.log.v1.ReplaceNodes
 	2,   // 54: muster.log.v1.Command.observe_attempt:type_name -> muster.log.v1.ObserveAttempt
 	56,  // 55: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
-	70,  // 56: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
+	71,  // 56: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
 	28,  // 57: muster.log.v1.Command.review_repair:type_name -> muster.log.v1.ReviewRepair
-	86,  // 58: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
-	87,  // 59: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
-	86,  // 60: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
-	88,  // 61: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
-	86,  // 62: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
-	88,  // 63: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
-	89,  // 64: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	90,  // 65: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	91,  // 66: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	89,  // 67: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	92,  // 68: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	87,  // 58: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
+	88,  // 59: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
+	87,  // 60: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
+	89,  // 61: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
+	87,  // 62: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
+	89,  // 63: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
+	90,  // 64: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	91,  // 65: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	92,  // 66: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	90,  // 67: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	93,  // 68: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
 	9,   // 69: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	71,  // 70: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	90,  // 71: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	72,  // 70: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	91,  // 71: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
 	7,   // 72: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	71,  // 73: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	72,  // 73: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
 	8,   // 74: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
 	8,   // 75: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	93,  // 76: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
-	94,  // 77: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	94,  // 76: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
+	95,  // 77: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
 	11,  // 78: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	95,  // 79: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
-	96,  // 80: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
-	97,  // 81: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	98,  // 82: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	90,  // 83: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	88,  // 84: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	88,  // 85: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	86,  // 86: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	99,  // 87: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	96,  // 79: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
+	97,  // 80: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
+	98,  // 81: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	99,  // 82: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	91,  // 83: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	89,  // 84: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	89,  // 85: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	87,  // 86: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	100, // 87: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
 	16,  // 88: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	100, // 89: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	101, // 90: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	86,  // 91: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	102, // 92: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	71,  // 93: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	103, // 94: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	101, // 89: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	102, // 90: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	87,  // 91: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	103, // 92: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	72,  // 93: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	104, // 94: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
 	11,  // 95: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	95,  // 96: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
-	86,  // 97: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	99,  // 98: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	86,  // 99: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	104, // 100: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	86,  // 101: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	96,  // 96: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
+	87,  // 97: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	100, // 98: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	87,  // 99: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	105, // 100: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	87,  // 101: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
 	25,  // 102: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
 	26,  // 103: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
 	29,  // 104: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
 	22,  // 105: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
 	23,  // 106: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
 	24,  // 107: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	105, // 108: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
-	106, // 109: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
+	106, // 108: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
+	107, // 109: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
 	27,  // 110: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
-	107, // 111: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
-	101, // 112: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
-	108, // 113: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	109, // 114: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	71,  // 115: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	110, // 116: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	111, // 117: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	112, // 118: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	90,  // 119: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	113, // 120: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	114, // 121: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
-	71,  // 122: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
-	115, // 123: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
-	116, // 124: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
-	112, // 125: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	117, // 126: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	108, // 111: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
+	102, // 112: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
+	109, // 113: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	110, // 114: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	72,  // 115: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	111, // 116: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	112, // 117: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	113, // 118: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	91,  // 119: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	114, // 120: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	115, // 121: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
+	72,  // 122: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
+	116, // 123: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
+	117, // 124: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
+	113, // 125: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	118, // 126: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
 	21,  // 127: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	117, // 128: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	118, // 129: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	116, // 130: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
-	119, // 131: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	117, // 132: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	118, // 128: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	119, // 129: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	117, // 130: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
+	120, // 131: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	118, // 132: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
 	37,  // 133: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	90,  // 134: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	120, // 135: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	71,  // 136: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	71,  // 137: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	108, // 138: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	121, // 139: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	86,  // 140: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	122, // 141: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	123, // 142: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	124, // 143: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	125, // 144: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	126, // 145: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	127, // 146: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	128, // 147: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
-	92,  // 148: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	90,  // 149: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	129, // 150: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	130, // 151: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	131, // 152: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	91,  // 134: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	121, // 135: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	72,  // 136: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	72,  // 137: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	109, // 138: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	122, // 139: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	87,  // 140: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	123, // 141: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	124, // 142: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	125, // 143: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	126, // 144: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	127, // 145: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	128, // 146: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	129, // 147: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
+	93,  // 148: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	91,  // 149: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	130, // 150: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	131, // 151: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	132, // 152: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
 	52,  // 153: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
 	51,  // 154: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	86,  // 155: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	132, // 156: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	133, // 157: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	71,  // 158: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	129, // 159: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	134, // 160: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	90,  // 161: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	135, // 162: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	136, // 163: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	137, // 164: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	90,  // 165: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	138, // 166: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	139, // 167: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	140, // 168: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	141, // 169: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	142, // 170: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	143, // 171: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	144, // 172: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	136, // 173: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	145, // 174: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	146, // 175: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	147, // 176: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	148, // 177: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	149, // 178: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	150, // 179: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	151, // 180: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	152, // 181: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	153, // 182: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	154, // 183: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	155, // 184: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	156, // 185: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	157, // 186: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	158, // 187: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	159, // 188: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	160, // 189: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	87,  // 155: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	133, // 156: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	134, // 157: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	72,  // 158: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	130, // 159: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	135, // 160: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	91,  // 161: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	136, // 162: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	137, // 163: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	138, // 164: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	91,  // 165: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	139, // 166: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	140, // 167: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	141, // 168: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	142, // 169: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	143, // 170: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	144, // 171: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	145, // 172: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	137, // 173: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	146, // 174: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	147, // 175: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	148, // 176: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	149, // 177: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	150, // 178: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	151, // 179: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	152, // 180: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	153, // 181: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	154, // 182: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	155, // 183: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	156, // 184: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	157, // 185: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	158, // 186: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	159, // 187: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	160, // 188: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	161, // 189: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
 	56,  // 190: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	161, // 191: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	162, // 192: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
-	72,  // 193: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	162, // 191: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	163, // 192: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
+	73,  // 193: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
 	5,   // 194: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	71,  // 195: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	71,  // 196: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	90,  // 197: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	92,  // 198: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	90,  // 199: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	71,  // 200: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	90,  // 201: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	71,  // 202: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	7,   // 203: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	9,   // 204: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	38,  // 205: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	68,  // 206: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	64,  // 207: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	163, // 208: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	164, // 209: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	165, // 210: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	166, // 211: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	131, // 212: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	63,  // 213: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	62,  // 214: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	69,  // 215: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	67,  // 216: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	66,  // 217: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	61,  // 218: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	90,  // 219: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	108, // 220: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	90,  // 221: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	90,  // 222: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	223, // [223:223] is the sub-list for method output_type
-	223, // [223:223] is the sub-list for method input_type
-	223, // [223:223] is the sub-list for extension type_name
-	223, // [223:223] is the sub-list for extension extendee
-	0,   // [0:223] is the sub-list for field type_name
+	72,  // 195: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	72,  // 196: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	91,  // 197: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	72,  // 198: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
+	93,  // 199: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	91,  // 200: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	72,  // 201: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	91,  // 202: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	72,  // 203: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	7,   // 204: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	9,   // 205: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	38,  // 206: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	64,  // 207: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
+	69,  // 208: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	65,  // 209: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	164, // 210: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	165, // 211: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	166, // 212: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	167, // 213: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	132, // 214: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	63,  // 215: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	62,  // 216: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	70,  // 217: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	68,  // 218: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	67,  // 219: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	61,  // 220: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	91,  // 221: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	109, // 222: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	91,  // 223: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	91,  // 224: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	225, // [225:225] is the sub-list for method output_type
+	225, // [225:225] is the sub-list for method input_type
+	225, // [225:225] is the sub-list for extension type_name
+	225, // [225:225] is the sub-list for extension extendee
+	0,   // [0:225] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -8324,7 +8396,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Entry_ReservationUsage)(nil),
 		(*Entry_Incident)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[65].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[66].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Job)(nil),
@@ -8345,7 +8417,7 @@ func file_muster_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_log_proto_rawDesc), len(file_muster_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   71,
+			NumMessages:   72,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -20,7 +20,7 @@ const (
 type Timing struct {
 	// Lease is the longest that a node may hold.
 	Lease, FenceWindow, LostAfter time.Duration
-	// stretch is the part of Lease and LostAfter that an outage has added.
+	// stretch is the part of Lease and LostAfter that an outage or an earlier setting has added.
 	stretch time.Duration
 }
 
