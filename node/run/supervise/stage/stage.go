@@ -67,7 +67,8 @@ func perform() *Failure {
 	}
 	say(1, plan.Prints)
 	say(2, plan.Lines)
-	if _, err := unix.Write(StatusFD, []byte{Started}); err != nil {
+	// The supervisor stops reading if the stage is slow, as on a busy node or with a working directory that has to be mounted.
+	if _, err := unix.Write(StatusFD, []byte{Started}); err != nil && !errors.Is(err, unix.EPIPE) {
 		return failure("write", err)
 	}
 	return failure("execve", plan.execute())
