@@ -83,7 +83,7 @@ func (s *site) start(version string) {
 }
 
 func (s *site) declare(name string, role pki.Role, flags ...string) {
-	identity, err := s.ca.Issue(name, role)
+	identity, err := s.ca.Issue(name, role, "127.0.0.1") // The Python client checks the address.
 	must(s.t, err)
 	dir := filepath.Join(s.dir, name)
 	must(s.t, identity.Save(filepath.Join(dir, "data", "tls")))
