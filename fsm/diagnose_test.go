@@ -201,3 +201,16 @@ func TestAGroupThatNeverReportsHangsOnlyIfGroupsReportForThemselves(t *testing.T
 		}
 	}
 }
+
+func TestAnAttemptWithoutADiagnosisRecordsItsOtherDeadNodes(t *testing.T) {
+	r := twoNodes(t)
+	job := r.submit(alice, runSpec())
+	fence := r.start(job, r.placement(0xff, 0xf, 1, 2))
+	r.must(member, &logv1.EndAttempt{JobId: job, Fence: fence, Failure: classHardware, FaultNode: 1})
+	for _, node := range []uint32{1, 2} {
+		r.must(member, &logv1.LoseNode{Node: node, Epoch: 1, Sentence: "silent"})
+	}
+	if a := r.check().Attempt(job, 1); a.FaultNode != "n1" || !slices.Equal(a.OtherFailedNodes, []string{"n2"}) {
+		t.Errorf("the attempt is %s", text(a))
+	}
+}
