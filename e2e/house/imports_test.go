@@ -95,7 +95,7 @@ var rules = []rule{
 	{"fsm/replica", []string{"proto", "fsm", "ops/atomicfile", "ops/clustertime"}},
 	{"fsm/history", []string{"proto/muster/api"}},
 	{"fsm/internal/txn", []string{"proto", "fsm/state", "fsm/reserve"}},
-	{"fsm/internal/access", []string{"proto", "fsm/state", "fsm/quota", "fsm/accounts", "fsm/internal/txn", "fsm/internal/records"}},
+	{"fsm/internal/access", []string{"proto", "fsm/level", "fsm/state", "fsm/quota", "fsm/accounts", "fsm/internal/txn", "fsm/internal/records"}},
 	{"fsm", []string{"proto", "fsm", "checkpoint"}},
 	{"sched/control", []string{"proto", "fsm", "sched", "checkpoint", "ops/subprocess", "ops/wake", "ops/clustertime"}},
 	{"sched/simulate", []string{"proto", "fsm", "sched", "checkpoint", "ops/pool/lifecycle"}},
