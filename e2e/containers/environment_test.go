@@ -59,6 +59,7 @@ func TestAnEditReachesNewJobsAndShellsWhileAnOlderJobKeepsItsVersion(t *testing.
 	admin.prints("0 0|1 0 1|2 (current) 1 0|3 2 0", `muster env list main | sed -E '1d; s/ +[0-9-]{10} [0-9:]+ +root|( +-){3}//; s/ +/ /g; s/ [a-z].*//' | paste -sd'|'`)
 
 	admin.prints("Version 1 is in use, and stays.\nVersion 2 is in use, and stays.", "muster env prune main --keep 1")
+	admin.must("ls -d versions/main/unfinished-* && touch -d '8 days ago' versions/main/unfinished-*") // The killed edit's; it might still have run.
 	admin.prints("New jobs of partition main get version 1.", "muster env rollback main")
 	user.prints("old", `srun -Q sh -c "$1"`, probe)
 	admin.prints("1.json 1.sqsh 3.json 3.sqsh lock", "muster env prune main --keep 1 >/dev/null; ls versions/main | xargs")
