@@ -39,6 +39,8 @@ func (m *Machine) noteGroupLoss(a *apiv1.Attempt, node uint32, change *apiv1.Nod
 		if change.Cause == causeFailed {
 			d = diagnosis.With(d, diagnosis.NodeFailed(m.s.Node(node), change.Message))
 			d.Symptom = classHardware
+		} else if h, _ := holding(a, node); diagnosis.IsOpen(d) { // A failed check can have it replaced before the other nodes have answered.
+			d = diagnosis.With(d, diagnosis.OfConditions(m.s.Node(node), h.cpus, h.gpus))
 		}
 		m.storeGroupDiagnosis(step, d)
 		m.dueForReview = append(m.dueForReview, state.PackAttempt(a.JobId, a.Number))

@@ -214,3 +214,33 @@ func TestAnAttemptWithoutADiagnosisRecordsItsOtherDeadNodes(t *testing.T) {
 		t.Errorf("the attempt is %s", text(a))
 	}
 }
+
+func TestAGroupsDiagnosisKeepsTheFailedCheckOfANodeThatIsReplacedMeanwhile(t *testing.T) {
+	r := twoNodes(t)
+	for _, name := range []string{"n3", "n4", "n5"} {
+		r.join(name, 8, 4)
+	}
+	spec := batchSpec()
+	spec.Requeue, spec.AutomaticRecovery = true, true
+	spec.Resources, spec.Recovery = &apiv1.ResourceRequest{NodesMin: 4}, &apiv1.RecoveryPolicy{GroupSize: 2, AutoResume: new(true)}
+	g := groupRig{rig: r, job: r.submit(alice, spec)}
+	g.fence = r.start(g.job, r.placement(0xff, 0xf, 1, 2, 3, 4))
+	for group := range uint32(2) {
+		create := &logv1.CreateStep{JobId: g.job, Attempt: 1, Spec: &apiv1.StepSpec{
+			Name: "train", Args: []string{"train"}, WorkDir: "/", Group: &apiv1.StepGroup{Index: group},
+			Resources: &apiv1.ResourceRequest{NodesMin: 2, NodesMax: 2, Ntasks: 2},
+		}}
+		g.startStep(r.must(alice, create).StepId)
+	}
+	for rank, node := range []uint32{3, 4} {
+		r.report(node, g.job, g.fence, &logv1.StepEnded{StepId: 1, Exits: exits(uint32(rank), 1, 1, 0)})
+	}
+	r.reportChecks(3, deadLink())
+	if refusal := g.replace(3, 5); refusal != "" {
+		t.Fatal(refusal)
+	}
+	r.reportChecks(4)
+	if d := r.check().Step(g.job, 1, 1).Diagnosis; d.Failure != classHardware || !slices.Equal(d.BlamedNodes, []string{"n3"}) {
+		t.Errorf("the diagnosis is %s", text(d))
+	}
+}
