@@ -102,7 +102,7 @@ type obstacles struct {
 // look finds out what is missing on one node. One that could not be part even if nothing ran there is left out.
 func (o *obstacles) look(n *node) {
 	x := o.v.idx
-	if x.capacity(n.kind, o.s) == 0 || slices.Contains(o.s.exclude, n.slot) || !o.s.constraints.admits(n.slot) {
+	if x.capacity(n.kind, o.s) < o.s.fewestUnits() || slices.Contains(o.s.exclude, n.slot) || !o.s.constraints.admits(n.slot) {
 		return
 	}
 	if len(o.s.include) >= int(o.s.nodesMax) && !slices.Contains(o.s.include, n.slot) {
@@ -118,7 +118,7 @@ func (o *obstacles) look(n *node) {
 		o.add(n, o.unpowered(n))
 	case !x.up.has(n.slot) || n.suspect || n.Suspect:
 		o.add(n, Obstacle{Sentence: "not responding", Free: Never})
-	case x.capacity(n.usable, o.s) == 0:
+	case x.capacity(n.usable, o.s) < o.s.fewestUnits():
 		o.add(n, Obstacle{Sentence: "its devices are unusable" + ifAny(": ", n.Faults), Free: Never})
 	default:
 		if w, until := o.shut(n); w != nil {
@@ -230,7 +230,15 @@ func (o *obstacles) takes(n *node, f freeCapacity, released []allocation) bool {
 			return false
 		}
 	}
-	return o.s.capacity(f) > 0
+	return o.s.capacity(f) >= o.s.fewestUnits()
+}
+
+// fewestUnits is what each node must take even if all others of the job take the most that a node can.
+func (s *classShape) fewestUnits() uint32 {
+	if s.uneven != nil || s.nodesMax == 0 {
+		return 1
+	}
+	return uint32(max(1, int64(s.units)-int64(s.nodesMax-1)*int64(s.largest)))
 }
 
 // release adds what one of a node's allocations frees. The last allocation leaves the node idle.
@@ -246,8 +254,8 @@ func (f *freeCapacity) release(x *index, n *node, gpuType int, a *allocation) {
 func (o *obstacles) missing(n *node, f freeCapacity) string {
 	s := o.s
 	least := s.least()
-	if s.units <= 1 {
-		least = s.share(s.units)
+	if fewest := s.fewestUnits(); s.units <= 1 || fewest > 1 {
+		least = s.share(min(s.units, fewest))
 	}
 	whole := o.v.idx.whole(n.usable, s.typ)
 	what := func(free, all int, name string, needs int) string {

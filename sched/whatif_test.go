@@ -135,6 +135,29 @@ func TestWhatStandsInTheWay(t *testing.T) {
 	}
 }
 
+func TestANodeWithTooFewOfAJobsGPUsIsNotFree(t *testing.T) {
+	for _, c := range []struct {
+		nodes, gpus uint32
+		want        string
+	}{
+		{nodes: 1, gpus: 4, want: "2 of 8 GPUs free, needs 4"},
+		{nodes: 2, gpus: 13, want: "2 of 8 GPUs free, needs 5"},
+		{nodes: 2, gpus: 10, want: ""}, // With an empty node it would suffice.
+	} {
+		v := cluster(2, 8)
+		v.SetJob(gang(1, 2, 6, 3600))
+		start(v, v.Plan(0, DefaultLimits()).Placements[0], 3_600_000)
+		v.RemoveJob(1)
+		job := gang(2, c.nodes, 0, 60)
+		job.Request.NodesMax, job.Request.GPUsTotal = c.nodes, c.gpus
+		v.SetJob(job)
+		got := v.Obstacles(0, 2, v.Plan(0, DefaultLimits()).Reservations)
+		if len(got) != 1 || got[0].Sentence != c.want {
+			t.Errorf("%d GPUs on %d nodes: %+v, want %q", c.gpus, c.nodes, got, c.want)
+		}
+	}
+}
+
 func TestAReservationStandsInTheWay(t *testing.T) {
 	v := cluster(3, 8)
 	v.SetWindows([]Window{{Name: "course", Nodes: []NodeID{1, 2}, Spans: []Span{{Start: 1_800_000, End: 9_000_000}}}})
