@@ -1,10 +1,12 @@
 package autoresume
 
 import (
+	"github.com/muster-hpc/muster/e2e/cluster"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -40,6 +42,15 @@ func TestANodeThatKeepsFailingFirstIsReplaced(t *testing.T) {
 		s.remove("bad.n3")
 	}
 	s.checkDrained("")
+}
+
+func TestWhyDoesNotCallAnAvoidedNodeExcluded(t *testing.T) {
+	s := startSite(t, 3)
+	s.configure(func(c *apiv1.Configuration) { c.Settings.KeepNodesS = 1 })
+	s.WaitState(cluster.Slack(30*time.Second), s.Must(s.Dir, "sbatch", "--parsable", "--exclusive", "-w", "n1", "--wrap", "sleep 600"), "RUNNING")
+	s.touch("bad.n3")
+	id := s.Must(s.Dir, "sbatch", "--parsable", "--exclusive", "-N2", "--auto-resume", "--wrap", "srun -K "+s.rank)
+	s.await(id, s.output("muster", "why", id), "n2: free now", "the nodes that it avoids after failures there")
 }
 
 func TestABugIsHeldAlthoughOtherJobsHaveAllNodesButItsSuspects(t *testing.T) {

@@ -246,6 +246,9 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 	remedies := view.Remedies(a.now, limits, id, f.Start, a.elsewhere(job), func() bool { return a.ctx.Err() == nil && time.Now().Before(until) })
 	answer.Sentence = strings.TrimPrefix(answer.Sentence+outlook(job, f)+a.overBudget(job, f), "; ")
 	for _, r := range remedies {
+		if strings.Contains(r.Sentence, "--exclude") && len(job.Spec.Resources.GetExclude()) == 0 {
+			r.Sentence = "the nodes that it avoids after failures there" // The planner takes those for excluded ones.
+		}
 		answer.Remedies = append(answer.Remedies, &apiv1.Remedy{Sentence: r.Sentence, Options: r.Options, StartTime: moment(r.Start)})
 	}
 	return answer, nil
