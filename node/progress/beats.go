@@ -170,7 +170,7 @@ func (b *beats) describe(r Rules) *logv1.Hung {
 	switch {
 	case b.memory.Signs == 0:
 		h.Sentence = fmt.Sprintf("no sign of progress for %v, nor any since the beginning", silent)
-	case r.Hang.GetTimeoutS() > 0:
+	case r.Hang.GetTimeoutS() > 0, r.Several && b.heardAt == 0: // Other nodes report only once a minute, which hides their pauses.
 		h.Sentence = fmt.Sprintf("no sign of progress for %v", silent)
 	default:
 		h.Sentence = fmt.Sprintf("no sign of progress for %v; the longest pause before was %v", silent,

@@ -197,6 +197,17 @@ func TestAChangeOfTheProgressFileIsASign(t *testing.T) {
 	})
 }
 
+func TestTheIntervalOfOtherNodesReportsIsNotCalledAPause(t *testing.T) {
+	b := newBeats(0, nil)
+	for second := range int64(180) {
+		b.elsewhere(time.Duration(second)*time.Second, &apiv1.Progress{LastTime: &timestamppb.Timestamp{Seconds: second / 60}})
+		b.pass(time.Duration(second) * time.Second)
+	}
+	if sentence := b.describe(Rules{Hang: byRhythm, Several: true}).Sentence; sentence != "no sign of progress for 59s" {
+		t.Error(sentence)
+	}
+}
+
 func TestTheRankThatIsBehindIsNamed(t *testing.T) {
 	b := newBeats(0, nil)
 	for rank := range uint32(4) {
