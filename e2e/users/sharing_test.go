@@ -67,6 +67,13 @@ func testPrivateJobs(t *testing.T, c *cluster.Cluster, owner, stranger *person) 
 	if nodes := stranger.must("muster nodes"); !strings.Contains(nodes, "private") {
 		t.Errorf("muster nodes shows %q", nodes)
 	}
+	const caveat = "counts only those that you may see"
+	if plan := stranger.must("muster plan drain n1"); !strings.Contains(plan, caveat) {
+		t.Errorf("a stranger's plan shows %q", plan)
+	}
+	if plan := c.Run(c.Dir, "muster", "plan", "drain", "n1"); strings.Contains(plan.Stderr, caveat) || !strings.Contains(plan.Stdout, "1 running job") {
+		t.Errorf("an operator's plan shows %+v", plan)
+	}
 
 	owner.must("touch stop")
 	c.Eventually(60*time.Second, "the job is archived", func() bool {

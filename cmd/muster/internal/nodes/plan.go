@@ -1,6 +1,7 @@
 package nodes
 
 import (
+	"context"
 	"fmt"
 	"strconv"
 	"time"
@@ -39,6 +40,9 @@ func PlanCommand(a *cli.App) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				if err := warnOfPrivateJobs(c.Context(), a, api); err != nil {
+					return err
+				}
 				if a.JSON {
 					return a.PrintJSON(answer)
 				}
@@ -49,6 +53,18 @@ func PlanCommand(a *cli.App) *cobra.Command {
 	}
 	drain.Flags().StringVar(&at, "at", "", "`time` at which the nodes must be empty, for example 2026-11-30T18:00 or +2h (default: now)")
 	return cli.Group("plan", "Preview the effect of an operation without performing it", "", drain)
+}
+
+func warnOfPrivateJobs(ctx context.Context, a *cli.App, api *client.Client) error {
+	cluster, err := api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
+	if err != nil || !cluster.GetConfiguration().GetSettings().GetPrivateJobs() {
+		return err
+	}
+	caller, err := api.Tokens().GetCaller(ctx, &apiv1.GetCallerRequest{})
+	if err == nil && caller.Role < apiv1.Role_ROLE_OPERATOR {
+		fmt.Fprintln(a.ErrOut, "muster: jobs are private, and the estimate counts only those that you may see")
+	}
+	return err
 }
 
 func writeDrain(a *cli.App, d *apiv1.PlanDrainResponse, now time.Time) {
