@@ -44,13 +44,13 @@ func TestANodeThatKeepsFailingFirstIsReplaced(t *testing.T) {
 	s.checkDrained("")
 }
 
-func TestWhyDoesNotCallAnAvoidedNodeExcluded(t *testing.T) {
+func TestWhyNamesTheNodesThatAJobAvoids(t *testing.T) {
 	s := startSite(t, 3)
 	s.configure(func(c *apiv1.Configuration) { c.Settings.KeepNodesS = 1 })
 	s.WaitState(cluster.Slack(30*time.Second), s.Must(s.Dir, "sbatch", "--parsable", "--exclusive", "-w", "n1", "--wrap", "sleep 600"), "RUNNING")
 	s.touch("bad.n3")
 	id := s.Must(s.Dir, "sbatch", "--parsable", "--exclusive", "-N2", "--auto-resume", "--wrap", "srun -K "+s.rank)
-	s.await(id, s.output("muster", "why", id), "n2: free now", "the nodes that it avoids after failures there")
+	s.await(id, s.output("muster", "why", id), "n2: free now", "n3: avoided", "the nodes that it avoids after failures there")
 }
 
 func TestABugIsHeldAlthoughOtherJobsHaveAllNodesButItsSuspects(t *testing.T) {

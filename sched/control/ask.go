@@ -239,7 +239,8 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 		return answer, nil // It does not wait for nodes.
 	}
 	answer.Sentence = cmp.Or(job.Status.Intervention.GetMessage(), answer.Sentence)
-	for _, o := range view.Obstacles(a.now, id, d.ExpectedStarts()) {
+	obstacles := view.Obstacles(a.now, id, d.ExpectedStarts())
+	for _, o := range append(obstacles, a.avoided(job, obstacles)...) {
 		answer.Groups = append(answer.Groups, a.group(&o))
 	}
 	until := time.Now().Add(remediesFor)
@@ -252,6 +253,22 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 		answer.Remedies = append(answer.Remedies, &apiv1.Remedy{Sentence: r.Sentence, Options: r.Options, StartTime: moment(r.Start)})
 	}
 	return answer, nil
+}
+
+// avoided returns a job's suspects as an obstacle, except those that the planner has listed because the job may have them back.
+func (a *around) avoided(job *apiv1.Job, listed []sched.Obstacle) []sched.Obstacle {
+	found := sched.Obstacle{Sentence: "avoided, because the job kept failing there first; an operator's `muster nodes resume` ends that", Free: sched.Never}
+	for _, suspect := range job.Status.AvoidedNodes {
+		n := a.v.NodeByName(suspect.Node)
+		isListed := func(o sched.Obstacle) bool { return slices.Contains(o.Nodes, sched.NodeID(n.Number)) }
+		if n != nil && n.Resumes == suspect.Resumes && !slices.ContainsFunc(listed, isListed) {
+			found.Nodes = append(found.Nodes, sched.NodeID(n.Number))
+		}
+	}
+	if len(found.Nodes) == 0 {
+		return nil
+	}
+	return []sched.Obstacle{found}
 }
 
 func describeCleanup(v *fsm.View, a *apiv1.Attempt) string {
