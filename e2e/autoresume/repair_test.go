@@ -45,7 +45,7 @@ func TestBrokenDevicesAreBlamedAndRepairedUntilTheyKeepFailing(t *testing.T) {
 	s.Dev("break", "n4", "--gpu", "5")
 	s.await(id, node("n4"), "needs a person: gpu: XID 79")
 	s.await(id, s.output("muster", "cluster", "status"), "the automatic repair of n4 has given up")
-	s.await(id, failures("cause"), "link/LINK_DOWN", "gpu/GPU_XID_79", "interrupted jobs 2", "automatic repairs 2")
+	s.await(id, failures("cause"), "link/LINK_DOWN", "gpu/GPU_XID_79", "interruptions of jobs 2", "automatic repairs 2")
 	if ranking := strings.Split(failures("node")(), "\n"); !strings.HasPrefix(ranking[1], "n4") {
 		t.Errorf("the nodes to send back are %q", ranking)
 	}

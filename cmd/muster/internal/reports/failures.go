@@ -51,7 +51,7 @@ A time is 12h (that long ago), 2026-03-01 or 2026-03-01T08:00 (local time), or R
 					rows.Write(a.Out, a.Colour)
 					fmt.Fprintln(a.Out)
 				}
-				fmt.Fprintf(a.Out, "From %s to %s: failures %d, interrupted jobs %d, GPU-hours lost %s, automatic repairs %d\n",
+				fmt.Fprintf(a.Out, "From %s to %s: failures %d, interruptions of jobs %d, GPU-hours lost %s, automatic repairs %d\n",
 					describe.Timestamp(report.StartTime), describe.Timestamp(report.EndTime), report.Total.Failures, report.Total.Jobs,
 					gpuHours(report.Total.LostGpuS), report.Total.Repairs)
 				return nil
