@@ -172,6 +172,7 @@ func TestAControllerOutageAloneEndsNoAttempt(t *testing.T) {
 	for seed := first; seed < first+n; seed++ {
 		s := newSim(seed, bugs{})
 		s.faulty, s.dusk = false, shortOutageDay
+		s.prepareTimeoutMs = 2 * leaseMs // As by default, an agent gives up on a dead controller before a launch times out.
 		for _, m := range s.machines {
 			m.isOlder = false
 		}
