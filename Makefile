@@ -99,6 +99,10 @@ LONG_SUITES  := $(addprefix ./e2e/,pytorch recovery containers disaster kubernet
 # These tests assert tight bounds of time, so nothing else runs beside them.
 TIMED_SUITES := ./e2e/budgets ./e2e/recovery ./e2e/failover ./e2e/upgrade
 TIMED_TESTS  := ^Test(EverydayCommands|AGangRunsAgainWithinSeconds|KillingTheLeaderLosesNothing|APausedLeaderIsReplaced|AGracefulTransferFails|ShortPausesCost|TheUpgradePage)
+# These tests take the most processor time, and others try the same features with cheaper jobs. CI leaves them out to end in 45 minutes.
+HEAVY_SUITES := $(addprefix ./e2e/,pytorch containers examples clients outage)
+HEAVY_TESTS  := ^Test(ARunThatGetsANewScript|AnElasticTraining|TheOtherGroupsTrainOn|PySpyShows|ATrainingThat(LosesA|FailsBegins)
+HEAVY_TESTS  := $(HEAVY_TESTS)|PyTorchTrainsInAnImage|TrainingRecipesResume|TheRayRecipe|ALargeJobKeepsItsProcesses)
 # Packages outside e2e with tests that need other programs.
 TAGGED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build integration' $(PKGS:/...=))))
 
@@ -113,20 +117,24 @@ check: build ## lint, and test the packages that differ from SINCE (the upstream
 
 .PHONY: test-integration
 test-integration: build ## slow cluster tests, and tests that need root or other programs (.ci/run installs them)
-	@for part in test-parallel test-alone test-outages test-models test-planted; do $(MAKE) --no-print-directory $$part || exit; done
+	@for part in test-parallel test-alone test-outages test-heavy test-models test-planted; do $(MAKE) --no-print-directory $$part || exit; done
 
 .PHONY: test-parallel
 test-parallel: ## the tests that mostly wait, side by side (part of test-integration)
 	$(TEST) -tags integration -count 1 -timeout 45m -run TheReleasesUnderTestBuild ./e2e/upgrade
-	$(TEST) -tags integration -p $(CLUSTER_SIDE) -parallel 2 -timeout 45m -skip '$(TIMED_TESTS)' $(LONG_SUITES) $(SLOW_SUITES) $(TAGGED)
+	$(TEST) -tags integration -p $(CLUSTER_SIDE) -parallel 2 -timeout 45m -skip '$(TIMED_TESTS)|$(HEAVY_TESTS)' $(LONG_SUITES) $(SLOW_SUITES) $(TAGGED)
 
 .PHONY: test-alone
 test-alone: ## the tests with tight bounds of time, one at a time (part of test-integration)
 	$(TEST) -tags integration -p 1 -timeout 45m -run '$(TIMED_TESTS)' $(TIMED_SUITES)
 
 .PHONY: test-outages
-test-outages: ## outages of the controllers and networks under 100 agents (part of test-integration)
-	$(TEST) -tags integration -timeout 45m ./e2e/outage
+test-outages: ## outages of the controllers and networks, and a mass failure among 100 agents (part of test-integration)
+	$(TEST) -tags integration -timeout 45m -skip '$(HEAVY_TESTS)' ./e2e/outage
+
+.PHONY: test-heavy
+test-heavy: ## the longest real trainings, and controller outages under 100 agents (part of test-integration, but not of CI)
+	$(TEST) -tags integration -p 1 -timeout 45m -run '$(HEAVY_TESTS)' $(HEAVY_SUITES)
 
 .PHONY: test-models
 test-models: ## the days in virtual time, the replay and the Spin model (part of test-integration)
@@ -190,7 +198,7 @@ fuzz: ## fuzz Apply and the parsers for a DURATION (15m) in total; RUN=Apply sel
 
 .PHONY: campaign
 campaign: build ## every test at full length: 50 leader kills, 2,000 simulated days, upgrades from every release (hours)
-	MUSTER_CAMPAIGN=1 $(TEST) -tags integration -p 1 -parallel 1 -timeout 3h -count 1 -v ./...
+	MUSTER_CAMPAIGN=1 $(TEST) -tags integration -p 1 -parallel 1 -timeout 8h -count 1 -v ./...
 
 .PHONY: bench
 bench: build ## measure the figures of docs/benchmarks.md

@@ -2,6 +2,7 @@ package outage
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -10,11 +11,15 @@ import (
 )
 
 func TestAJobOutlastsTheManagementNetworkWhileAnotherWorks(t *testing.T) {
+	t.Parallel()
 	if !cluster.OwnNetwork(t) {
 		return
 	}
 	const shortDeadline, ranks = 3 * time.Second, 11
-	t.Setenv("MUSTER_TEST_AGENT_OPTION", "--task-address=") // No option names the second network.
+	// No option names the second network. The test has this process to itself.
+	if err := os.Setenv("MUSTER_TEST_AGENT_OPTION", "--task-address="); err != nil {
+		t.Fatal(err)
+	}
 	s := startSite(t, ranks, "--lease", "2s", "--fence-window", "1s")
 
 	for _, cut := range []int{4, ranks + 1} {

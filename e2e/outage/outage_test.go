@@ -236,6 +236,7 @@ func TestALargeJobKeepsItsProcessesThroughOutagesOfTheControllers(t *testing.T) 
 }
 
 func TestANodeThatIsCutOffStopsBeforeTheNextAttemptWhateverTheControllersDo(t *testing.T) {
+	t.Parallel()
 	if !cluster.OwnNetwork(t) {
 		return
 	}
@@ -264,6 +265,7 @@ func TestANodeThatIsCutOffStopsBeforeTheNextAttemptWhateverTheControllersDo(t *t
 }
 
 func TestAJobThatSelfFencesInAnOutageCostsNeitherANodeNorItsBudget(t *testing.T) {
+	t.Parallel()
 	if !cluster.OwnNetwork(t) {
 		return
 	}

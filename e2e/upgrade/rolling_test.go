@@ -40,7 +40,11 @@ func pageCommand(t *testing.T, prefix string) string {
 }
 
 func TestTheUpgradePageUpgradesAndRollsBackUnderLoad(t *testing.T) {
-	for _, from := range []release.Release{releaseAt(t, 7), release.Previous(t)} { // The manual covers the upgrade from level 7.
+	releases := []release.Release{release.Previous(t)}
+	if cluster.Campaign() {
+		releases = append(releases, releaseAt(t, 7)) // The manual covers the upgrade from there on.
+	}
+	for _, from := range releases {
 		t.Run(from.Name, func(t *testing.T) { followUpgradePage(t, from) })
 	}
 }

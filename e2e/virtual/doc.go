@@ -24,7 +24,7 @@
 // planted where they live: reading through VerifyLeader in fsm/replica, answering below what an agent has seen also in rpc/server.
 //
 //	go test ./e2e/virtual                          a dozen seeds
-//	MUSTER_CAMPAIGN=1 go test -timeout 3h ./e2e/virtual   2,000 seeds, and more runs of Raft
+//	MUSTER_CAMPAIGN=1 go test -timeout 0 ./e2e/virtual   2,000 seeds, and more of the other tests: about five processor hours
 //	MUSTER_SEED=1-500 go test -run Day ./e2e/virtual -day 8h   these seeds, with shorter days
 //	MUSTER_SEED=17 go test -run Day ./e2e/virtual  one seed, with its trace on stdout
 //	MUSTER_CAMPAIGN=1 go test -run AgentOutage ./e2e/virtual   500 days with agent outages

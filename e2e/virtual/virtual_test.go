@@ -19,7 +19,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
-// days is how many days a normal run has: what 30 CPU-seconds buy.
+// days is how many days a normal run has. Each takes about 5 s of a processor.
 const days = 12
 
 var dusk = flag.Duration("day", day, "for how long things go wrong in each seed")
