@@ -341,13 +341,37 @@ func (s *sim) checkEnding(a *apiv1.Attempt) {
 	s.fail("attempt %d of job %d was ended before the time that it was told: %v", a.Number, a.JobId, n)
 }
 
+// massSilence is the latest period in which many nodes were not heard. Short breaks do not end it.
+type massSilence struct{ began, seen time.Duration }
+
+// noteMassSilence is called every few seconds.
+func (s *sim) noteMassSilence() {
+	silent := uint32(0)
+	for _, m := range s.machines {
+		if s.now-m.heard > s.lease()/2 {
+			silent++
+		}
+	}
+	if s.now-s.massSilence.seen > 2*s.lease() {
+		s.massSilence.began = s.now
+	}
+	if silent > s.canon.LostLimit() {
+		s.massSilence.seen = s.now
+	}
+}
+
 // observeNode checks that no node is declared lost while more are silent than may be: then it may be the controllers that are cut off.
+// Once that has lasted for an extension, a node's witnesses may decide.
 func (s *sim) observeNode(v *fsm.View, n *apiv1.Node) {
 	if n == nil || !n.LostOnSilence || s.lost[n.Number] {
 		s.lost[n.GetNumber()] = n.GetLostOnSilence()
 		return
 	}
 	s.lost[n.Number], s.everLost[n.Number] = true, true
+	const extension = 8 * (leaseMs + windowMs) * time.Millisecond
+	if s.now-s.massSilence.began >= extension && s.machines[s.machineOf(n.Number)].hasWitnesses() {
+		return
+	}
 	silent := uint32(0)
 	for _, m := range s.machines {
 		o := v.NodeByName(m.name)

@@ -15,7 +15,7 @@ import (
 
 const (
 	day      = 24 * time.Hour
-	patience = 12 * time.Hour // in which everything must end once the faults have stopped: launch back-off, time limits, several leases
+	patience = 24 * time.Hour // in which everything must end once the faults have stopped: the backlog, time limits, several leases
 	machines = 50
 	leaseMs  = 1_200_000 // long, because the cost of a virtual day is its Syncs
 	windowMs = 600_000   // half a lease, as by default: longer than a renewal takes
@@ -46,6 +46,7 @@ type bugs struct {
 type sim struct {
 	// prepareTimeoutMs is 5 minutes if it is 0.
 	prepareTimeoutMs uint32
+	massSilence      massSilence
 
 	clock
 	facts
@@ -255,6 +256,7 @@ func (s *sim) oracle() {
 			}
 		}
 		s.noteTrouble(led)
+		s.noteMassSilence()
 		if c := s.controllers[s.rng.IntN(members)]; !led && c.up && c.id != s.isolated {
 			c.elect()
 		}
