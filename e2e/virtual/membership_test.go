@@ -220,7 +220,7 @@ func (p *supervisor) trainLocally(o *nodev1.DesiredAttempt) {
 		return
 	}
 	s := p.m.s
-	slots := len(s.canon.Attempt(p.job, p.fence.Attempt).Placement.Epochs)
+	slots := len(s.canon.Attempt(p.job, p.fence.Attempt).Prepared) // Its user may have released nodes since it started.
 	before := s.members.current[p.job]
 	if sets := s.members.localSets[p.job]; len(sets) > 0 && sets[len(sets)-1].slots != slots {
 		s.members.changed.resizes++
