@@ -50,6 +50,8 @@ type standIn struct {
 	troubledAt time.Duration
 	// awayAt is the last time that its agent was away; fencedAt the last time that a step self-fenced there.
 	awayAt, fencedAt time.Duration
+	// unattendedAt is the last time that neither an agent nor a keeper ran.
+	unattendedAt time.Duration
 	// syncLostAt is the last time that a Sync timed out.
 	syncLostAt time.Duration
 	// joinedBoot is the last boot that has joined: until then the controllers may not know that the machine lost power.
@@ -268,6 +270,9 @@ func (s *sim) noteTrouble(led bool) {
 		if !m.up || m.keeper {
 			m.awayAt = s.now
 		}
+		if !m.up {
+			m.unattendedAt = s.now
+		}
 		sided := s.isolated >= 0 && s.sided[m.idx]
 		if m.cut || m.dark || !m.powered || m.joinedBoot != m.boots || sided || s.now-s.ledAt > longQuorumLoss {
 			m.troubledAt = s.now
@@ -291,6 +296,9 @@ func (s *sim) checkBlame(a *apiv1.Attempt) {
 		return
 	}
 	s.outages.hardware++
+	if s.wasDiagnosedBeforeKeeper(a) {
+		return
+	}
 	placed := a.PlaceTime.AsTime().Sub(epoch)
 	troubled, away := false, false
 	for _, group := range a.Placement.Groups {
@@ -308,6 +316,14 @@ func (s *sim) checkBlame(a *apiv1.Attempt) {
 	case !s.everFaulty || (away && !troubled):
 		s.fail("outage: attempt %d of job %d was ended by an agent outage alone: %s", a.Number, a.JobId, a.EndSentence)
 	}
+}
+
+// wasDiagnosedBeforeKeeper reports whether an attempt failed by itself, and a node missed the diagnosis for want of a keeper. By default
+// a keeper starts within seconds. Here the watchdog follows the long lease, and may take longer than a diagnosis waits.
+func (s *sim) wasDiagnosedBeforeKeeper(a *apiv1.Attempt) bool {
+	return a.FaultNode == "" && slices.ContainsFunc(a.Diagnosis.GetEvidence(), func(e *apiv1.Evidence) bool {
+		return e.Kind == apiv1.Evidence_KIND_NO_ANSWER && s.machines[s.machineOf(s.canon.NodeByName(e.Node).Number)].unattendedAt > a.EndTime.AsTime().Sub(epoch)
+	})
 }
 
 // checkKeeperAction checks that a keeper takes no new work.
