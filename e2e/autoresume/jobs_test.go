@@ -1,13 +1,13 @@
 package autoresume
 
 import (
-	"github.com/muster-hpc/muster/e2e/cluster"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/e2e/cluster"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
