@@ -282,3 +282,19 @@ const (
 	// FormerLeases keeps to a lease that was shortened for as long as a node may hold it.
 	FormerLeases = 10
 )
+
+// Level 11.
+const (
+	// TrainingSteps records which step has trained or saved, and fails an attempt whose training step has failed.
+	TrainingSteps = 11
+	// SetAside has the checkpoints that a restart must not load moved out of the program's sight.
+	SetAside = 11
+	// VerifiedResumes holds a job that has lost its checkpoints, and records where the program really resumed.
+	VerifiedResumes = 11
+	// SampledWeights records whether a checkpoint's weights are finite, and keeps the newest checkpoint that is sound.
+	SampledWeights = 11
+	// ConfirmedSuspects repairs a suspect node only after the job has got further without it.
+	ConfirmedSuspects = 11
+	// OutlastedOutages waits for full storage, and retries a job that has trained for hours before it is held.
+	OutlastedOutages = 11
+)
