@@ -86,10 +86,11 @@ var table = map[string]Rule{
 	apiv1connect.PoolServiceListPoolsProcedure:  users,
 	apiv1connect.PoolServicePowerNodesProcedure: operators,
 
-	apiv1connect.WaitServiceWaitJobProcedure:         anybody,
-	apiv1connect.LogServiceReadLogProcedure:          {Kinds: users.Kinds, Finer: "owner of the job or operator: ReadLog"},
-	nodev1connect.TaskLogServiceReadTaskLogProcedure: members,
-	nodev1connect.GpuLoadServiceReadGpuLoadProcedure: members,
+	apiv1connect.WaitServiceWaitJobProcedure:                      anybody,
+	apiv1connect.LogServiceReadLogProcedure:                       {Kinds: users.Kinds, Finer: "owner of the job or operator: ReadLog"},
+	nodev1connect.TaskLogServiceReadTaskLogProcedure:              members,
+	nodev1connect.CheckpointCheckServiceVerifyCheckpointProcedure: members,
+	nodev1connect.GpuLoadServiceReadGpuLoadProcedure:              members,
 
 	nodev1connect.LoginServiceListUserJobsProcedure: {Local: true},
 

@@ -457,6 +457,18 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.log.v1.ReplaceNodes.moving":           GroupRepairs,
 	"muster.api.v1.NodeSpec.other_addresses":      NodeNetworks,
 
+	"muster.api.v1.AvoidedNode.suspicion":            ConfirmedSuspects,
+	"muster.api.v1.AvoidedNode.position":             ConfirmedSuspects,
+	"muster.api.v1.JobStatus.review_time":            ConfirmedSuspects,
+	"muster.api.v1.JobStatus.checkpoint_trial":       OutlastedOutages,
+	"muster.api.v1.JobStatus.old_code_attempt":       OutlastedOutages,
+	"muster.api.v1.FailureStreak.pauses":             OutlastedOutages,
+	"muster.api.v1.FailureStreak.first_pause_time":   OutlastedOutages,
+	"muster.api.v1.FailureStreak.longest_start_s":    OutlastedOutages,
+	"muster.api.v1.Intervention.KIND_FAILING_STARTS": OutlastedOutages,
+	"muster.api.v1.Settings.outage_retry_s":          OutlastedOutages,
+	"muster.api.v1.Settings.outage_keep_nodes_s":     OutlastedOutages,
+
 	"muster.api.v1.NodeFault.suspected":                 Diagnoses,
 	"muster.api.v1.Node.repair":                         Repairs,
 	"muster.api.v1.Node.repairs":                        Repairs,
@@ -480,6 +492,14 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.log.v1.ReportHealth.repair":                 Repairs,
 	"muster.log.v1.AdministerNodes.record_repair":       Repairs,
 
+	"muster.api.v1.Attempt.warnings":                    TrainingSteps,
+	"muster.api.v1.RecoveryPolicy.ignore_step_failures": TrainingSteps,
+	"muster.log.v1.Progressed.has_trained":              TrainingSteps,
+	"muster.log.v1.Progressed.first_steps":              VerifiedResumes,
+	"muster.api.v1.Attempt.has_saved":                   VerifiedResumes,
+	"muster.api.v1.Attempt.lacked_checkpoint":           VerifiedResumes,
+	"muster.api.v1.Attempt.first_training_step":         VerifiedResumes,
+
 	"muster.api.v1.UpdateJobRequest.restart":          Restarts,
 	"muster.api.v1.NOTICE_CAUSE_RESTART":              Restarts,
 	"muster.api.v1.Attempt.restart":                   Restarts,
@@ -490,6 +510,14 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Checkpoint.skip_message":           Restarts,
 	"muster.api.v1.CheckpointOptions.from_job_id":     Restarts,
 	"muster.log.v1.TaskReport.unused_checkpoint_step": Restarts,
+
+	"muster.api.v1.Checkpoint.aside_path":            SetAside,
+	"muster.api.v1.Checkpoint.aside_message":         SetAside,
+	"muster.api.v1.Checkpoint.restored":              SetAside,
+	"muster.api.v1.Checkpoint.earlier_saves":         SetAside,
+	"muster.api.v1.CheckpointOptions.leave_in_place": SetAside,
+	"muster.api.v1.UpdateCheckpointRequest.restored": SetAside,
+	"muster.log.v1.CheckpointSeen.moved":             SetAside,
 
 	"muster.api.v1.ChangeAccountsRequest.set_usage":  SlurmRecords,
 	"muster.api.v1.UpdateJobRequest.annotation":      SlurmRecords,
@@ -505,6 +533,16 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Attempt.local_checkpoint":         LocalBranches,
 	"muster.api.v1.ResumePoint.branch":               LocalBranches,
 	"muster.log.v1.TaskReport.local_replicated":      LocalBranches,
+
+	"muster.api.v1.Checkpoint.weights":              SampledWeights,
+	"muster.api.v1.Checkpoint.finite_loss_followed": SampledWeights,
+	"muster.api.v1.CheckpointOptions.accept_nan":    SampledWeights,
+	"muster.api.v1.Attempt.diverged_step":           SampledWeights,
+	"muster.api.v1.Attempt.finite_loss":             SampledWeights,
+	"muster.log.v1.Progressed.finite_loss":          SampledWeights,
+	"muster.api.v1.StorageFault.needed_bytes":       OutlastedOutages,
+	"muster.api.v1.Attempt.storage_fault":           OutlastedOutages,
+	"muster.api.v1.Intervention.KIND_FULL_STORAGE":  OutlastedOutages,
 }
 
 func must(l *Ladder, err error) *Ladder {

@@ -241,6 +241,117 @@ func (CheckpointOrigin) EnumDescriptor() ([]byte, []int) {
 	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{2}
 }
 
+// CheckpointWeights says what a sample of a checkpoint's weights and optimizer state has shown.
+type CheckpointWeights int32
+
+const (
+	// No sample was taken, or it was inconclusive.
+	CheckpointWeights_CHECKPOINT_WEIGHTS_UNSPECIFIED CheckpointWeights = 0
+	// The sampled values are finite.
+	CheckpointWeights_CHECKPOINT_WEIGHTS_FINITE CheckpointWeights = 1
+	// Sampled values are NaN: the training has diverged.
+	CheckpointWeights_CHECKPOINT_WEIGHTS_NAN CheckpointWeights = 2
+)
+
+// Enum value maps for CheckpointWeights.
+var (
+	CheckpointWeights_name = map[int32]string{
+		0: "CHECKPOINT_WEIGHTS_UNSPECIFIED",
+		1: "CHECKPOINT_WEIGHTS_FINITE",
+		2: "CHECKPOINT_WEIGHTS_NAN",
+	}
+	CheckpointWeights_value = map[string]int32{
+		"CHECKPOINT_WEIGHTS_UNSPECIFIED": 0,
+		"CHECKPOINT_WEIGHTS_FINITE":      1,
+		"CHECKPOINT_WEIGHTS_NAN":         2,
+	}
+)
+
+func (x CheckpointWeights) Enum() *CheckpointWeights {
+	p := new(CheckpointWeights)
+	*p = x
+	return p
+}
+
+func (x CheckpointWeights) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CheckpointWeights) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_checkpoint_proto_enumTypes[3].Descriptor()
+}
+
+func (CheckpointWeights) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_checkpoint_proto_enumTypes[3]
+}
+
+func (x CheckpointWeights) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CheckpointWeights.Descriptor instead.
+func (CheckpointWeights) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{3}
+}
+
+// FiniteLoss says where an attempt's output last showed a loss that is finite and not zero.
+type FiniteLoss struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The training step of that loss; 0 if the output has no steps.
+	Step uint64 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
+	// When it was read.
+	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FiniteLoss) Reset() {
+	*x = FiniteLoss{}
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FiniteLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FiniteLoss) ProtoMessage() {}
+
+func (x *FiniteLoss) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FiniteLoss.ProtoReflect.Descriptor instead.
+func (*FiniteLoss) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *FiniteLoss) GetStep() uint64 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *FiniteLoss) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
 // Checkpoint is one entry in a job's checkpoint ledger.
 type Checkpoint struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -289,21 +400,34 @@ type Checkpoint struct {
 	Shared bool `protobuf:"varint,21,opt,name=shared,proto3" json:"shared,omitempty"`
 	// It belongs to a series that is, or may be, another job's: it is not resumed from. Set by the controllers.
 	Excluded bool `protobuf:"varint,22,opt,name=excluded,proto3" json:"excluded,omitempty"`
-	// The job kept failing after it resumed from this checkpoint, and went back to an older one. Retention keeps it. Set by the controllers
+	// It is not resumed from, because the job kept failing from it, or it may hold a divergence. Retention keeps it. Set by the controllers
 	// (feature level 10).
 	Skipped bool `protobuf:"varint,23,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// It is on a branch of the training that a rollback has left. It is not resumed from, and retention keeps it. Set by the controllers
 	// (feature level 10).
 	Abandoned bool `protobuf:"varint,24,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
 	// Why it is skipped or abandoned.
-	SkipMessage   string `protobuf:"bytes,25,opt,name=skip_message,json=skipMessage,proto3" json:"skip_message,omitempty"`
+	SkipMessage string `protobuf:"bytes,25,opt,name=skip_message,json=skipMessage,proto3" json:"skip_message,omitempty"`
+	// What a sample of its weights has shown (feature level 11).
+	Weights CheckpointWeights `protobuf:"varint,26,opt,name=weights,proto3,enum=muster.api.v1.CheckpointWeights" json:"weights,omitempty"`
+	// The attempt that saved it went on to a finite loss at a later step. Set by the controllers (feature level 11).
+	FiniteLossFollowed bool `protobuf:"varint,27,opt,name=finite_loss_followed,json=finiteLossFollowed,proto3" json:"finite_loss_followed,omitempty"`
+	// Where its files are while they are set aside, out of the program's sight; empty while they are at path (feature level 11).
+	AsidePath string `protobuf:"bytes,28,opt,name=aside_path,json=asidePath,proto3" json:"aside_path,omitempty"`
+	// Which pointers were corrected for it, or why it was not set aside (feature level 11).
+	AsideMessage string `protobuf:"bytes,29,opt,name=aside_message,json=asideMessage,proto3" json:"aside_message,omitempty"`
+	// A person has put its files back. They are not set aside again before the next rollback (feature level 11).
+	Restored bool `protobuf:"varint,30,opt,name=restored,proto3" json:"restored,omitempty"`
+	// Saves that were set aside before the job saved at this path again, oldest first, at most 8. Set by the controllers
+	// (feature level 11).
+	EarlierSaves  []*EarlierSave `protobuf:"bytes,31,rep,name=earlier_saves,json=earlierSaves,proto3" json:"earlier_saves,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[0]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -316,7 +440,7 @@ func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[0]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -329,7 +453,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{0}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *Checkpoint) GetJobId() uint32 {
@@ -507,6 +631,140 @@ func (x *Checkpoint) GetSkipMessage() string {
 	return ""
 }
 
+func (x *Checkpoint) GetWeights() CheckpointWeights {
+	if x != nil {
+		return x.Weights
+	}
+	return CheckpointWeights_CHECKPOINT_WEIGHTS_UNSPECIFIED
+}
+
+func (x *Checkpoint) GetFiniteLossFollowed() bool {
+	if x != nil {
+		return x.FiniteLossFollowed
+	}
+	return false
+}
+
+func (x *Checkpoint) GetAsidePath() string {
+	if x != nil {
+		return x.AsidePath
+	}
+	return ""
+}
+
+func (x *Checkpoint) GetAsideMessage() string {
+	if x != nil {
+		return x.AsideMessage
+	}
+	return ""
+}
+
+func (x *Checkpoint) GetRestored() bool {
+	if x != nil {
+		return x.Restored
+	}
+	return false
+}
+
+func (x *Checkpoint) GetEarlierSaves() []*EarlierSave {
+	if x != nil {
+		return x.EarlierSaves
+	}
+	return nil
+}
+
+// EarlierSave is a checkpoint that is set aside, and whose path a later save has taken.
+type EarlierSave struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Where its files are.
+	AsidePath string `protobuf:"bytes,1,opt,name=aside_path,json=asidePath,proto3" json:"aside_path,omitempty"`
+	// Training step.
+	Step uint64 `protobuf:"varint,2,opt,name=step,proto3" json:"step,omitempty"`
+	// Size of all its files in bytes.
+	Bytes uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// When the newest of its files was changed.
+	ModifyTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=modify_time,json=modifyTime,proto3" json:"modify_time,omitempty"`
+	// Attempt that wrote it.
+	Attempt uint32 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// Why it was set aside.
+	Message       string `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EarlierSave) Reset() {
+	*x = EarlierSave{}
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EarlierSave) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EarlierSave) ProtoMessage() {}
+
+func (x *EarlierSave) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EarlierSave.ProtoReflect.Descriptor instead.
+func (*EarlierSave) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *EarlierSave) GetAsidePath() string {
+	if x != nil {
+		return x.AsidePath
+	}
+	return ""
+}
+
+func (x *EarlierSave) GetStep() uint64 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *EarlierSave) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *EarlierSave) GetModifyTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ModifyTime
+	}
+	return nil
+}
+
+func (x *EarlierSave) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *EarlierSave) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // RetentionDecision says whether retention removes a checkpoint, and why.
 type RetentionDecision struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -522,7 +780,7 @@ type RetentionDecision struct {
 
 func (x *RetentionDecision) Reset() {
 	*x = RetentionDecision{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[1]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -535,7 +793,7 @@ func (*RetentionDecision) ProtoMessage() {}
 
 func (x *RetentionDecision) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[1]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -548,7 +806,7 @@ func (x *RetentionDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionDecision.ProtoReflect.Descriptor instead.
 func (*RetentionDecision) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{1}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *RetentionDecision) GetCheckpoint() *Checkpoint {
@@ -585,7 +843,7 @@ type RetentionReport struct {
 
 func (x *RetentionReport) Reset() {
 	*x = RetentionReport{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[2]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -598,7 +856,7 @@ func (*RetentionReport) ProtoMessage() {}
 
 func (x *RetentionReport) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[2]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -611,7 +869,7 @@ func (x *RetentionReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionReport.ProtoReflect.Descriptor instead.
 func (*RetentionReport) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{2}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RetentionReport) GetCheckpoints() []*Checkpoint {
@@ -649,14 +907,18 @@ type CheckpointOptions struct {
 	// copies. 0 means none (feature level 9).
 	LocalDirMb uint64 `protobuf:"varint,8,opt,name=local_dir_mb,json=localDirMb,proto3" json:"local_dir_mb,omitempty"`
 	// Continue the run of this job of the same user: wait for its end, and resume from its checkpoints (feature level 10).
-	FromJobId     uint32 `protobuf:"varint,9,opt,name=from_job_id,json=fromJobId,proto3" json:"from_job_id,omitempty"`
+	FromJobId uint32 `protobuf:"varint,9,opt,name=from_job_id,json=fromJobId,proto3" json:"from_job_id,omitempty"`
+	// Under auto_resume, NaN in a checkpoint's weights only causes a warning, as in other jobs (feature level 11).
+	AcceptNan bool `protobuf:"varint,10,opt,name=accept_nan,json=acceptNan,proto3" json:"accept_nan,omitempty"`
+	// Do not set torn, skipped and abandoned checkpoints aside before a restart (feature level 11).
+	LeaveInPlace  bool `protobuf:"varint,11,opt,name=leave_in_place,json=leaveInPlace,proto3" json:"leave_in_place,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CheckpointOptions) Reset() {
 	*x = CheckpointOptions{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[3]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -669,7 +931,7 @@ func (*CheckpointOptions) ProtoMessage() {}
 
 func (x *CheckpointOptions) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[3]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -682,7 +944,7 @@ func (x *CheckpointOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointOptions.ProtoReflect.Descriptor instead.
 func (*CheckpointOptions) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{3}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CheckpointOptions) GetDirectories() []string {
@@ -748,6 +1010,20 @@ func (x *CheckpointOptions) GetFromJobId() uint32 {
 	return 0
 }
 
+func (x *CheckpointOptions) GetAcceptNan() bool {
+	if x != nil {
+		return x.AcceptNan
+	}
+	return false
+}
+
+func (x *CheckpointOptions) GetLeaveInPlace() bool {
+	if x != nil {
+		return x.LeaveInPlace
+	}
+	return false
+}
+
 // ResumePoint is the checkpoint from which an attempt starts.
 type ResumePoint struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -769,7 +1045,7 @@ type ResumePoint struct {
 
 func (x *ResumePoint) Reset() {
 	*x = ResumePoint{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[4]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -782,7 +1058,7 @@ func (*ResumePoint) ProtoMessage() {}
 
 func (x *ResumePoint) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[4]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -795,7 +1071,7 @@ func (x *ResumePoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumePoint.ProtoReflect.Descriptor instead.
 func (*ResumePoint) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{4}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ResumePoint) GetPath() string {
@@ -853,7 +1129,7 @@ type ListCheckpointsRequest struct {
 
 func (x *ListCheckpointsRequest) Reset() {
 	*x = ListCheckpointsRequest{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[5]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -866,7 +1142,7 @@ func (*ListCheckpointsRequest) ProtoMessage() {}
 
 func (x *ListCheckpointsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[5]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -879,7 +1155,7 @@ func (x *ListCheckpointsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCheckpointsRequest.ProtoReflect.Descriptor instead.
 func (*ListCheckpointsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{5}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListCheckpointsRequest) GetJobId() uint32 {
@@ -915,7 +1191,7 @@ type ListCheckpointsResponse struct {
 
 func (x *ListCheckpointsResponse) Reset() {
 	*x = ListCheckpointsResponse{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[6]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -928,7 +1204,7 @@ func (*ListCheckpointsResponse) ProtoMessage() {}
 
 func (x *ListCheckpointsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[6]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -941,7 +1217,7 @@ func (x *ListCheckpointsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCheckpointsResponse.ProtoReflect.Descriptor instead.
 func (*ListCheckpointsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{6}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListCheckpointsResponse) GetCheckpoints() []*Checkpoint {
@@ -984,8 +1260,8 @@ type CommitCheckpointRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Request id: a lower-case UUIDv7. A retry with the same id is not executed twice.
 	RequestId string `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// The checkpoint. job_id, fence.attempt, step, path and manifest_hash are required; bytes, modify_time, save_ms and format are
-	// optional.
+	// The checkpoint. job_id, fence.attempt, step, path and manifest_hash are required; bytes, modify_time, save_ms, format and
+	// weights are optional.
 	Checkpoint *Checkpoint `protobuf:"bytes,2,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
 	// The checkpoint answers a Notice: everything is saved, so the attempt may end at once.
 	Final         bool `protobuf:"varint,3,opt,name=final,proto3" json:"final,omitempty"`
@@ -995,7 +1271,7 @@ type CommitCheckpointRequest struct {
 
 func (x *CommitCheckpointRequest) Reset() {
 	*x = CommitCheckpointRequest{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[7]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1008,7 +1284,7 @@ func (*CommitCheckpointRequest) ProtoMessage() {}
 
 func (x *CommitCheckpointRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[7]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1021,7 +1297,7 @@ func (x *CommitCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*CommitCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{7}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CommitCheckpointRequest) GetRequestId() string {
@@ -1058,7 +1334,7 @@ type CommitCheckpointResponse struct {
 
 func (x *CommitCheckpointResponse) Reset() {
 	*x = CommitCheckpointResponse{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[8]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1071,7 +1347,7 @@ func (*CommitCheckpointResponse) ProtoMessage() {}
 
 func (x *CommitCheckpointResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[8]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1084,7 +1360,7 @@ func (x *CommitCheckpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCheckpointResponse.ProtoReflect.Descriptor instead.
 func (*CommitCheckpointResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{8}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CommitCheckpointResponse) GetCheckpoint() *Checkpoint {
@@ -1117,6 +1393,7 @@ type UpdateCheckpointRequest struct {
 	//	*UpdateCheckpointRequest_Pin
 	//	*UpdateCheckpointRequest_Pruned
 	//	*UpdateCheckpointRequest_Torn
+	//	*UpdateCheckpointRequest_Restored
 	Change isUpdateCheckpointRequest_Change `protobuf_oneof:"change"`
 	// Reason to record.
 	Reason        string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -1126,7 +1403,7 @@ type UpdateCheckpointRequest struct {
 
 func (x *UpdateCheckpointRequest) Reset() {
 	*x = UpdateCheckpointRequest{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[9]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1139,7 +1416,7 @@ func (*UpdateCheckpointRequest) ProtoMessage() {}
 
 func (x *UpdateCheckpointRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[9]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1152,7 +1429,7 @@ func (x *UpdateCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*UpdateCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{9}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *UpdateCheckpointRequest) GetRequestId() string {
@@ -1210,6 +1487,15 @@ func (x *UpdateCheckpointRequest) GetTorn() bool {
 	return false
 }
 
+func (x *UpdateCheckpointRequest) GetRestored() bool {
+	if x != nil {
+		if x, ok := x.Change.(*UpdateCheckpointRequest_Restored); ok {
+			return x.Restored
+		}
+	}
+	return false
+}
+
 func (x *UpdateCheckpointRequest) GetReason() string {
 	if x != nil {
 		return x.Reason
@@ -1236,11 +1522,19 @@ type UpdateCheckpointRequest_Torn struct {
 	Torn bool `protobuf:"varint,6,opt,name=torn,proto3,oneof"`
 }
 
+type UpdateCheckpointRequest_Restored struct {
+	// Record that its files are no longer set aside. If path is the aside_path of an earlier save, that save is forgotten
+	// (feature level 11).
+	Restored bool `protobuf:"varint,8,opt,name=restored,proto3,oneof"`
+}
+
 func (*UpdateCheckpointRequest_Pin) isUpdateCheckpointRequest_Change() {}
 
 func (*UpdateCheckpointRequest_Pruned) isUpdateCheckpointRequest_Change() {}
 
 func (*UpdateCheckpointRequest_Torn) isUpdateCheckpointRequest_Change() {}
+
+func (*UpdateCheckpointRequest_Restored) isUpdateCheckpointRequest_Change() {}
 
 // UpdateCheckpointResponse has the changed entry.
 type UpdateCheckpointResponse struct {
@@ -1255,7 +1549,7 @@ type UpdateCheckpointResponse struct {
 
 func (x *UpdateCheckpointResponse) Reset() {
 	*x = UpdateCheckpointResponse{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[10]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1268,7 +1562,7 @@ func (*UpdateCheckpointResponse) ProtoMessage() {}
 
 func (x *UpdateCheckpointResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[10]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1281,7 +1575,7 @@ func (x *UpdateCheckpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateCheckpointResponse.ProtoReflect.Descriptor instead.
 func (*UpdateCheckpointResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{10}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *UpdateCheckpointResponse) GetCheckpoint() *Checkpoint {
@@ -1302,7 +1596,11 @@ var File_muster_api_v1_checkpoint_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\n" +
-	"\x1emuster/api/v1/checkpoint.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xf6\x06\n" +
+	"\x1emuster/api/v1/checkpoint.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"P\n" +
+	"\n" +
+	"FiniteLoss\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\x04R\x04step\x12.\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x85\t\n" +
 	"\n" +
 	"Checkpoint\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
@@ -1333,7 +1631,23 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\bexcluded\x18\x16 \x01(\bR\bexcluded\x12\x18\n" +
 	"\askipped\x18\x17 \x01(\bR\askipped\x12\x1c\n" +
 	"\tabandoned\x18\x18 \x01(\bR\tabandoned\x12!\n" +
-	"\fskip_message\x18\x19 \x01(\tR\vskipMessage\"\x80\x01\n" +
+	"\fskip_message\x18\x19 \x01(\tR\vskipMessage\x12:\n" +
+	"\aweights\x18\x1a \x01(\x0e2 .muster.api.v1.CheckpointWeightsR\aweights\x120\n" +
+	"\x14finite_loss_followed\x18\x1b \x01(\bR\x12finiteLossFollowed\x12\x1d\n" +
+	"\n" +
+	"aside_path\x18\x1c \x01(\tR\tasidePath\x12#\n" +
+	"\raside_message\x18\x1d \x01(\tR\fasideMessage\x12\x1a\n" +
+	"\brestored\x18\x1e \x01(\bR\brestored\x12?\n" +
+	"\rearlier_saves\x18\x1f \x03(\v2\x1a.muster.api.v1.EarlierSaveR\fearlierSaves\"\xc7\x01\n" +
+	"\vEarlierSave\x12\x1d\n" +
+	"\n" +
+	"aside_path\x18\x01 \x01(\tR\tasidePath\x12\x12\n" +
+	"\x04step\x18\x02 \x01(\x04R\x04step\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12;\n" +
+	"\vmodify_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"modifyTime\x12\x18\n" +
+	"\aattempt\x18\x05 \x01(\rR\aattempt\x12\x18\n" +
+	"\amessage\x18\x06 \x01(\tR\amessage\"\x80\x01\n" +
 	"\x11RetentionDecision\x129\n" +
 	"\n" +
 	"checkpoint\x18\x01 \x01(\v2\x19.muster.api.v1.CheckpointR\n" +
@@ -1342,7 +1656,7 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\amessage\x18\x03 \x01(\tR\amessage\"\x8e\x01\n" +
 	"\x0fRetentionReport\x12;\n" +
 	"\vcheckpoints\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\vcheckpoints\x12>\n" +
-	"\tdecisions\x18\x02 \x03(\v2 .muster.api.v1.RetentionDecisionR\tdecisions\"\xd7\x02\n" +
+	"\tdecisions\x18\x02 \x03(\v2 .muster.api.v1.RetentionDecisionR\tdecisions\"\x9c\x03\n" +
 	"\x11CheckpointOptions\x12 \n" +
 	"\vdirectories\x18\x01 \x03(\tR\vdirectories\x127\n" +
 	"\x06format\x18\x02 \x01(\x0e2\x1f.muster.api.v1.CheckpointFormatR\x06format\x12&\n" +
@@ -1354,7 +1668,11 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\x0eaccept_unknown\x18\a \x01(\bR\racceptUnknown\x12 \n" +
 	"\flocal_dir_mb\x18\b \x01(\x04R\n" +
 	"localDirMb\x12\x1e\n" +
-	"\vfrom_job_id\x18\t \x01(\rR\tfromJobId\"\xc5\x01\n" +
+	"\vfrom_job_id\x18\t \x01(\rR\tfromJobId\x12\x1d\n" +
+	"\n" +
+	"accept_nan\x18\n" +
+	" \x01(\bR\tacceptNan\x12$\n" +
+	"\x0eleave_in_place\x18\v \x01(\bR\fleaveInPlace\"\xc5\x01\n" +
 	"\vResumePoint\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\x04R\x04step\x12#\n" +
@@ -1382,7 +1700,7 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\n" +
 	"checkpoint\x18\x01 \x01(\v2\x19.muster.api.v1.CheckpointR\n" +
 	"checkpoint\x123\n" +
-	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"\xc9\x01\n" +
+	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"\xe7\x01\n" +
 	"\x17UpdateCheckpointRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x15\n" +
@@ -1390,7 +1708,8 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\x04path\x18\x03 \x01(\tR\x04path\x12\x12\n" +
 	"\x03pin\x18\x04 \x01(\bH\x00R\x03pin\x12\x18\n" +
 	"\x06pruned\x18\x05 \x01(\bH\x00R\x06pruned\x12\x14\n" +
-	"\x04torn\x18\x06 \x01(\bH\x00R\x04torn\x12\x16\n" +
+	"\x04torn\x18\x06 \x01(\bH\x00R\x04torn\x12\x1c\n" +
+	"\brestored\x18\b \x01(\bH\x00R\brestored\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reasonB\b\n" +
 	"\x06change\"\x8a\x01\n" +
 	"\x18UpdateCheckpointResponse\x129\n" +
@@ -1423,7 +1742,11 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\x15CHECKPOINT_ORIGIN_OWN\x10\x01\x12\x1f\n" +
 	"\x1bCHECKPOINT_ORIGIN_COMMITTED\x10\x02\x12\x1f\n" +
 	"\x1bCHECKPOINT_ORIGIN_UNCERTAIN\x10\x03\x12\x1d\n" +
-	"\x19CHECKPOINT_ORIGIN_FOREIGN\x10\x042\xc4\x02\n" +
+	"\x19CHECKPOINT_ORIGIN_FOREIGN\x10\x04*r\n" +
+	"\x11CheckpointWeights\x12\"\n" +
+	"\x1eCHECKPOINT_WEIGHTS_UNSPECIFIED\x10\x00\x12\x1d\n" +
+	"\x19CHECKPOINT_WEIGHTS_FINITE\x10\x01\x12\x1a\n" +
+	"\x16CHECKPOINT_WEIGHTS_NAN\x10\x022\xc4\x02\n" +
 	"\x11CheckpointService\x12e\n" +
 	"\x0fListCheckpoints\x12%.muster.api.v1.ListCheckpointsRequest\x1a&.muster.api.v1.ListCheckpointsResponse\"\x03\x90\x02\x01\x12c\n" +
 	"\x10CommitCheckpoint\x12&.muster.api.v1.CommitCheckpointRequest\x1a'.muster.api.v1.CommitCheckpointResponse\x12c\n" +
@@ -1441,63 +1764,70 @@ func file_muster_api_v1_checkpoint_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_checkpoint_proto_rawDescData
 }
 
-var file_muster_api_v1_checkpoint_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_muster_api_v1_checkpoint_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_muster_api_v1_checkpoint_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_muster_api_v1_checkpoint_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_muster_api_v1_checkpoint_proto_goTypes = []any{
 	(CheckpointFormat)(0),            // 0: muster.api.v1.CheckpointFormat
 	(CheckpointVerdict)(0),           // 1: muster.api.v1.CheckpointVerdict
 	(CheckpointOrigin)(0),            // 2: muster.api.v1.CheckpointOrigin
-	(*Checkpoint)(nil),               // 3: muster.api.v1.Checkpoint
-	(*RetentionDecision)(nil),        // 4: muster.api.v1.RetentionDecision
-	(*RetentionReport)(nil),          // 5: muster.api.v1.RetentionReport
-	(*CheckpointOptions)(nil),        // 6: muster.api.v1.CheckpointOptions
-	(*ResumePoint)(nil),              // 7: muster.api.v1.ResumePoint
-	(*ListCheckpointsRequest)(nil),   // 8: muster.api.v1.ListCheckpointsRequest
-	(*ListCheckpointsResponse)(nil),  // 9: muster.api.v1.ListCheckpointsResponse
-	(*CommitCheckpointRequest)(nil),  // 10: muster.api.v1.CommitCheckpointRequest
-	(*CommitCheckpointResponse)(nil), // 11: muster.api.v1.CommitCheckpointResponse
-	(*UpdateCheckpointRequest)(nil),  // 12: muster.api.v1.UpdateCheckpointRequest
-	(*UpdateCheckpointResponse)(nil), // 13: muster.api.v1.UpdateCheckpointResponse
-	(*Fence)(nil),                    // 14: muster.api.v1.Fence
-	(*timestamppb.Timestamp)(nil),    // 15: google.protobuf.Timestamp
-	(*Revision)(nil),                 // 16: muster.api.v1.Revision
-	(*ReadOptions)(nil),              // 17: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),                 // 18: muster.api.v1.ReadInfo
+	(CheckpointWeights)(0),           // 3: muster.api.v1.CheckpointWeights
+	(*FiniteLoss)(nil),               // 4: muster.api.v1.FiniteLoss
+	(*Checkpoint)(nil),               // 5: muster.api.v1.Checkpoint
+	(*EarlierSave)(nil),              // 6: muster.api.v1.EarlierSave
+	(*RetentionDecision)(nil),        // 7: muster.api.v1.RetentionDecision
+	(*RetentionReport)(nil),          // 8: muster.api.v1.RetentionReport
+	(*CheckpointOptions)(nil),        // 9: muster.api.v1.CheckpointOptions
+	(*ResumePoint)(nil),              // 10: muster.api.v1.ResumePoint
+	(*ListCheckpointsRequest)(nil),   // 11: muster.api.v1.ListCheckpointsRequest
+	(*ListCheckpointsResponse)(nil),  // 12: muster.api.v1.ListCheckpointsResponse
+	(*CommitCheckpointRequest)(nil),  // 13: muster.api.v1.CommitCheckpointRequest
+	(*CommitCheckpointResponse)(nil), // 14: muster.api.v1.CommitCheckpointResponse
+	(*UpdateCheckpointRequest)(nil),  // 15: muster.api.v1.UpdateCheckpointRequest
+	(*UpdateCheckpointResponse)(nil), // 16: muster.api.v1.UpdateCheckpointResponse
+	(*timestamppb.Timestamp)(nil),    // 17: google.protobuf.Timestamp
+	(*Fence)(nil),                    // 18: muster.api.v1.Fence
+	(*Revision)(nil),                 // 19: muster.api.v1.Revision
+	(*ReadOptions)(nil),              // 20: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),                 // 21: muster.api.v1.ReadInfo
 }
 var file_muster_api_v1_checkpoint_proto_depIdxs = []int32{
-	14, // 0: muster.api.v1.Checkpoint.fence:type_name -> muster.api.v1.Fence
-	0,  // 1: muster.api.v1.Checkpoint.format:type_name -> muster.api.v1.CheckpointFormat
-	1,  // 2: muster.api.v1.Checkpoint.verdict:type_name -> muster.api.v1.CheckpointVerdict
-	15, // 3: muster.api.v1.Checkpoint.commit_time:type_name -> google.protobuf.Timestamp
-	15, // 4: muster.api.v1.Checkpoint.modify_time:type_name -> google.protobuf.Timestamp
-	16, // 5: muster.api.v1.Checkpoint.revision:type_name -> muster.api.v1.Revision
-	2,  // 6: muster.api.v1.Checkpoint.origin:type_name -> muster.api.v1.CheckpointOrigin
-	3,  // 7: muster.api.v1.RetentionDecision.checkpoint:type_name -> muster.api.v1.Checkpoint
-	3,  // 8: muster.api.v1.RetentionReport.checkpoints:type_name -> muster.api.v1.Checkpoint
-	4,  // 9: muster.api.v1.RetentionReport.decisions:type_name -> muster.api.v1.RetentionDecision
-	0,  // 10: muster.api.v1.CheckpointOptions.format:type_name -> muster.api.v1.CheckpointFormat
-	15, // 11: muster.api.v1.ResumePoint.save_time:type_name -> google.protobuf.Timestamp
-	17, // 12: muster.api.v1.ListCheckpointsRequest.read:type_name -> muster.api.v1.ReadOptions
-	3,  // 13: muster.api.v1.ListCheckpointsResponse.checkpoints:type_name -> muster.api.v1.Checkpoint
-	3,  // 14: muster.api.v1.ListCheckpointsResponse.resume:type_name -> muster.api.v1.Checkpoint
-	18, // 15: muster.api.v1.ListCheckpointsResponse.info:type_name -> muster.api.v1.ReadInfo
-	7,  // 16: muster.api.v1.ListCheckpointsResponse.local:type_name -> muster.api.v1.ResumePoint
-	3,  // 17: muster.api.v1.CommitCheckpointRequest.checkpoint:type_name -> muster.api.v1.Checkpoint
-	3,  // 18: muster.api.v1.CommitCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
-	16, // 19: muster.api.v1.CommitCheckpointResponse.revision:type_name -> muster.api.v1.Revision
-	3,  // 20: muster.api.v1.UpdateCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
-	16, // 21: muster.api.v1.UpdateCheckpointResponse.revision:type_name -> muster.api.v1.Revision
-	8,  // 22: muster.api.v1.CheckpointService.ListCheckpoints:input_type -> muster.api.v1.ListCheckpointsRequest
-	10, // 23: muster.api.v1.CheckpointService.CommitCheckpoint:input_type -> muster.api.v1.CommitCheckpointRequest
-	12, // 24: muster.api.v1.CheckpointService.UpdateCheckpoint:input_type -> muster.api.v1.UpdateCheckpointRequest
-	9,  // 25: muster.api.v1.CheckpointService.ListCheckpoints:output_type -> muster.api.v1.ListCheckpointsResponse
-	11, // 26: muster.api.v1.CheckpointService.CommitCheckpoint:output_type -> muster.api.v1.CommitCheckpointResponse
-	13, // 27: muster.api.v1.CheckpointService.UpdateCheckpoint:output_type -> muster.api.v1.UpdateCheckpointResponse
-	25, // [25:28] is the sub-list for method output_type
-	22, // [22:25] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	17, // 0: muster.api.v1.FiniteLoss.time:type_name -> google.protobuf.Timestamp
+	18, // 1: muster.api.v1.Checkpoint.fence:type_name -> muster.api.v1.Fence
+	0,  // 2: muster.api.v1.Checkpoint.format:type_name -> muster.api.v1.CheckpointFormat
+	1,  // 3: muster.api.v1.Checkpoint.verdict:type_name -> muster.api.v1.CheckpointVerdict
+	17, // 4: muster.api.v1.Checkpoint.commit_time:type_name -> google.protobuf.Timestamp
+	17, // 5: muster.api.v1.Checkpoint.modify_time:type_name -> google.protobuf.Timestamp
+	19, // 6: muster.api.v1.Checkpoint.revision:type_name -> muster.api.v1.Revision
+	2,  // 7: muster.api.v1.Checkpoint.origin:type_name -> muster.api.v1.CheckpointOrigin
+	3,  // 8: muster.api.v1.Checkpoint.weights:type_name -> muster.api.v1.CheckpointWeights
+	6,  // 9: muster.api.v1.Checkpoint.earlier_saves:type_name -> muster.api.v1.EarlierSave
+	17, // 10: muster.api.v1.EarlierSave.modify_time:type_name -> google.protobuf.Timestamp
+	5,  // 11: muster.api.v1.RetentionDecision.checkpoint:type_name -> muster.api.v1.Checkpoint
+	5,  // 12: muster.api.v1.RetentionReport.checkpoints:type_name -> muster.api.v1.Checkpoint
+	7,  // 13: muster.api.v1.RetentionReport.decisions:type_name -> muster.api.v1.RetentionDecision
+	0,  // 14: muster.api.v1.CheckpointOptions.format:type_name -> muster.api.v1.CheckpointFormat
+	17, // 15: muster.api.v1.ResumePoint.save_time:type_name -> google.protobuf.Timestamp
+	20, // 16: muster.api.v1.ListCheckpointsRequest.read:type_name -> muster.api.v1.ReadOptions
+	5,  // 17: muster.api.v1.ListCheckpointsResponse.checkpoints:type_name -> muster.api.v1.Checkpoint
+	5,  // 18: muster.api.v1.ListCheckpointsResponse.resume:type_name -> muster.api.v1.Checkpoint
+	21, // 19: muster.api.v1.ListCheckpointsResponse.info:type_name -> muster.api.v1.ReadInfo
+	10, // 20: muster.api.v1.ListCheckpointsResponse.local:type_name -> muster.api.v1.ResumePoint
+	5,  // 21: muster.api.v1.CommitCheckpointRequest.checkpoint:type_name -> muster.api.v1.Checkpoint
+	5,  // 22: muster.api.v1.CommitCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
+	19, // 23: muster.api.v1.CommitCheckpointResponse.revision:type_name -> muster.api.v1.Revision
+	5,  // 24: muster.api.v1.UpdateCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
+	19, // 25: muster.api.v1.UpdateCheckpointResponse.revision:type_name -> muster.api.v1.Revision
+	11, // 26: muster.api.v1.CheckpointService.ListCheckpoints:input_type -> muster.api.v1.ListCheckpointsRequest
+	13, // 27: muster.api.v1.CheckpointService.CommitCheckpoint:input_type -> muster.api.v1.CommitCheckpointRequest
+	15, // 28: muster.api.v1.CheckpointService.UpdateCheckpoint:input_type -> muster.api.v1.UpdateCheckpointRequest
+	12, // 29: muster.api.v1.CheckpointService.ListCheckpoints:output_type -> muster.api.v1.ListCheckpointsResponse
+	14, // 30: muster.api.v1.CheckpointService.CommitCheckpoint:output_type -> muster.api.v1.CommitCheckpointResponse
+	16, // 31: muster.api.v1.CheckpointService.UpdateCheckpoint:output_type -> muster.api.v1.UpdateCheckpointResponse
+	29, // [29:32] is the sub-list for method output_type
+	26, // [26:29] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_checkpoint_proto_init) }
@@ -1506,18 +1836,19 @@ func file_muster_api_v1_checkpoint_proto_init() {
 		return
 	}
 	file_muster_api_v1_common_proto_init()
-	file_muster_api_v1_checkpoint_proto_msgTypes[9].OneofWrappers = []any{
+	file_muster_api_v1_checkpoint_proto_msgTypes[11].OneofWrappers = []any{
 		(*UpdateCheckpointRequest_Pin)(nil),
 		(*UpdateCheckpointRequest_Pruned)(nil),
 		(*UpdateCheckpointRequest_Torn)(nil),
+		(*UpdateCheckpointRequest_Restored)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_checkpoint_proto_rawDesc), len(file_muster_api_v1_checkpoint_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   11,
+			NumEnums:      4,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

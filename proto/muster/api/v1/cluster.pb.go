@@ -2497,9 +2497,14 @@ type Settings struct {
 	// hangs. Empty means py-spy, where it is installed (feature level 10).
 	StackProgram []string `protobuf:"bytes,43,rep,name=stack_program,json=stackProgram,proto3" json:"stack_program,omitempty"`
 	// The site's own options of sbatch, srun and salloc, at most 64 (feature level 10).
-	JobOptions    []*SiteOption `protobuf:"bytes,44,rep,name=job_options,json=jobOptions,proto3" json:"job_options,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	JobOptions []*SiteOption `protobuf:"bytes,44,rep,name=job_options,json=jobOptions,proto3" json:"job_options,omitempty"`
+	// Seconds for which an auto_resume job that has trained, and now fails at every start, is retried before it is held; default 21,600
+	// (feature level 11).
+	OutageRetryS uint32 `protobuf:"varint,61,opt,name=outage_retry_s,json=outageRetryS,proto3" json:"outage_retry_s,omitempty"`
+	// Seconds for which such a job keeps its nodes during the pauses; default 1,800 (feature level 11).
+	OutageKeepNodesS uint32 `protobuf:"varint,62,opt,name=outage_keep_nodes_s,json=outageKeepNodesS,proto3" json:"outage_keep_nodes_s,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -2930,6 +2935,20 @@ func (x *Settings) GetJobOptions() []*SiteOption {
 		return x.JobOptions
 	}
 	return nil
+}
+
+func (x *Settings) GetOutageRetryS() uint32 {
+	if x != nil {
+		return x.OutageRetryS
+	}
+	return 0
+}
+
+func (x *Settings) GetOutageKeepNodesS() uint32 {
+	if x != nil {
+		return x.OutageKeepNodesS
+	}
+	return 0
 }
 
 // IdleGpuPolicy is about jobs of which every GPU is idle. A GPU without a recent reading counts as busy.
@@ -5657,7 +5676,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\vauto_resume\x18\x18 \x01(\bR\n" +
 	"autoResume\x12'\n" +
 	"\x0fenvironment_dir\x18\x19 \x01(\tR\x0eenvironmentDir\x12/\n" +
-	"\x13environment_version\x18\x1a \x01(\rR\x12environmentVersion\"\xa8\x14\n" +
+	"\x13environment_version\x18\x1a \x01(\rR\x12environmentVersion\"\xfd\x14\n" +
 	"\bSettings\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12&\n" +
 	"\x0ffence_window_ms\x18\x02 \x01(\rR\rfenceWindowMs\x12\"\n" +
@@ -5725,7 +5744,9 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\arepairs\x18* \x03(\v2\x19.muster.api.v1.RepairRuleR\arepairs\x12#\n" +
 	"\rstack_program\x18+ \x03(\tR\fstackProgram\x12:\n" +
 	"\vjob_options\x18, \x03(\v2\x19.muster.api.v1.SiteOptionR\n" +
-	"jobOptionsB\x17\n" +
+	"jobOptions\x12$\n" +
+	"\x0eoutage_retry_s\x18= \x01(\rR\foutageRetryS\x12-\n" +
+	"\x13outage_keep_nodes_s\x18> \x01(\rR\x10outageKeepNodesSB\x17\n" +
 	"\x15_user_max_active_jobsB\x15\n" +
 	"\x13_user_max_stored_mbB\x13\n" +
 	"\x11_user_calls_per_s\"\xbc\x01\n" +

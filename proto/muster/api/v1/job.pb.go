@@ -1546,6 +1546,65 @@ func (Evidence_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{85, 0}
 }
 
+// Phase says what the job resumes from.
+type CheckpointTrial_Phase int32
+
+const (
+	// Not used.
+	CheckpointTrial_PHASE_UNSPECIFIED CheckpointTrial_Phase = 0
+	// The older checkpoint, until the job is seen to train from it.
+	CheckpointTrial_PHASE_OLDER CheckpointTrial_Phase = 1
+	// The newest checkpoint once more, now that the older one has worked.
+	CheckpointTrial_PHASE_NEWEST_AGAIN CheckpointTrial_Phase = 2
+	// The older checkpoint, because the newest has failed again.
+	CheckpointTrial_PHASE_SKIPPED CheckpointTrial_Phase = 3
+)
+
+// Enum value maps for CheckpointTrial_Phase.
+var (
+	CheckpointTrial_Phase_name = map[int32]string{
+		0: "PHASE_UNSPECIFIED",
+		1: "PHASE_OLDER",
+		2: "PHASE_NEWEST_AGAIN",
+		3: "PHASE_SKIPPED",
+	}
+	CheckpointTrial_Phase_value = map[string]int32{
+		"PHASE_UNSPECIFIED":  0,
+		"PHASE_OLDER":        1,
+		"PHASE_NEWEST_AGAIN": 2,
+		"PHASE_SKIPPED":      3,
+	}
+)
+
+func (x CheckpointTrial_Phase) Enum() *CheckpointTrial_Phase {
+	p := new(CheckpointTrial_Phase)
+	*p = x
+	return p
+}
+
+func (x CheckpointTrial_Phase) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CheckpointTrial_Phase) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_job_proto_enumTypes[20].Descriptor()
+}
+
+func (CheckpointTrial_Phase) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_job_proto_enumTypes[20]
+}
+
+func (x CheckpointTrial_Phase) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CheckpointTrial_Phase.Descriptor instead.
+func (CheckpointTrial_Phase) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{89, 0}
+}
+
 // Kind says what the job waits for.
 type Intervention_Kind int32
 
@@ -1560,6 +1619,10 @@ const (
 	Intervention_KIND_TOO_FEW_NODES Intervention_Kind = 3
 	// Replica groups stay down until the job is released; the others run.
 	Intervention_KIND_STOPPED_GROUPS Intervention_Kind = 4
+	// The job's storage is full or its quota is exceeded. It restarts by itself when there is space (feature level 11).
+	Intervention_KIND_FULL_STORAGE Intervention_Kind = 5
+	// The job has trained, but now fails at every start. Muster retries it with pauses until Settings.outage_retry_s (feature level 11).
+	Intervention_KIND_FAILING_STARTS Intervention_Kind = 6
 )
 
 // Enum value maps for Intervention_Kind.
@@ -1570,6 +1633,8 @@ var (
 		2: "KIND_UNFENCED_NODES",
 		3: "KIND_TOO_FEW_NODES",
 		4: "KIND_STOPPED_GROUPS",
+		5: "KIND_FULL_STORAGE",
+		6: "KIND_FAILING_STARTS",
 	}
 	Intervention_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":    0,
@@ -1577,6 +1642,8 @@ var (
 		"KIND_UNFENCED_NODES": 2,
 		"KIND_TOO_FEW_NODES":  3,
 		"KIND_STOPPED_GROUPS": 4,
+		"KIND_FULL_STORAGE":   5,
+		"KIND_FAILING_STARTS": 6,
 	}
 )
 
@@ -1592,12 +1659,12 @@ func (x Intervention_Kind) String() string {
 
 func (Intervention_Kind) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[20].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[21].Descriptor()
 }
 
 func (Intervention_Kind) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[20]
+	return &file_muster_api_v1_job_proto_enumTypes[21]
 }
 
 func (x Intervention_Kind) Number() protoreflect.EnumNumber {
@@ -1606,7 +1673,74 @@ func (x Intervention_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Intervention_Kind.Descriptor instead.
 func (Intervention_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{89, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{91, 0}
+}
+
+// Kind says what was observed.
+type AttemptWarning_Kind int32
+
+const (
+	// Not used.
+	AttemptWarning_KIND_UNSPECIFIED AttemptWarning_Kind = 0
+	// The script succeeded although its last step had failed.
+	AttemptWarning_KIND_FAILED_STEP AttemptWarning_Kind = 1
+	// The program went on from an earlier step than that of Attempt.resume, or from the beginning.
+	AttemptWarning_KIND_RESUMED_EARLIER AttemptWarning_Kind = 2
+	// The program went on from a later step than that of Attempt.resume.
+	AttemptWarning_KIND_RESUMED_LATER AttemptWarning_Kind = 3
+	// The script has several trainings, and one of them may be given another's checkpoint.
+	AttemptWarning_KIND_SEVERAL_TRAININGS AttemptWarning_Kind = 4
+	// A checkpoint has weights that are not numbers.
+	AttemptWarning_KIND_DIVERGED_WEIGHTS AttemptWarning_Kind = 5
+)
+
+// Enum value maps for AttemptWarning_Kind.
+var (
+	AttemptWarning_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "KIND_FAILED_STEP",
+		2: "KIND_RESUMED_EARLIER",
+		3: "KIND_RESUMED_LATER",
+		4: "KIND_SEVERAL_TRAININGS",
+		5: "KIND_DIVERGED_WEIGHTS",
+	}
+	AttemptWarning_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED":       0,
+		"KIND_FAILED_STEP":       1,
+		"KIND_RESUMED_EARLIER":   2,
+		"KIND_RESUMED_LATER":     3,
+		"KIND_SEVERAL_TRAININGS": 4,
+		"KIND_DIVERGED_WEIGHTS":  5,
+	}
+)
+
+func (x AttemptWarning_Kind) Enum() *AttemptWarning_Kind {
+	p := new(AttemptWarning_Kind)
+	*p = x
+	return p
+}
+
+func (x AttemptWarning_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (AttemptWarning_Kind) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_job_proto_enumTypes[22].Descriptor()
+}
+
+func (AttemptWarning_Kind) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_job_proto_enumTypes[22]
+}
+
+func (x AttemptWarning_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use AttemptWarning_Kind.Descriptor instead.
+func (AttemptWarning_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93, 0}
 }
 
 // RecoveryRule sets the action for one class of failures.
@@ -1779,9 +1913,12 @@ type RecoveryPolicy struct {
 	GroupSize uint32 `protobuf:"varint,7,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`
 	// Restart after every failure but the time limit, and escalate if that does not help. It implies JobSpec.requeue,
 	// JobSpec.automatic_recovery and hang detection. Unset means Partition.auto_resume (feature level 10).
-	AutoResume    *bool `protobuf:"varint,8,opt,name=auto_resume,json=autoResume,proto3,oneof" json:"auto_resume,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AutoResume *bool `protobuf:"varint,8,opt,name=auto_resume,json=autoResume,proto3,oneof" json:"auto_resume,omitempty"`
+	// Under auto_resume, only the script's exit code decides whether an attempt has failed, as in Slurm
+	// (feature level 11).
+	IgnoreStepFailures bool `protobuf:"varint,9,opt,name=ignore_step_failures,json=ignoreStepFailures,proto3" json:"ignore_step_failures,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *RecoveryPolicy) Reset() {
@@ -1867,6 +2004,13 @@ func (x *RecoveryPolicy) GetGroupSize() uint32 {
 func (x *RecoveryPolicy) GetAutoResume() bool {
 	if x != nil && x.AutoResume != nil {
 		return *x.AutoResume
+	}
+	return false
+}
+
+func (x *RecoveryPolicy) GetIgnoreStepFailures() bool {
+	if x != nil {
+		return x.IgnoreStepFailures
 	}
 	return false
 }
@@ -4258,6 +4402,13 @@ type JobStatus struct {
 	Streak *FailureStreak `protobuf:"bytes,62,opt,name=streak,proto3" json:"streak,omitempty"`
 	// Nodes that the job has left because they kept failing first, oldest first; at most 256 (feature level 10).
 	AvoidedNodes []*AvoidedNode `protobuf:"bytes,63,rep,name=avoided_nodes,json=avoidedNodes,proto3" json:"avoided_nodes,omitempty"`
+	// Set while Muster finds out whether the newest checkpoint makes the job fail (feature level 11).
+	CheckpointTrial *CheckpointTrial `protobuf:"bytes,67,opt,name=checkpoint_trial,json=checkpointTrial,proto3" json:"checkpoint_trial,omitempty"`
+	// When the leader next has the running attempt reviewed, because a suspicion, a checkpoint trial or an intervention depends on how
+	// far it gets; unset if none does (feature level 11).
+	ReviewTime *timestamppb.Timestamp `protobuf:"bytes,68,opt,name=review_time,json=reviewTime,proto3" json:"review_time,omitempty"`
+	// The last attempt before the script, its arguments or its variables were changed; 0 if they never were (feature level 11).
+	OldCodeAttempt uint32 `protobuf:"varint,69,opt,name=old_code_attempt,json=oldCodeAttempt,proto3" json:"old_code_attempt,omitempty"`
 	// What a person must do before the job can go on; unset if nothing (feature level 10).
 	Intervention *Intervention `protobuf:"bytes,64,opt,name=intervention,proto3" json:"intervention,omitempty"`
 	// Seconds that restarts on request and resizes have taken off time_limit_s. Any other restart gives them back (feature level 10).
@@ -4682,6 +4833,27 @@ func (x *JobStatus) GetAvoidedNodes() []*AvoidedNode {
 		return x.AvoidedNodes
 	}
 	return nil
+}
+
+func (x *JobStatus) GetCheckpointTrial() *CheckpointTrial {
+	if x != nil {
+		return x.CheckpointTrial
+	}
+	return nil
+}
+
+func (x *JobStatus) GetReviewTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ReviewTime
+	}
+	return nil
+}
+
+func (x *JobStatus) GetOldCodeAttempt() uint32 {
+	if x != nil {
+		return x.OldCodeAttempt
+	}
+	return 0
 }
 
 func (x *JobStatus) GetIntervention() *Intervention {
@@ -5455,7 +5627,7 @@ type Attempt struct {
 	Hang *HangReport `protobuf:"bytes,41,opt,name=hang,proto3" json:"hang,omitempty"`
 	// Its progress over time, oldest first; at most 32 (feature level 10).
 	Samples []*ProgressSample `protobuf:"bytes,42,rep,name=samples,proto3" json:"samples,omitempty"`
-	// Set if its output showed a failure (feature level 10).
+	// Set if its output, or the weights that it saved, showed a failure (feature level 10).
 	BadOutput *BadOutput `protobuf:"bytes,43,opt,name=bad_output,json=badOutput,proto3" json:"bad_output,omitempty"`
 	// How its GPUs were used, on the nodes that have confirmed cleanup; unset if none was measured (feature level 10).
 	GpuUsage *GpuUsage `protobuf:"bytes,44,opt,name=gpu_usage,json=gpuUsage,proto3" json:"gpu_usage,omitempty"`
@@ -5473,8 +5645,22 @@ type Attempt struct {
 	// Further nodes that stopped responding before they had confirmed cleanup, at most 64. Set only after a node failure that has no
 	// diagnosis, whose evidence would name them (feature level 10).
 	OtherFailedNodes []string `protobuf:"bytes,50,rep,name=other_failed_nodes,json=otherFailedNodes,proto3" json:"other_failed_nodes,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// What its owner should know, although it did not end the attempt; one of each kind (feature level 11).
+	Warnings []*AttemptWarning `protobuf:"bytes,51,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// It has saved a complete checkpoint, whatever has become of that since (feature level 11).
+	HasSaved bool `protobuf:"varint,52,opt,name=has_saved,json=hasSaved,proto3" json:"has_saved,omitempty"`
+	// It did not start, and the job was held, because the checkpoint to resume from was lost (feature level 11).
+	LackedCheckpoint bool `protobuf:"varint,53,opt,name=lacked_checkpoint,json=lackedCheckpoint,proto3" json:"lacked_checkpoint,omitempty"`
+	// The first training step that its program reported or saved; 0 if none is known (feature level 11).
+	FirstTrainingStep uint64 `protobuf:"varint,54,opt,name=first_training_step,json=firstTrainingStep,proto3" json:"first_training_step,omitempty"`
+	// Step of the first checkpoint with NaN weights that it saved; unset if it saved none (feature level 11).
+	DivergedStep *uint64 `protobuf:"varint,55,opt,name=diverged_step,json=divergedStep,proto3,oneof" json:"diverged_step,omitempty"`
+	// The last finite loss in its output; unset if there was none (feature level 11).
+	FiniteLoss *FiniteLoss `protobuf:"bytes,56,opt,name=finite_loss,json=finiteLoss,proto3" json:"finite_loss,omitempty"`
+	// The outage or full storage that ended it while it ran, without the directory and the message (feature level 11).
+	StorageFault  *StorageFault `protobuf:"bytes,57,opt,name=storage_fault,json=storageFault,proto3" json:"storage_fault,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Attempt) Reset() {
@@ -5861,6 +6047,55 @@ func (x *Attempt) GetUnusedCheckpointStep() uint64 {
 func (x *Attempt) GetOtherFailedNodes() []string {
 	if x != nil {
 		return x.OtherFailedNodes
+	}
+	return nil
+}
+
+func (x *Attempt) GetWarnings() []*AttemptWarning {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *Attempt) GetHasSaved() bool {
+	if x != nil {
+		return x.HasSaved
+	}
+	return false
+}
+
+func (x *Attempt) GetLackedCheckpoint() bool {
+	if x != nil {
+		return x.LackedCheckpoint
+	}
+	return false
+}
+
+func (x *Attempt) GetFirstTrainingStep() uint64 {
+	if x != nil {
+		return x.FirstTrainingStep
+	}
+	return 0
+}
+
+func (x *Attempt) GetDivergedStep() uint64 {
+	if x != nil && x.DivergedStep != nil {
+		return *x.DivergedStep
+	}
+	return 0
+}
+
+func (x *Attempt) GetFiniteLoss() *FiniteLoss {
+	if x != nil {
+		return x.FiniteLoss
+	}
+	return nil
+}
+
+func (x *Attempt) GetStorageFault() *StorageFault {
+	if x != nil {
+		return x.StorageFault
 	}
 	return nil
 }
@@ -9626,10 +9861,13 @@ type Step struct {
 	// What the nodes are doing while the step prepares, if they fetch an image (feature level 8).
 	ProgressMessage string `protobuf:"bytes,321,opt,name=progress_message,json=progressMessage,proto3" json:"progress_message,omitempty"`
 	// For the step of a replica group: the job's best checkpoint when it started; unset if there was none (feature level 9).
+	// For another step: what it gets instead of Attempt.resume, which another training of the script has saved. An empty
+	// path means nothing (feature level 11).
 	Resume *ResumePoint `protobuf:"bytes,26,opt,name=resume,proto3" json:"resume,omitempty"`
 	// For the step of a replica group: why it failed and what followed; unset if it did not fail (feature level 10).
 	Diagnosis *Diagnosis `protobuf:"bytes,27,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
 	// For the step of a replica group: the progress that its nodes have reported, if the job detects hangs (feature level 10).
+	// For another step: the training that the job has reported while the step ran (feature level 11).
 	Progress      *Progress `protobuf:"bytes,28,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10609,7 +10847,7 @@ func (x *JobStorage) GetDirectories() []string {
 	return nil
 }
 
-// StorageFault says that a node cannot reach a file system, or the name service, that a job needs.
+// StorageFault says that a node cannot reach a file system, or the name service, that a job needs, or that the storage is full.
 type StorageFault struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Code of the node condition that reports the outage; empty if there is none.
@@ -10617,7 +10855,9 @@ type StorageFault struct {
 	// Directory that cannot be reached; empty for the name service.
 	Directory string `protobuf:"bytes,2,opt,name=directory,proto3" json:"directory,omitempty"`
 	// What is wrong.
-	Message       string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// Set if the storage is full or a quota is exceeded: the free bytes that the job waits for in the directory (feature level 11).
+	NeededBytes   uint64 `protobuf:"varint,4,opt,name=needed_bytes,json=neededBytes,proto3" json:"needed_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10672,6 +10912,13 @@ func (x *StorageFault) GetMessage() string {
 		return x.Message
 	}
 	return ""
+}
+
+func (x *StorageFault) GetNeededBytes() uint64 {
+	if x != nil {
+		return x.NeededBytes
+	}
+	return 0
 }
 
 // PreemptionTimes says when an attempt may be preempted, and when it was.
@@ -10977,8 +11224,14 @@ type FailureStreak struct {
 	UnsavedRuns uint32 `protobuf:"varint,6,opt,name=unsaved_runs,json=unsavedRuns,proto3" json:"unsaved_runs,omitempty"`
 	// The part of replaced_suspects that hangs have named.
 	ReplacedStallers uint32 `protobuf:"varint,7,opt,name=replaced_stallers,json=replacedStallers,proto3" json:"replaced_stallers,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Pauses that the job has made because it fails at every start, as in an outage (feature level 11).
+	Pauses uint32 `protobuf:"varint,8,opt,name=pauses,proto3" json:"pauses,omitempty"`
+	// When the first such pause began (feature level 11).
+	FirstPauseTime *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=first_pause_time,json=firstPauseTime,proto3" json:"first_pause_time,omitempty"`
+	// Seconds of the longest run that failed before it trained (feature level 11).
+	LongestStartS uint32 `protobuf:"varint,10,opt,name=longest_start_s,json=longestStartS,proto3" json:"longest_start_s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FailureStreak) Reset() {
@@ -11061,13 +11314,38 @@ func (x *FailureStreak) GetReplacedStallers() uint32 {
 	return 0
 }
 
+func (x *FailureStreak) GetPauses() uint32 {
+	if x != nil {
+		return x.Pauses
+	}
+	return 0
+}
+
+func (x *FailureStreak) GetFirstPauseTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.FirstPauseTime
+	}
+	return nil
+}
+
+func (x *FailureStreak) GetLongestStartS() uint32 {
+	if x != nil {
+		return x.LongestStartS
+	}
+	return 0
+}
+
 // AvoidedNode is a node that a job does not return to while it can run on others.
 type AvoidedNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the node.
 	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	// Node.resumes at the time. A node that was drained and resumed since is no longer avoided.
-	Resumes       uint32 `protobuf:"varint,2,opt,name=resumes,proto3" json:"resumes,omitempty"`
+	Resumes uint32 `protobuf:"varint,2,opt,name=resumes,proto3" json:"resumes,omitempty"`
+	// Set while the job's progress can still confirm that the node was at fault (feature level 11).
+	Suspicion *Suspicion `protobuf:"bytes,3,opt,name=suspicion,proto3" json:"suspicion,omitempty"`
+	// The node's position in the job's node list, from 1; 0 if it is not known (feature level 11).
+	Position      uint32 `protobuf:"varint,4,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11117,6 +11395,159 @@ func (x *AvoidedNode) GetResumes() uint32 {
 	return 0
 }
 
+func (x *AvoidedNode) GetSuspicion() *Suspicion {
+	if x != nil {
+		return x.Suspicion
+	}
+	return nil
+}
+
+func (x *AvoidedNode) GetPosition() uint32 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+// Suspicion is blame without proof. It counts against the node only when the job has got further without it.
+type Suspicion struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The attempt that failed, or whose replica group did.
+	Attempt uint32 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// The step of that replica group; unset if the attempt failed as a whole.
+	Step *uint32 `protobuf:"varint,2,opt,name=step,proto3,oneof" json:"step,omitempty"`
+	// When the node was blamed.
+	Time *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
+	// Seconds that a run without the node must last, besides making progress.
+	LeastRunS     uint32 `protobuf:"varint,4,opt,name=least_run_s,json=leastRunS,proto3" json:"least_run_s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Suspicion) Reset() {
+	*x = Suspicion{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Suspicion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Suspicion) ProtoMessage() {}
+
+func (x *Suspicion) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Suspicion.ProtoReflect.Descriptor instead.
+func (*Suspicion) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{88}
+}
+
+func (x *Suspicion) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Suspicion) GetStep() uint32 {
+	if x != nil && x.Step != nil {
+		return *x.Step
+	}
+	return 0
+}
+
+func (x *Suspicion) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *Suspicion) GetLeastRunS() uint32 {
+	if x != nil {
+		return x.LeastRunS
+	}
+	return 0
+}
+
+// CheckpointTrial tells a checkpoint that cannot be loaded from an outage that ends just as an older one is tried.
+type CheckpointTrial struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the job resumes from.
+	Phase CheckpointTrial_Phase `protobuf:"varint,1,opt,name=phase,proto3,enum=muster.api.v1.CheckpointTrial_Phase" json:"phase,omitempty"`
+	// Training step of the newest checkpoint.
+	Step uint64 `protobuf:"varint,2,opt,name=step,proto3" json:"step,omitempty"`
+	// The last attempt before this phase.
+	Attempt       uint32 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckpointTrial) Reset() {
+	*x = CheckpointTrial{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[89]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckpointTrial) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckpointTrial) ProtoMessage() {}
+
+func (x *CheckpointTrial) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[89]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckpointTrial.ProtoReflect.Descriptor instead.
+func (*CheckpointTrial) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{89}
+}
+
+func (x *CheckpointTrial) GetPhase() CheckpointTrial_Phase {
+	if x != nil {
+		return x.Phase
+	}
+	return CheckpointTrial_PHASE_UNSPECIFIED
+}
+
+func (x *CheckpointTrial) GetStep() uint64 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *CheckpointTrial) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
 // StoppedGroup is a replica group that has failed and is not restarted.
 type StoppedGroup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -11130,7 +11561,7 @@ type StoppedGroup struct {
 
 func (x *StoppedGroup) Reset() {
 	*x = StoppedGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[88]
+	mi := &file_muster_api_v1_job_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11143,7 +11574,7 @@ func (*StoppedGroup) ProtoMessage() {}
 
 func (x *StoppedGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[88]
+	mi := &file_muster_api_v1_job_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11156,7 +11587,7 @@ func (x *StoppedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoppedGroup.ProtoReflect.Descriptor instead.
 func (*StoppedGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{88}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *StoppedGroup) GetIndex() uint32 {
@@ -11192,7 +11623,7 @@ type Intervention struct {
 
 func (x *Intervention) Reset() {
 	*x = Intervention{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[89]
+	mi := &file_muster_api_v1_job_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11205,7 +11636,7 @@ func (*Intervention) ProtoMessage() {}
 
 func (x *Intervention) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[89]
+	mi := &file_muster_api_v1_job_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11218,7 +11649,7 @@ func (x *Intervention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Intervention.ProtoReflect.Descriptor instead.
 func (*Intervention) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{89}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Intervention) GetKind() Intervention_Kind {
@@ -11271,7 +11702,7 @@ type ProgressSample struct {
 
 func (x *ProgressSample) Reset() {
 	*x = ProgressSample{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[90]
+	mi := &file_muster_api_v1_job_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11284,7 +11715,7 @@ func (*ProgressSample) ProtoMessage() {}
 
 func (x *ProgressSample) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[90]
+	mi := &file_muster_api_v1_job_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11297,7 +11728,7 @@ func (x *ProgressSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressSample.ProtoReflect.Descriptor instead.
 func (*ProgressSample) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{90}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ProgressSample) GetTime() *timestamppb.Timestamp {
@@ -11321,6 +11752,62 @@ func (x *ProgressSample) GetLossMicros() int64 {
 	return 0
 }
 
+// AttemptWarning is something that Muster has observed of an attempt, and not acted on.
+type AttemptWarning struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What was observed.
+	Kind AttemptWarning_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=muster.api.v1.AttemptWarning_Kind" json:"kind,omitempty"`
+	// The observation and the remedy. It names no path, because other users may see it.
+	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AttemptWarning) Reset() {
+	*x = AttemptWarning{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AttemptWarning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AttemptWarning) ProtoMessage() {}
+
+func (x *AttemptWarning) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AttemptWarning.ProtoReflect.Descriptor instead.
+func (*AttemptWarning) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *AttemptWarning) GetKind() AttemptWarning_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return AttemptWarning_KIND_UNSPECIFIED
+}
+
+func (x *AttemptWarning) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // BadOutput says that an attempt's output showed a failure.
 type BadOutput struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -11336,7 +11823,7 @@ type BadOutput struct {
 
 func (x *BadOutput) Reset() {
 	*x = BadOutput{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[91]
+	mi := &file_muster_api_v1_job_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11349,7 +11836,7 @@ func (*BadOutput) ProtoMessage() {}
 
 func (x *BadOutput) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[91]
+	mi := &file_muster_api_v1_job_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11362,7 +11849,7 @@ func (x *BadOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BadOutput.ProtoReflect.Descriptor instead.
 func (*BadOutput) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{91}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *BadOutput) GetGoodStep() uint64 {
@@ -11403,7 +11890,7 @@ type GpuUsage struct {
 
 func (x *GpuUsage) Reset() {
 	*x = GpuUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[92]
+	mi := &file_muster_api_v1_job_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11416,7 +11903,7 @@ func (*GpuUsage) ProtoMessage() {}
 
 func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[92]
+	mi := &file_muster_api_v1_job_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11429,7 +11916,7 @@ func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GpuUsage.ProtoReflect.Descriptor instead.
 func (*GpuUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *GpuUsage) GetSampledMs() uint64 {
@@ -11489,7 +11976,7 @@ type HangReport struct {
 
 func (x *HangReport) Reset() {
 	*x = HangReport{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	mi := &file_muster_api_v1_job_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11502,7 +11989,7 @@ func (*HangReport) ProtoMessage() {}
 
 func (x *HangReport) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	mi := &file_muster_api_v1_job_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11515,7 +12002,7 @@ func (x *HangReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HangReport.ProtoReflect.Descriptor instead.
 func (*HangReport) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *HangReport) GetDeadline() *timestamppb.Timestamp {
@@ -11605,7 +12092,7 @@ type RankProgress struct {
 
 func (x *RankProgress) Reset() {
 	*x = RankProgress{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[94]
+	mi := &file_muster_api_v1_job_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11618,7 +12105,7 @@ func (*RankProgress) ProtoMessage() {}
 
 func (x *RankProgress) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[94]
+	mi := &file_muster_api_v1_job_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11631,7 +12118,7 @@ func (x *RankProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankProgress.ProtoReflect.Descriptor instead.
 func (*RankProgress) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{94}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *RankProgress) GetRank() uint32 {
@@ -11679,7 +12166,7 @@ type StackGroup struct {
 
 func (x *StackGroup) Reset() {
 	*x = StackGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[95]
+	mi := &file_muster_api_v1_job_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11692,7 +12179,7 @@ func (*StackGroup) ProtoMessage() {}
 
 func (x *StackGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[95]
+	mi := &file_muster_api_v1_job_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11705,7 +12192,7 @@ func (x *StackGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackGroup.ProtoReflect.Descriptor instead.
 func (*StackGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{95}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *StackGroup) GetNodes() []uint32 {
@@ -11751,7 +12238,7 @@ type Stack struct {
 
 func (x *Stack) Reset() {
 	*x = Stack{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[96]
+	mi := &file_muster_api_v1_job_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11764,7 +12251,7 @@ func (*Stack) ProtoMessage() {}
 
 func (x *Stack) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[96]
+	mi := &file_muster_api_v1_job_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11777,7 +12264,7 @@ func (x *Stack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stack.ProtoReflect.Descriptor instead.
 func (*Stack) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{96}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Stack) GetFrames() string {
@@ -11816,7 +12303,7 @@ type JobAnnotation struct {
 
 func (x *JobAnnotation) Reset() {
 	*x = JobAnnotation{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[97]
+	mi := &file_muster_api_v1_job_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11829,7 +12316,7 @@ func (*JobAnnotation) ProtoMessage() {}
 
 func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[97]
+	mi := &file_muster_api_v1_job_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11842,7 +12329,7 @@ func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAnnotation.ProtoReflect.Descriptor instead.
 func (*JobAnnotation) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{97}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *JobAnnotation) GetComment() string {
@@ -11879,7 +12366,7 @@ type SiteOptionValue struct {
 
 func (x *SiteOptionValue) Reset() {
 	*x = SiteOptionValue{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[98]
+	mi := &file_muster_api_v1_job_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11892,7 +12379,7 @@ func (*SiteOptionValue) ProtoMessage() {}
 
 func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[98]
+	mi := &file_muster_api_v1_job_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11905,7 +12392,7 @@ func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SiteOptionValue.ProtoReflect.Descriptor instead.
 func (*SiteOptionValue) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{98}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *SiteOptionValue) GetName() string {
@@ -11936,7 +12423,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12&\n" +
 	"\x0fleast_timeout_s\x18\x03 \x01(\rR\rleastTimeoutS\x12)\n" +
 	"\x10progress_pattern\x18\x04 \x01(\tR\x0fprogressPattern\x12'\n" +
-	"\x0ffailure_pattern\x18\x05 \x01(\tR\x0efailurePattern\"\xe1\x02\n" +
+	"\x0ffailure_pattern\x18\x05 \x01(\tR\x0efailurePattern\"\x93\x03\n" +
 	"\x0eRecoveryPolicy\x121\n" +
 	"\x05rules\x18\x01 \x03(\v2\x1b.muster.api.v1.RecoveryRuleR\x05rules\x12#\n" +
 	"\rstalled_tries\x18\x02 \x01(\rR\fstalledTries\x12\x16\n" +
@@ -11947,7 +12434,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"group_size\x18\a \x01(\rR\tgroupSize\x12$\n" +
 	"\vauto_resume\x18\b \x01(\bH\x00R\n" +
-	"autoResume\x88\x01\x01B\x0e\n" +
+	"autoResume\x88\x01\x01\x120\n" +
+	"\x14ignore_step_failures\x18\t \x01(\bR\x12ignoreStepFailuresB\x0e\n" +
 	"\f_auto_resume\"4\n" +
 	"\n" +
 	"Elasticity\x12&\n" +
@@ -12200,7 +12688,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\xa9\x14\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xdb\x15\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -12272,7 +12760,11 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0fidempotency_key\x18< \x01(\tR\x0eidempotencyKey\x12!\n" +
 	"\fspecial_exit\x18= \x01(\bR\vspecialExit\x124\n" +
 	"\x06streak\x18> \x01(\v2\x1c.muster.api.v1.FailureStreakR\x06streak\x12?\n" +
-	"\ravoided_nodes\x18? \x03(\v2\x1a.muster.api.v1.AvoidedNodeR\favoidedNodes\x12?\n" +
+	"\ravoided_nodes\x18? \x03(\v2\x1a.muster.api.v1.AvoidedNodeR\favoidedNodes\x12I\n" +
+	"\x10checkpoint_trial\x18C \x01(\v2\x1e.muster.api.v1.CheckpointTrialR\x0fcheckpointTrial\x12;\n" +
+	"\vreview_time\x18D \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"reviewTime\x12(\n" +
+	"\x10old_code_attempt\x18E \x01(\rR\x0eoldCodeAttempt\x12?\n" +
 	"\fintervention\x18@ \x01(\v2\x1b.muster.api.v1.InterventionR\fintervention\x12\x1e\n" +
 	"\vtime_used_s\x18A \x01(\rR\ttimeUsedS\x12:\n" +
 	"\fending_state\x18B \x01(\x0e2\x17.muster.api.v1.JobStateR\vendingState\"\xef\x03\n" +
@@ -12342,7 +12834,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"batch_only\x18\x04 \x01(\bR\tbatchOnly\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04full\x12\"\n" +
 	"\fnotification\x18\x06 \x01(\tR\fnotificationB\a\n" +
-	"\x05_step\"\xcc\x14\n" +
+	"\x05_step\"\xbb\x17\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -12410,8 +12902,17 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x10local_checkpoint\x18/ \x01(\v2\x1a.muster.api.v1.ResumePointR\x0flocalCheckpoint\x12$\n" +
 	"\x0elimit_notice_s\x180 \x01(\rR\flimitNoticeS\x129\n" +
 	"\x16unused_checkpoint_step\x181 \x01(\x04H\x00R\x14unusedCheckpointStep\x88\x01\x01\x12,\n" +
-	"\x12other_failed_nodes\x182 \x03(\tR\x10otherFailedNodesB\x19\n" +
-	"\x17_unused_checkpoint_step\"\xbc\x01\n" +
+	"\x12other_failed_nodes\x182 \x03(\tR\x10otherFailedNodes\x129\n" +
+	"\bwarnings\x183 \x03(\v2\x1d.muster.api.v1.AttemptWarningR\bwarnings\x12\x1b\n" +
+	"\thas_saved\x184 \x01(\bR\bhasSaved\x12+\n" +
+	"\x11lacked_checkpoint\x185 \x01(\bR\x10lackedCheckpoint\x12.\n" +
+	"\x13first_training_step\x186 \x01(\x04R\x11firstTrainingStep\x12(\n" +
+	"\rdiverged_step\x187 \x01(\x04H\x01R\fdivergedStep\x88\x01\x01\x12:\n" +
+	"\vfinite_loss\x188 \x01(\v2\x19.muster.api.v1.FiniteLossR\n" +
+	"finiteLoss\x12@\n" +
+	"\rstorage_fault\x189 \x01(\v2\x1b.muster.api.v1.StorageFaultR\fstorageFaultB\x19\n" +
+	"\x17_unused_checkpoint_stepB\x10\n" +
+	"\x0e_diverged_step\"\xbc\x01\n" +
 	"\fObservations\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x128\n" +
 	"\n" +
@@ -12849,11 +13350,12 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"JobStorage\x12\x16\n" +
 	"\x06mounts\x18\x01 \x03(\tR\x06mounts\x12 \n" +
-	"\vdirectories\x18\x02 \x03(\tR\vdirectories\"Z\n" +
+	"\vdirectories\x18\x02 \x03(\tR\vdirectories\"}\n" +
 	"\fStorageFault\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\tR\tdirectory\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"\xc4\x01\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12!\n" +
+	"\fneeded_bytes\x18\x04 \x01(\x04R\vneededBytes\"\xc4\x01\n" +
 	"\x0fPreemptionTimes\x12?\n" +
 	"\religible_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\feligibleTime\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12@\n" +
@@ -12893,7 +13395,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\vKIND_OUTAGE\x10\x05\x12\x15\n" +
 	"\x11KIND_FAILED_FIRST\x10\x06\x12\x16\n" +
 	"\x12KIND_STALLED_FIRST\x10\a\x12\x13\n" +
-	"\x0fKIND_BAD_OUTPUT\x10\b\"\x8a\x02\n" +
+	"\x0fKIND_BAD_OUTPUT\x10\b\"\x90\x03\n" +
 	"\rFailureStreak\x12\x18\n" +
 	"\astalled\x18\x01 \x01(\rR\astalled\x12\x18\n" +
 	"\aexcused\x18\x02 \x01(\rR\aexcused\x12+\n" +
@@ -12901,31 +13403,64 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0efailed_resumes\x18\x04 \x01(\rR\rfailedResumes\x12!\n" +
 	"\fskipped_step\x18\x05 \x01(\x04R\vskippedStep\x12!\n" +
 	"\funsaved_runs\x18\x06 \x01(\rR\vunsavedRuns\x12+\n" +
-	"\x11replaced_stallers\x18\a \x01(\rR\x10replacedStallers\";\n" +
+	"\x11replaced_stallers\x18\a \x01(\rR\x10replacedStallers\x12\x16\n" +
+	"\x06pauses\x18\b \x01(\rR\x06pauses\x12D\n" +
+	"\x10first_pause_time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x0efirstPauseTime\x12&\n" +
+	"\x0flongest_start_s\x18\n" +
+	" \x01(\rR\rlongestStartS\"\x8f\x01\n" +
 	"\vAvoidedNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
-	"\aresumes\x18\x02 \x01(\rR\aresumes\">\n" +
+	"\aresumes\x18\x02 \x01(\rR\aresumes\x126\n" +
+	"\tsuspicion\x18\x03 \x01(\v2\x18.muster.api.v1.SuspicionR\tsuspicion\x12\x1a\n" +
+	"\bposition\x18\x04 \x01(\rR\bposition\"\x97\x01\n" +
+	"\tSuspicion\x12\x18\n" +
+	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x17\n" +
+	"\x04step\x18\x02 \x01(\rH\x00R\x04step\x88\x01\x01\x12.\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1e\n" +
+	"\vleast_run_s\x18\x04 \x01(\rR\tleastRunSB\a\n" +
+	"\x05_step\"\xd7\x01\n" +
+	"\x0fCheckpointTrial\x12:\n" +
+	"\x05phase\x18\x01 \x01(\x0e2$.muster.api.v1.CheckpointTrial.PhaseR\x05phase\x12\x12\n" +
+	"\x04step\x18\x02 \x01(\x04R\x04step\x12\x18\n" +
+	"\aattempt\x18\x03 \x01(\rR\aattempt\"Z\n" +
+	"\x05Phase\x12\x15\n" +
+	"\x11PHASE_UNSPECIFIED\x10\x00\x12\x0f\n" +
+	"\vPHASE_OLDER\x10\x01\x12\x16\n" +
+	"\x12PHASE_NEWEST_AGAIN\x10\x02\x12\x11\n" +
+	"\rPHASE_SKIPPED\x10\x03\">\n" +
 	"\fStoppedGroup\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"\xb5\x02\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xe6\x02\n" +
 	"\fIntervention\x124\n" +
 	"\x04kind\x18\x01 \x01(\x0e2 .muster.api.v1.Intervention.KindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12.\n" +
 	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x18\n" +
 	"\aattempt\x18\x04 \x01(\rR\aattempt\x12\x14\n" +
-	"\x05nodes\x18\x05 \x03(\rR\x05nodes\"u\n" +
+	"\x05nodes\x18\x05 \x03(\rR\x05nodes\"\xa5\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_HELD\x10\x01\x12\x17\n" +
 	"\x13KIND_UNFENCED_NODES\x10\x02\x12\x16\n" +
 	"\x12KIND_TOO_FEW_NODES\x10\x03\x12\x17\n" +
-	"\x13KIND_STOPPED_GROUPS\x10\x04\"\x8a\x01\n" +
+	"\x13KIND_STOPPED_GROUPS\x10\x04\x12\x15\n" +
+	"\x11KIND_FULL_STORAGE\x10\x05\x12\x17\n" +
+	"\x13KIND_FAILING_STARTS\x10\x06\"\x8a\x01\n" +
 	"\x0eProgressSample\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\x04R\x04step\x12$\n" +
 	"\vloss_micros\x18\x03 \x01(\x12H\x00R\n" +
 	"lossMicros\x88\x01\x01B\x0e\n" +
-	"\f_loss_micros\"{\n" +
+	"\f_loss_micros\"\x80\x02\n" +
+	"\x0eAttemptWarning\x126\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\".muster.api.v1.AttemptWarning.KindR\x04kind\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\x9b\x01\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10KIND_FAILED_STEP\x10\x01\x12\x18\n" +
+	"\x14KIND_RESUMED_EARLIER\x10\x02\x12\x16\n" +
+	"\x12KIND_RESUMED_LATER\x10\x03\x12\x1a\n" +
+	"\x16KIND_SEVERAL_TRAININGS\x10\x04\x12\x19\n" +
+	"\x15KIND_DIVERGED_WEIGHTS\x10\x05\"{\n" +
 	"\tBadOutput\x12\x1b\n" +
 	"\tgood_step\x18\x01 \x01(\x04R\bgoodStep\x127\n" +
 	"\tgood_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bgoodTime\x12\x18\n" +
@@ -13157,8 +13692,8 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_job_proto_rawDescData
 }
 
-var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 21)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 101)
+var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 23)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -13180,373 +13715,389 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(NodeChange_Cause)(0),          // 17: muster.api.v1.NodeChange.Cause
 	(Diagnosis_Remedy)(0),          // 18: muster.api.v1.Diagnosis.Remedy
 	(Evidence_Kind)(0),             // 19: muster.api.v1.Evidence.Kind
-	(Intervention_Kind)(0),         // 20: muster.api.v1.Intervention.Kind
-	(*RecoveryRule)(nil),           // 21: muster.api.v1.RecoveryRule
-	(*HangDetection)(nil),          // 22: muster.api.v1.HangDetection
-	(*RecoveryPolicy)(nil),         // 23: muster.api.v1.RecoveryPolicy
-	(*Elasticity)(nil),             // 24: muster.api.v1.Elasticity
-	(*Notice)(nil),                 // 25: muster.api.v1.Notice
-	(*ClassCount)(nil),             // 26: muster.api.v1.ClassCount
-	(*Progress)(nil),               // 27: muster.api.v1.Progress
-	(*FailedTask)(nil),             // 28: muster.api.v1.FailedTask
-	(*ResourceRequest)(nil),        // 29: muster.api.v1.ResourceRequest
-	(*LicenseRequest)(nil),         // 30: muster.api.v1.LicenseRequest
-	(*GresRequest)(nil),            // 31: muster.api.v1.GresRequest
-	(*TaskOptions)(nil),            // 32: muster.api.v1.TaskOptions
-	(*Container)(nil),              // 33: muster.api.v1.Container
-	(*ContainerMount)(nil),         // 34: muster.api.v1.ContainerMount
-	(*PinnedImage)(nil),            // 35: muster.api.v1.PinnedImage
-	(*RankProgram)(nil),            // 36: muster.api.v1.RankProgram
-	(*ResourceLimit)(nil),          // 37: muster.api.v1.ResourceLimit
-	(*WarnSignal)(nil),             // 38: muster.api.v1.WarnSignal
-	(*JobSpec)(nil),                // 39: muster.api.v1.JobSpec
-	(*Dependency)(nil),             // 40: muster.api.v1.Dependency
-	(*JobOwner)(nil),               // 41: muster.api.v1.JobOwner
-	(*JobStatus)(nil),              // 42: muster.api.v1.JobStatus
-	(*Obstacle)(nil),               // 43: muster.api.v1.Obstacle
-	(*JobInput)(nil),               // 44: muster.api.v1.JobInput
-	(*Job)(nil),                    // 45: muster.api.v1.Job
-	(*TraceContext)(nil),           // 46: muster.api.v1.TraceContext
-	(*NodeGroup)(nil),              // 47: muster.api.v1.NodeGroup
-	(*GresShare)(nil),              // 48: muster.api.v1.GresShare
-	(*Placement)(nil),              // 49: muster.api.v1.Placement
-	(*PreparedNode)(nil),           // 50: muster.api.v1.PreparedNode
-	(*SignalOrder)(nil),            // 51: muster.api.v1.SignalOrder
-	(*Attempt)(nil),                // 52: muster.api.v1.Attempt
-	(*Observations)(nil),           // 53: muster.api.v1.Observations
-	(*Straggler)(nil),              // 54: muster.api.v1.Straggler
-	(*NodeMembership)(nil),         // 55: muster.api.v1.NodeMembership
-	(*ReportedNode)(nil),           // 56: muster.api.v1.ReportedNode
-	(*JoinedNode)(nil),             // 57: muster.api.v1.JoinedNode
-	(*DrainDeadline)(nil),          // 58: muster.api.v1.DrainDeadline
-	(*NodeChange)(nil),             // 59: muster.api.v1.NodeChange
-	(*ReleasedResources)(nil),      // 60: muster.api.v1.ReleasedResources
-	(*InfrastructureFault)(nil),    // 61: muster.api.v1.InfrastructureFault
-	(*UnpreparedNode)(nil),         // 62: muster.api.v1.UnpreparedNode
-	(*Leftover)(nil),               // 63: muster.api.v1.Leftover
-	(*SubmitJobsRequest)(nil),      // 64: muster.api.v1.SubmitJobsRequest
-	(*JobSubmission)(nil),          // 65: muster.api.v1.JobSubmission
-	(*SubmitJobsResponse)(nil),     // 66: muster.api.v1.SubmitJobsResponse
-	(*SubmitResult)(nil),           // 67: muster.api.v1.SubmitResult
-	(*CancelJobsRequest)(nil),      // 68: muster.api.v1.CancelJobsRequest
-	(*CancelJobsResponse)(nil),     // 69: muster.api.v1.CancelJobsResponse
-	(*ArrayElements)(nil),          // 70: muster.api.v1.ArrayElements
-	(*JobFilter)(nil),              // 71: muster.api.v1.JobFilter
-	(*UpdateJobRequest)(nil),       // 72: muster.api.v1.UpdateJobRequest
-	(*JobEdit)(nil),                // 73: muster.api.v1.JobEdit
-	(*JobResize)(nil),              // 74: muster.api.v1.JobResize
-	(*NodeReport)(nil),             // 75: muster.api.v1.NodeReport
-	(*RestartRequest)(nil),         // 76: muster.api.v1.RestartRequest
-	(*ScriptArguments)(nil),        // 77: muster.api.v1.ScriptArguments
-	(*RequestedRestart)(nil),       // 78: muster.api.v1.RequestedRestart
-	(*StepTimeLimit)(nil),          // 79: muster.api.v1.StepTimeLimit
-	(*DependencyChange)(nil),       // 80: muster.api.v1.DependencyChange
-	(*UpdateJobResponse)(nil),      // 81: muster.api.v1.UpdateJobResponse
-	(*GetJobRequest)(nil),          // 82: muster.api.v1.GetJobRequest
-	(*GetJobResponse)(nil),         // 83: muster.api.v1.GetJobResponse
-	(*NodeShare)(nil),              // 84: muster.api.v1.NodeShare
-	(*ListJobsRequest)(nil),        // 85: muster.api.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),       // 86: muster.api.v1.ListJobsResponse
-	(*WatchJobsRequest)(nil),       // 87: muster.api.v1.WatchJobsRequest
-	(*WatchJobsResponse)(nil),      // 88: muster.api.v1.WatchJobsResponse
-	(*StepSpec)(nil),               // 89: muster.api.v1.StepSpec
-	(*StepGroup)(nil),              // 90: muster.api.v1.StepGroup
-	(*StepUsage)(nil),              // 91: muster.api.v1.StepUsage
-	(*Step)(nil),                   // 92: muster.api.v1.Step
-	(*CreateStepRequest)(nil),      // 93: muster.api.v1.CreateStepRequest
-	(*CreateStepResponse)(nil),     // 94: muster.api.v1.CreateStepResponse
-	(*GetStepRequest)(nil),         // 95: muster.api.v1.GetStepRequest
-	(*GetStepResponse)(nil),        // 96: muster.api.v1.GetStepResponse
-	(*PublishOutputsRequest)(nil),  // 97: muster.api.v1.PublishOutputsRequest
-	(*PublishOutputsResponse)(nil), // 98: muster.api.v1.PublishOutputsResponse
-	(*GetOutputsRequest)(nil),      // 99: muster.api.v1.GetOutputsRequest
-	(*GetOutputsResponse)(nil),     // 100: muster.api.v1.GetOutputsResponse
-	(*Suspension)(nil),             // 101: muster.api.v1.Suspension
-	(*JobStorage)(nil),             // 102: muster.api.v1.JobStorage
-	(*StorageFault)(nil),           // 103: muster.api.v1.StorageFault
-	(*PreemptionTimes)(nil),        // 104: muster.api.v1.PreemptionTimes
-	(*Diagnosis)(nil),              // 105: muster.api.v1.Diagnosis
-	(*Evidence)(nil),               // 106: muster.api.v1.Evidence
-	(*FailureStreak)(nil),          // 107: muster.api.v1.FailureStreak
-	(*AvoidedNode)(nil),            // 108: muster.api.v1.AvoidedNode
-	(*StoppedGroup)(nil),           // 109: muster.api.v1.StoppedGroup
-	(*Intervention)(nil),           // 110: muster.api.v1.Intervention
-	(*ProgressSample)(nil),         // 111: muster.api.v1.ProgressSample
-	(*BadOutput)(nil),              // 112: muster.api.v1.BadOutput
-	(*GpuUsage)(nil),               // 113: muster.api.v1.GpuUsage
-	(*HangReport)(nil),             // 114: muster.api.v1.HangReport
-	(*RankProgress)(nil),           // 115: muster.api.v1.RankProgress
-	(*StackGroup)(nil),             // 116: muster.api.v1.StackGroup
-	(*Stack)(nil),                  // 117: muster.api.v1.Stack
-	(*JobAnnotation)(nil),          // 118: muster.api.v1.JobAnnotation
-	(*SiteOptionValue)(nil),        // 119: muster.api.v1.SiteOptionValue
-	nil,                            // 120: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 121: muster.api.v1.NodeShare.GresEntry
-	(*timestamppb.Timestamp)(nil),  // 122: google.protobuf.Timestamp
-	(*CheckpointOptions)(nil),      // 123: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 124: muster.api.v1.Revision
-	(*Fence)(nil),                  // 125: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 126: muster.api.v1.ResumePoint
-	(*ErrorDetail)(nil),            // 127: muster.api.v1.ErrorDetail
-	(*ReadOptions)(nil),            // 128: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 129: muster.api.v1.ReadInfo
-	(*Page)(nil),                   // 130: muster.api.v1.Page
-	(*TaskExit)(nil),               // 131: muster.api.v1.TaskExit
+	(CheckpointTrial_Phase)(0),     // 20: muster.api.v1.CheckpointTrial.Phase
+	(Intervention_Kind)(0),         // 21: muster.api.v1.Intervention.Kind
+	(AttemptWarning_Kind)(0),       // 22: muster.api.v1.AttemptWarning.Kind
+	(*RecoveryRule)(nil),           // 23: muster.api.v1.RecoveryRule
+	(*HangDetection)(nil),          // 24: muster.api.v1.HangDetection
+	(*RecoveryPolicy)(nil),         // 25: muster.api.v1.RecoveryPolicy
+	(*Elasticity)(nil),             // 26: muster.api.v1.Elasticity
+	(*Notice)(nil),                 // 27: muster.api.v1.Notice
+	(*ClassCount)(nil),             // 28: muster.api.v1.ClassCount
+	(*Progress)(nil),               // 29: muster.api.v1.Progress
+	(*FailedTask)(nil),             // 30: muster.api.v1.FailedTask
+	(*ResourceRequest)(nil),        // 31: muster.api.v1.ResourceRequest
+	(*LicenseRequest)(nil),         // 32: muster.api.v1.LicenseRequest
+	(*GresRequest)(nil),            // 33: muster.api.v1.GresRequest
+	(*TaskOptions)(nil),            // 34: muster.api.v1.TaskOptions
+	(*Container)(nil),              // 35: muster.api.v1.Container
+	(*ContainerMount)(nil),         // 36: muster.api.v1.ContainerMount
+	(*PinnedImage)(nil),            // 37: muster.api.v1.PinnedImage
+	(*RankProgram)(nil),            // 38: muster.api.v1.RankProgram
+	(*ResourceLimit)(nil),          // 39: muster.api.v1.ResourceLimit
+	(*WarnSignal)(nil),             // 40: muster.api.v1.WarnSignal
+	(*JobSpec)(nil),                // 41: muster.api.v1.JobSpec
+	(*Dependency)(nil),             // 42: muster.api.v1.Dependency
+	(*JobOwner)(nil),               // 43: muster.api.v1.JobOwner
+	(*JobStatus)(nil),              // 44: muster.api.v1.JobStatus
+	(*Obstacle)(nil),               // 45: muster.api.v1.Obstacle
+	(*JobInput)(nil),               // 46: muster.api.v1.JobInput
+	(*Job)(nil),                    // 47: muster.api.v1.Job
+	(*TraceContext)(nil),           // 48: muster.api.v1.TraceContext
+	(*NodeGroup)(nil),              // 49: muster.api.v1.NodeGroup
+	(*GresShare)(nil),              // 50: muster.api.v1.GresShare
+	(*Placement)(nil),              // 51: muster.api.v1.Placement
+	(*PreparedNode)(nil),           // 52: muster.api.v1.PreparedNode
+	(*SignalOrder)(nil),            // 53: muster.api.v1.SignalOrder
+	(*Attempt)(nil),                // 54: muster.api.v1.Attempt
+	(*Observations)(nil),           // 55: muster.api.v1.Observations
+	(*Straggler)(nil),              // 56: muster.api.v1.Straggler
+	(*NodeMembership)(nil),         // 57: muster.api.v1.NodeMembership
+	(*ReportedNode)(nil),           // 58: muster.api.v1.ReportedNode
+	(*JoinedNode)(nil),             // 59: muster.api.v1.JoinedNode
+	(*DrainDeadline)(nil),          // 60: muster.api.v1.DrainDeadline
+	(*NodeChange)(nil),             // 61: muster.api.v1.NodeChange
+	(*ReleasedResources)(nil),      // 62: muster.api.v1.ReleasedResources
+	(*InfrastructureFault)(nil),    // 63: muster.api.v1.InfrastructureFault
+	(*UnpreparedNode)(nil),         // 64: muster.api.v1.UnpreparedNode
+	(*Leftover)(nil),               // 65: muster.api.v1.Leftover
+	(*SubmitJobsRequest)(nil),      // 66: muster.api.v1.SubmitJobsRequest
+	(*JobSubmission)(nil),          // 67: muster.api.v1.JobSubmission
+	(*SubmitJobsResponse)(nil),     // 68: muster.api.v1.SubmitJobsResponse
+	(*SubmitResult)(nil),           // 69: muster.api.v1.SubmitResult
+	(*CancelJobsRequest)(nil),      // 70: muster.api.v1.CancelJobsRequest
+	(*CancelJobsResponse)(nil),     // 71: muster.api.v1.CancelJobsResponse
+	(*ArrayElements)(nil),          // 72: muster.api.v1.ArrayElements
+	(*JobFilter)(nil),              // 73: muster.api.v1.JobFilter
+	(*UpdateJobRequest)(nil),       // 74: muster.api.v1.UpdateJobRequest
+	(*JobEdit)(nil),                // 75: muster.api.v1.JobEdit
+	(*JobResize)(nil),              // 76: muster.api.v1.JobResize
+	(*NodeReport)(nil),             // 77: muster.api.v1.NodeReport
+	(*RestartRequest)(nil),         // 78: muster.api.v1.RestartRequest
+	(*ScriptArguments)(nil),        // 79: muster.api.v1.ScriptArguments
+	(*RequestedRestart)(nil),       // 80: muster.api.v1.RequestedRestart
+	(*StepTimeLimit)(nil),          // 81: muster.api.v1.StepTimeLimit
+	(*DependencyChange)(nil),       // 82: muster.api.v1.DependencyChange
+	(*UpdateJobResponse)(nil),      // 83: muster.api.v1.UpdateJobResponse
+	(*GetJobRequest)(nil),          // 84: muster.api.v1.GetJobRequest
+	(*GetJobResponse)(nil),         // 85: muster.api.v1.GetJobResponse
+	(*NodeShare)(nil),              // 86: muster.api.v1.NodeShare
+	(*ListJobsRequest)(nil),        // 87: muster.api.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),       // 88: muster.api.v1.ListJobsResponse
+	(*WatchJobsRequest)(nil),       // 89: muster.api.v1.WatchJobsRequest
+	(*WatchJobsResponse)(nil),      // 90: muster.api.v1.WatchJobsResponse
+	(*StepSpec)(nil),               // 91: muster.api.v1.StepSpec
+	(*StepGroup)(nil),              // 92: muster.api.v1.StepGroup
+	(*StepUsage)(nil),              // 93: muster.api.v1.StepUsage
+	(*Step)(nil),                   // 94: muster.api.v1.Step
+	(*CreateStepRequest)(nil),      // 95: muster.api.v1.CreateStepRequest
+	(*CreateStepResponse)(nil),     // 96: muster.api.v1.CreateStepResponse
+	(*GetStepRequest)(nil),         // 97: muster.api.v1.GetStepRequest
+	(*GetStepResponse)(nil),        // 98: muster.api.v1.GetStepResponse
+	(*PublishOutputsRequest)(nil),  // 99: muster.api.v1.PublishOutputsRequest
+	(*PublishOutputsResponse)(nil), // 100: muster.api.v1.PublishOutputsResponse
+	(*GetOutputsRequest)(nil),      // 101: muster.api.v1.GetOutputsRequest
+	(*GetOutputsResponse)(nil),     // 102: muster.api.v1.GetOutputsResponse
+	(*Suspension)(nil),             // 103: muster.api.v1.Suspension
+	(*JobStorage)(nil),             // 104: muster.api.v1.JobStorage
+	(*StorageFault)(nil),           // 105: muster.api.v1.StorageFault
+	(*PreemptionTimes)(nil),        // 106: muster.api.v1.PreemptionTimes
+	(*Diagnosis)(nil),              // 107: muster.api.v1.Diagnosis
+	(*Evidence)(nil),               // 108: muster.api.v1.Evidence
+	(*FailureStreak)(nil),          // 109: muster.api.v1.FailureStreak
+	(*AvoidedNode)(nil),            // 110: muster.api.v1.AvoidedNode
+	(*Suspicion)(nil),              // 111: muster.api.v1.Suspicion
+	(*CheckpointTrial)(nil),        // 112: muster.api.v1.CheckpointTrial
+	(*StoppedGroup)(nil),           // 113: muster.api.v1.StoppedGroup
+	(*Intervention)(nil),           // 114: muster.api.v1.Intervention
+	(*ProgressSample)(nil),         // 115: muster.api.v1.ProgressSample
+	(*AttemptWarning)(nil),         // 116: muster.api.v1.AttemptWarning
+	(*BadOutput)(nil),              // 117: muster.api.v1.BadOutput
+	(*GpuUsage)(nil),               // 118: muster.api.v1.GpuUsage
+	(*HangReport)(nil),             // 119: muster.api.v1.HangReport
+	(*RankProgress)(nil),           // 120: muster.api.v1.RankProgress
+	(*StackGroup)(nil),             // 121: muster.api.v1.StackGroup
+	(*Stack)(nil),                  // 122: muster.api.v1.Stack
+	(*JobAnnotation)(nil),          // 123: muster.api.v1.JobAnnotation
+	(*SiteOptionValue)(nil),        // 124: muster.api.v1.SiteOptionValue
+	nil,                            // 125: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 126: muster.api.v1.NodeShare.GresEntry
+	(*timestamppb.Timestamp)(nil),  // 127: google.protobuf.Timestamp
+	(*CheckpointOptions)(nil),      // 128: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 129: muster.api.v1.Revision
+	(*Fence)(nil),                  // 130: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 131: muster.api.v1.ResumePoint
+	(*FiniteLoss)(nil),             // 132: muster.api.v1.FiniteLoss
+	(*ErrorDetail)(nil),            // 133: muster.api.v1.ErrorDetail
+	(*ReadOptions)(nil),            // 134: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 135: muster.api.v1.ReadInfo
+	(*Page)(nil),                   // 136: muster.api.v1.Page
+	(*TaskExit)(nil),               // 137: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
 	4,   // 1: muster.api.v1.RecoveryRule.action:type_name -> muster.api.v1.RecoveryAction
-	21,  // 2: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
-	22,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
-	24,  // 4: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
+	23,  // 2: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
+	24,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
+	26,  // 4: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
 	5,   // 5: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	122, // 6: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	122, // 7: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	127, // 6: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	127, // 7: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 8: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	122, // 9: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	122, // 10: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
-	122, // 11: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
-	31,  // 12: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
-	30,  // 13: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
-	29,  // 14: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
-	36,  // 15: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
-	37,  // 16: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
-	33,  // 17: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
-	119, // 18: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
-	34,  // 19: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
+	127, // 9: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	127, // 10: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	127, // 11: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	33,  // 12: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
+	32,  // 13: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
+	31,  // 14: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
+	38,  // 15: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
+	39,  // 16: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
+	35,  // 17: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
+	124, // 18: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
+	36,  // 19: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
 	6,   // 20: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
 	7,   // 21: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
 	8,   // 22: muster.api.v1.ContainerMount.kind:type_name -> muster.api.v1.ContainerMountKind
 	0,   // 23: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
-	29,  // 24: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	32,  // 25: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	122, // 26: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
-	38,  // 27: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	23,  // 28: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	123, // 29: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	40,  // 30: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	122, // 31: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	31,  // 24: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	34,  // 25: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	127, // 26: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	40,  // 27: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	25,  // 28: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	128, // 29: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	42,  // 30: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
+	127, // 31: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
 	9,   // 32: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
-	33,  // 33: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
+	35,  // 33: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
 	10,  // 34: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
 	1,   // 35: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
 	2,   // 36: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	122, // 37: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	122, // 38: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	122, // 39: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	122, // 40: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	122, // 41: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
-	26,  // 42: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
-	44,  // 43: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	101, // 44: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	124, // 45: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	102, // 46: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	103, // 47: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	104, // 48: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	127, // 37: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	127, // 38: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	127, // 39: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	127, // 40: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	127, // 41: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	28,  // 42: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
+	46,  // 43: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
+	103, // 44: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	129, // 45: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	104, // 46: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	105, // 47: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	106, // 48: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
 	14,  // 49: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
-	35,  // 50: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
-	33,  // 51: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
-	43,  // 52: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
-	59,  // 53: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
-	53,  // 54: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
-	107, // 55: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
-	108, // 56: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
-	110, // 57: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
-	1,   // 58: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
-	15,  // 59: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
-	16,  // 60: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	124, // 61: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
-	39,  // 62: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
-	41,  // 63: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
-	42,  // 64: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
-	46,  // 65: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
-	48,  // 66: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
-	47,  // 67: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	124, // 68: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	125, // 69: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
-	11,  // 70: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
-	49,  // 71: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
-	50,  // 72: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	122, // 73: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	122, // 74: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	122, // 75: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
-	3,   // 76: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
-	51,  // 77: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
-	1,   // 78: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	63,  // 79: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	62,  // 80: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	63,  // 81: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	122, // 82: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	126, // 83: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
-	4,   // 84: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	122, // 85: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
-	25,  // 86: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
-	27,  // 87: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	122, // 88: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	101, // 89: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	124, // 90: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
-	61,  // 91: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	126, // 92: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	55,  // 93: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
-	53,  // 94: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
-	105, // 95: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
-	109, // 96: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
-	114, // 97: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
-	111, // 98: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
-	112, // 99: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
-	113, // 100: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	78,  // 101: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
-	126, // 102: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
-	122, // 103: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
-	54,  // 104: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
-	122, // 105: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
-	59,  // 106: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
-	57,  // 107: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
-	58,  // 108: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
-	56,  // 109: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
-	122, // 110: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
-	17,  // 111: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	122, // 112: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	122, // 113: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	122, // 114: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
-	122, // 115: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
-	60,  // 116: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
-	12,  // 117: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	122, // 118: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	48,  // 119: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	65,  // 120: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	39,  // 121: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	120, // 122: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	67,  // 123: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	124, // 124: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	127, // 125: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	71,  // 126: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	127, // 127: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	124, // 128: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 129: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	122, // 130: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	122, // 131: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	70,  // 132: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	80,  // 133: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	122, // 134: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	122, // 135: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	29,  // 136: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	73,  // 137: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	79,  // 138: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	74,  // 139: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	75,  // 140: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
-	76,  // 141: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
-	118, // 142: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
-	70,  // 143: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	39,  // 144: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	77,  // 145: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
-	23,  // 146: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	123, // 147: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	76,  // 148: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
-	122, // 149: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
-	40,  // 150: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	127, // 151: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	124, // 152: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	128, // 153: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	45,  // 154: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	52,  // 155: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	92,  // 156: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	129, // 157: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	84,  // 158: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	121, // 159: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	71,  // 160: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	130, // 161: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	128, // 162: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	45,  // 163: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	92,  // 164: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	129, // 165: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	71,  // 166: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	124, // 167: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	45,  // 168: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	92,  // 169: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	124, // 170: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	29,  // 171: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	32,  // 172: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	89,  // 173: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	38,  // 174: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	90,  // 175: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	124, // 176: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	89,  // 177: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	13,  // 178: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	49,  // 179: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	131, // 180: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	122, // 181: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	122, // 182: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	122, // 183: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	50,  // 184: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	13,  // 185: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	91,  // 186: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	122, // 187: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	122, // 188: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	28,  // 189: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	46,  // 190: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	33,  // 191: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	126, // 192: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
-	105, // 193: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
-	27,  // 194: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
-	89,  // 195: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	92,  // 196: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	84,  // 197: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	124, // 198: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	128, // 199: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	92,  // 200: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	84,  // 201: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	129, // 202: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	124, // 203: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	128, // 204: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	129, // 205: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	122, // 206: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	122, // 207: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	122, // 208: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	122, // 209: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	3,   // 210: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
-	106, // 211: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
-	122, // 212: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
-	3,   // 213: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
-	4,   // 214: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
-	18,  // 215: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
-	107, // 216: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
-	19,  // 217: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
-	20,  // 218: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
-	122, // 219: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
-	122, // 220: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
-	122, // 221: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
-	122, // 222: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
-	122, // 223: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
-	115, // 224: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
-	116, // 225: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
-	122, // 226: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
-	117, // 227: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
-	64,  // 228: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	68,  // 229: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	72,  // 230: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	82,  // 231: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	85,  // 232: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	87,  // 233: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	93,  // 234: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	95,  // 235: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	97,  // 236: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	99,  // 237: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	66,  // 238: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	69,  // 239: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	81,  // 240: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	83,  // 241: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	86,  // 242: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	88,  // 243: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	94,  // 244: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	96,  // 245: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	98,  // 246: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	100, // 247: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	238, // [238:248] is the sub-list for method output_type
-	228, // [228:238] is the sub-list for method input_type
-	228, // [228:228] is the sub-list for extension type_name
-	228, // [228:228] is the sub-list for extension extendee
-	0,   // [0:228] is the sub-list for field type_name
+	37,  // 50: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
+	35,  // 51: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
+	45,  // 52: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
+	61,  // 53: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
+	55,  // 54: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
+	109, // 55: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
+	110, // 56: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
+	112, // 57: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
+	127, // 58: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
+	114, // 59: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
+	1,   // 60: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
+	15,  // 61: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
+	16,  // 62: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
+	129, // 63: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	41,  // 64: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
+	43,  // 65: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
+	44,  // 66: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
+	48,  // 67: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
+	50,  // 68: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
+	49,  // 69: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
+	129, // 70: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	130, // 71: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	11,  // 72: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
+	51,  // 73: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
+	52,  // 74: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
+	127, // 75: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	127, // 76: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	127, // 77: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	3,   // 78: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
+	53,  // 79: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
+	1,   // 80: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
+	65,  // 81: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	64,  // 82: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	65,  // 83: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	127, // 84: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	131, // 85: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	4,   // 86: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
+	127, // 87: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	27,  // 88: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
+	29,  // 89: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
+	127, // 90: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	103, // 91: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	129, // 92: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	63,  // 93: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
+	131, // 94: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	57,  // 95: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
+	55,  // 96: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
+	107, // 97: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
+	113, // 98: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
+	119, // 99: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
+	115, // 100: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
+	117, // 101: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
+	118, // 102: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	80,  // 103: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
+	131, // 104: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
+	116, // 105: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
+	132, // 106: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	105, // 107: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
+	127, // 108: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	56,  // 109: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
+	127, // 110: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	61,  // 111: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
+	59,  // 112: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
+	60,  // 113: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
+	58,  // 114: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
+	127, // 115: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	17,  // 116: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
+	127, // 117: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	127, // 118: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	127, // 119: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	127, // 120: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	62,  // 121: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
+	12,  // 122: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	127, // 123: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	50,  // 124: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	67,  // 125: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	41,  // 126: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	125, // 127: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	69,  // 128: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	129, // 129: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	133, // 130: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	73,  // 131: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	133, // 132: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	129, // 133: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 134: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	127, // 135: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	127, // 136: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	72,  // 137: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	82,  // 138: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	127, // 139: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	127, // 140: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	31,  // 141: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	75,  // 142: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	81,  // 143: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	76,  // 144: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	77,  // 145: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	78,  // 146: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
+	123, // 147: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
+	72,  // 148: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	41,  // 149: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	79,  // 150: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
+	25,  // 151: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	128, // 152: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	78,  // 153: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
+	127, // 154: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
+	42,  // 155: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	133, // 156: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	129, // 157: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	134, // 158: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	47,  // 159: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	54,  // 160: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	94,  // 161: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	135, // 162: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	86,  // 163: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	126, // 164: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	73,  // 165: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	136, // 166: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	134, // 167: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	47,  // 168: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	94,  // 169: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	135, // 170: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	73,  // 171: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	129, // 172: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	47,  // 173: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	94,  // 174: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	129, // 175: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	31,  // 176: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	34,  // 177: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	91,  // 178: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	40,  // 179: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	92,  // 180: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	129, // 181: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	91,  // 182: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	13,  // 183: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	51,  // 184: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	137, // 185: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	127, // 186: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	127, // 187: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	127, // 188: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	52,  // 189: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	13,  // 190: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	93,  // 191: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	127, // 192: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	127, // 193: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	30,  // 194: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	48,  // 195: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	35,  // 196: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	131, // 197: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	107, // 198: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
+	29,  // 199: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
+	91,  // 200: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	94,  // 201: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	86,  // 202: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	129, // 203: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	134, // 204: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	94,  // 205: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	86,  // 206: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	135, // 207: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	129, // 208: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	134, // 209: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	135, // 210: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	127, // 211: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	127, // 212: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	127, // 213: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	127, // 214: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	3,   // 215: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
+	108, // 216: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
+	127, // 217: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	3,   // 218: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
+	4,   // 219: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
+	18,  // 220: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
+	109, // 221: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
+	19,  // 222: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
+	127, // 223: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
+	111, // 224: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
+	127, // 225: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
+	20,  // 226: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
+	21,  // 227: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
+	127, // 228: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	127, // 229: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
+	22,  // 230: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
+	127, // 231: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
+	127, // 232: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
+	127, // 233: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
+	120, // 234: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
+	121, // 235: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
+	127, // 236: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
+	122, // 237: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
+	66,  // 238: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	70,  // 239: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	74,  // 240: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	84,  // 241: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	87,  // 242: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	89,  // 243: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	95,  // 244: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	97,  // 245: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	99,  // 246: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	101, // 247: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	68,  // 248: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	71,  // 249: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	83,  // 250: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	85,  // 251: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	88,  // 252: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	90,  // 253: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	96,  // 254: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	98,  // 255: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	100, // 256: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	102, // 257: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	248, // [248:258] is the sub-list for method output_type
+	238, // [238:248] is the sub-list for method input_type
+	238, // [238:238] is the sub-list for extension type_name
+	238, // [238:238] is the sub-list for extension extendee
+	0,   // [0:238] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -13600,16 +14151,17 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_job_proto_msgTypes[58].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[74].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[78].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[90].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[93].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[97].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[88].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[92].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[96].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[100].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
-			NumEnums:      21,
-			NumMessages:   101,
+			NumEnums:      23,
+			NumMessages:   104,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

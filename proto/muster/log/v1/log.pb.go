@@ -3097,7 +3097,9 @@ func (*TaskReport_UnusedCheckpointStep) isTaskReport_Event() {}
 type CheckpointSeen struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The checkpoint; job_id, fence, commit_time and revision are ignored. With pruned or torn set it changes the entry of that path.
-	Checkpoint    *v1.Checkpoint `protobuf:"bytes,1,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	Checkpoint *v1.Checkpoint `protobuf:"bytes,1,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	// It changes only aside_path and aside_message of the entry with that path and manifest hash (feature level 11).
+	Moved         bool `protobuf:"varint,2,opt,name=moved,proto3" json:"moved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3137,6 +3139,13 @@ func (x *CheckpointSeen) GetCheckpoint() *v1.Checkpoint {
 		return x.Checkpoint
 	}
 	return nil
+}
+
+func (x *CheckpointSeen) GetMoved() bool {
+	if x != nil {
+		return x.Moved
+	}
+	return false
 }
 
 // Hung reports that an attempt that asked for it shows no progress any more.
@@ -3209,7 +3218,14 @@ type Progressed struct {
 	// Highest training step told; 0 if none was.
 	Step uint64 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
 	// The last loss in millionths; unset if unknown (feature level 10).
-	LossMicros    *int64 `protobuf:"zigzag64,2,opt,name=loss_micros,json=lossMicros,proto3,oneof" json:"loss_micros,omitempty"`
+	LossMicros *int64 `protobuf:"zigzag64,2,opt,name=loss_micros,json=lossMicros,proto3,oneof" json:"loss_micros,omitempty"`
+	// Since the last report there was a heartbeat, or a new step or loss in the output. Other output is only a sign of
+	// life (feature level 11).
+	HasTrained bool `protobuf:"varint,3,opt,name=has_trained,json=hasTrained,proto3" json:"has_trained,omitempty"`
+	// The attempt's first two training steps that the node has heard of, or fewer (feature level 11).
+	FirstSteps []uint64 `protobuf:"varint,4,rep,packed,name=first_steps,json=firstSteps,proto3" json:"first_steps,omitempty"`
+	// The last finite loss, which may be of an earlier step; unset if there was none (feature level 11).
+	FiniteLoss    *v1.FiniteLoss `protobuf:"bytes,5,opt,name=finite_loss,json=finiteLoss,proto3" json:"finite_loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3256,6 +3272,27 @@ func (x *Progressed) GetLossMicros() int64 {
 		return *x.LossMicros
 	}
 	return 0
+}
+
+func (x *Progressed) GetHasTrained() bool {
+	if x != nil {
+		return x.HasTrained
+	}
+	return false
+}
+
+func (x *Progressed) GetFirstSteps() []uint64 {
+	if x != nil {
+		return x.FirstSteps
+	}
+	return nil
+}
+
+func (x *Progressed) GetFiniteLoss() *v1.FiniteLoss {
+	if x != nil {
+		return x.FiniteLoss
+	}
+	return nil
 }
 
 // StepEnded reports all tasks of a step on one node.
@@ -7538,21 +7575,28 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"bad_output\x18\v \x01(\v2\x18.muster.api.v1.BadOutputH\x00R\tbadOutput\x12G\n" +
 	"\x10local_replicated\x18\f \x01(\v2\x1a.muster.api.v1.ResumePointH\x00R\x0flocalReplicated\x126\n" +
 	"\x16unused_checkpoint_step\x18\r \x01(\x04H\x00R\x14unusedCheckpointStepB\a\n" +
-	"\x05event\"K\n" +
+	"\x05event\"a\n" +
 	"\x0eCheckpointSeen\x129\n" +
 	"\n" +
 	"checkpoint\x18\x01 \x01(\v2\x19.muster.api.v1.CheckpointR\n" +
-	"checkpoint\"_\n" +
+	"checkpoint\x12\x14\n" +
+	"\x05moved\x18\x02 \x01(\bR\x05moved\"_\n" +
 	"\x04Hung\x12\x19\n" +
 	"\bsilent_s\x18\x01 \x01(\rR\asilentS\x12\x17\n" +
 	"\x04rank\x18\x02 \x01(\rH\x00R\x04rank\x88\x01\x01\x12\x1a\n" +
 	"\bsentence\x18\x03 \x01(\tR\bsentenceB\a\n" +
-	"\x05_rank\"V\n" +
+	"\x05_rank\"\xd4\x01\n" +
 	"\n" +
 	"Progressed\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12$\n" +
 	"\vloss_micros\x18\x02 \x01(\x12H\x00R\n" +
-	"lossMicros\x88\x01\x01B\x0e\n" +
+	"lossMicros\x88\x01\x01\x12\x1f\n" +
+	"\vhas_trained\x18\x03 \x01(\bR\n" +
+	"hasTrained\x12\x1f\n" +
+	"\vfirst_steps\x18\x04 \x03(\x04R\n" +
+	"firstSteps\x12:\n" +
+	"\vfinite_loss\x18\x05 \x01(\v2\x19.muster.api.v1.FiniteLossR\n" +
+	"finiteLossB\x0e\n" +
 	"\f_loss_micros\"\xc4\x04\n" +
 	"\tStepEnded\x12\x17\n" +
 	"\astep_id\x18\x01 \x01(\rR\x06stepId\x12-\n" +
@@ -7972,64 +8016,65 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*v1.InfrastructureFault)(nil),      // 107: muster.api.v1.InfrastructureFault
 	(*v1.BadOutput)(nil),                // 108: muster.api.v1.BadOutput
 	(*v1.Checkpoint)(nil),               // 109: muster.api.v1.Checkpoint
-	(*v1.TaskExit)(nil),                 // 110: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 111: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 112: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 113: muster.api.v1.StorageFault
-	(*v1.GpuUsage)(nil),                 // 114: muster.api.v1.GpuUsage
-	(*v1.RankProgress)(nil),             // 115: muster.api.v1.RankProgress
-	(*v1.Stack)(nil),                    // 116: muster.api.v1.Stack
-	(*v1.RepairResult)(nil),             // 117: muster.api.v1.RepairResult
-	(*v1.Instance)(nil),                 // 118: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 119: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 120: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 121: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 122: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 123: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 124: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 125: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 126: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 127: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 128: muster.api.v1.AcceptHardwareRequest
-	(*v1.RecordRepairRequest)(nil),      // 129: muster.api.v1.RecordRepairRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 130: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 131: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 132: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 133: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 134: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 135: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 136: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 137: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 138: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 139: muster.api.v1.Account
-	(*v1.User)(nil),                     // 140: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 141: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 142: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 143: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 144: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 145: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 146: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 147: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 148: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 149: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 150: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 151: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 152: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 153: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 154: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 155: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 156: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 157: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 158: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 159: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 160: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 161: muster.api.v1.PoolStatus
-	(*v1.ReservationUsage)(nil),         // 162: muster.api.v1.ReservationUsage
-	(*v1.Incident)(nil),                 // 163: muster.api.v1.Incident
-	(*v1.Job)(nil),                      // 164: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 165: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 166: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 167: muster.api.v1.Node
+	(*v1.FiniteLoss)(nil),               // 110: muster.api.v1.FiniteLoss
+	(*v1.TaskExit)(nil),                 // 111: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 112: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 113: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 114: muster.api.v1.StorageFault
+	(*v1.GpuUsage)(nil),                 // 115: muster.api.v1.GpuUsage
+	(*v1.RankProgress)(nil),             // 116: muster.api.v1.RankProgress
+	(*v1.Stack)(nil),                    // 117: muster.api.v1.Stack
+	(*v1.RepairResult)(nil),             // 118: muster.api.v1.RepairResult
+	(*v1.Instance)(nil),                 // 119: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 120: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 121: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 122: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 123: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 124: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 125: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 126: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 127: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 128: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 129: muster.api.v1.AcceptHardwareRequest
+	(*v1.RecordRepairRequest)(nil),      // 130: muster.api.v1.RecordRepairRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 131: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 132: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 133: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 134: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 135: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 136: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 137: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 138: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 139: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 140: muster.api.v1.Account
+	(*v1.User)(nil),                     // 141: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 142: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 143: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 144: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 145: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 146: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 147: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 148: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 149: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 150: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 151: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 152: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 153: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 154: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 155: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 156: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 157: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 158: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 159: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 160: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 161: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 162: muster.api.v1.PoolStatus
+	(*v1.ReservationUsage)(nil),         // 163: muster.api.v1.ReservationUsage
+	(*v1.Incident)(nil),                 // 164: muster.api.v1.Incident
+	(*v1.Job)(nil),                      // 165: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 166: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 167: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 168: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
@@ -8146,122 +8191,123 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	108, // 111: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
 	102, // 112: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
 	109, // 113: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	110, // 114: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	72,  // 115: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	111, // 116: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	112, // 117: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	113, // 118: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	91,  // 119: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	114, // 120: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	115, // 121: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
-	72,  // 122: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
-	116, // 123: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
-	117, // 124: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
-	113, // 125: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	118, // 126: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	21,  // 127: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	118, // 128: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	119, // 129: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	117, // 130: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
-	120, // 131: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	118, // 132: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	37,  // 133: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	91,  // 134: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	121, // 135: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	72,  // 136: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	72,  // 137: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	109, // 138: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	122, // 139: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	87,  // 140: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	123, // 141: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	124, // 142: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	125, // 143: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	126, // 144: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	127, // 145: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	128, // 146: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	129, // 147: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
-	93,  // 148: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	91,  // 149: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	130, // 150: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	131, // 151: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	132, // 152: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	52,  // 153: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	51,  // 154: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	87,  // 155: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	133, // 156: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	134, // 157: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	72,  // 158: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	130, // 159: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	135, // 160: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	91,  // 161: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	136, // 162: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	137, // 163: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	138, // 164: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	91,  // 165: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	139, // 166: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	140, // 167: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	141, // 168: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	142, // 169: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	143, // 170: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	144, // 171: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	145, // 172: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	137, // 173: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	146, // 174: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	147, // 175: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	148, // 176: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	149, // 177: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	150, // 178: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	151, // 179: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	152, // 180: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	153, // 181: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	154, // 182: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	155, // 183: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	156, // 184: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	157, // 185: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	158, // 186: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	159, // 187: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	160, // 188: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	161, // 189: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	56,  // 190: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	162, // 191: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	163, // 192: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
-	73,  // 193: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 194: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	72,  // 195: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	72,  // 196: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	91,  // 197: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	72,  // 198: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
-	93,  // 199: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	91,  // 200: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	72,  // 201: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	91,  // 202: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	72,  // 203: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	7,   // 204: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	9,   // 205: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	38,  // 206: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	64,  // 207: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
-	69,  // 208: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	65,  // 209: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	164, // 210: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	165, // 211: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	166, // 212: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	167, // 213: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	132, // 214: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	63,  // 215: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	62,  // 216: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	70,  // 217: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	68,  // 218: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	67,  // 219: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	61,  // 220: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	91,  // 221: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	109, // 222: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	91,  // 223: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	91,  // 224: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	225, // [225:225] is the sub-list for method output_type
-	225, // [225:225] is the sub-list for method input_type
-	225, // [225:225] is the sub-list for extension type_name
-	225, // [225:225] is the sub-list for extension extendee
-	0,   // [0:225] is the sub-list for field type_name
+	110, // 114: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	111, // 115: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	72,  // 116: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	112, // 117: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	113, // 118: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	114, // 119: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	91,  // 120: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	115, // 121: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	116, // 122: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
+	72,  // 123: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
+	117, // 124: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
+	118, // 125: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
+	114, // 126: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	119, // 127: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	21,  // 128: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	119, // 129: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	120, // 130: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	118, // 131: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
+	121, // 132: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	119, // 133: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	37,  // 134: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	91,  // 135: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	122, // 136: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	72,  // 137: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	72,  // 138: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	109, // 139: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	123, // 140: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	87,  // 141: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	124, // 142: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	125, // 143: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	126, // 144: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	127, // 145: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	128, // 146: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	129, // 147: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	130, // 148: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
+	93,  // 149: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	91,  // 150: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	131, // 151: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	132, // 152: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	133, // 153: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	52,  // 154: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	51,  // 155: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	87,  // 156: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	134, // 157: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	135, // 158: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	72,  // 159: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	131, // 160: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	136, // 161: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	91,  // 162: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	137, // 163: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	138, // 164: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	139, // 165: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	91,  // 166: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	140, // 167: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	141, // 168: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	142, // 169: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	143, // 170: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	144, // 171: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	145, // 172: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	146, // 173: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	138, // 174: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	147, // 175: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	148, // 176: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	149, // 177: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	150, // 178: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	151, // 179: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	152, // 180: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	153, // 181: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	154, // 182: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	155, // 183: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	156, // 184: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	157, // 185: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	158, // 186: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	159, // 187: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	160, // 188: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	161, // 189: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	162, // 190: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	56,  // 191: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	163, // 192: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	164, // 193: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
+	73,  // 194: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 195: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	72,  // 196: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	72,  // 197: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	91,  // 198: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	72,  // 199: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
+	93,  // 200: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	91,  // 201: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	72,  // 202: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	91,  // 203: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	72,  // 204: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	7,   // 205: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	9,   // 206: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	38,  // 207: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	64,  // 208: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
+	69,  // 209: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	65,  // 210: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	165, // 211: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	166, // 212: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	167, // 213: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	168, // 214: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	133, // 215: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	63,  // 216: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	62,  // 217: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	70,  // 218: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	68,  // 219: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	67,  // 220: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	61,  // 221: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	91,  // 222: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	109, // 223: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	91,  // 224: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	91,  // 225: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	226, // [226:226] is the sub-list for method output_type
+	226, // [226:226] is the sub-list for method input_type
+	226, // [226:226] is the sub-list for extension type_name
+	226, // [226:226] is the sub-list for extension extendee
+	0,   // [0:226] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }

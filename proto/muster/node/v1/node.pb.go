@@ -1720,7 +1720,7 @@ type DesiredAttempt struct {
 	NoRendezvousEnvironment bool `protobuf:"varint,19,opt,name=no_rendezvous_environment,json=noRendezvousEnvironment,proto3" json:"no_rendezvous_environment,omitempty"`
 	// Other devices allocated here.
 	Gres []*v1.GresShare `protobuf:"bytes,20,rep,name=gres,proto3" json:"gres,omitempty"`
-	// Checkpoints that the attempt may resume from, newest first, at most 8; only while it prepares, and on its first node.
+	// Checkpoints that the attempt may resume from, newest first; only while it prepares, and on its first node.
 	ResumeCandidates []*v1.Checkpoint `protobuf:"bytes,21,rep,name=resume_candidates,json=resumeCandidates,proto3" json:"resume_candidates,omitempty"`
 	// What it resumes from, once it is started; unset if from nothing.
 	Resume *v1.ResumePoint `protobuf:"bytes,22,opt,name=resume,proto3" json:"resume,omitempty"`
@@ -1779,6 +1779,11 @@ type DesiredAttempt struct {
 	SkipsLocalCheckpoints bool `protobuf:"varint,46,opt,name=skips_local_checkpoints,json=skipsLocalCheckpoints,proto3" json:"skips_local_checkpoints,omitempty"`
 	// Manifest hashes of the checkpoints that are skipped or abandoned; only while it prepares, and on its first node (feature level 10).
 	SkippedHashes []string `protobuf:"bytes,47,rep,name=skipped_hashes,json=skippedHashes,proto3" json:"skipped_hashes,omitempty"`
+	// The job's ledger, with which the node makes the declared directories agree; only together with alone (feature level 11).
+	Ledger *v11.Ledger `protobuf:"bytes,48,opt,name=ledger,proto3" json:"ledger,omitempty"`
+	// Path, size and fence of the job's last complete checkpoint, which say how much space a save needs. Only while it runs, on its first
+	// node, and if the job recovers automatically (feature level 11).
+	LastSave      *v1.Checkpoint `protobuf:"bytes,49,opt,name=last_save,json=lastSave,proto3" json:"last_save,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2145,6 +2150,20 @@ func (x *DesiredAttempt) GetSkipsLocalCheckpoints() bool {
 func (x *DesiredAttempt) GetSkippedHashes() []string {
 	if x != nil {
 		return x.SkippedHashes
+	}
+	return nil
+}
+
+func (x *DesiredAttempt) GetLedger() *v11.Ledger {
+	if x != nil {
+		return x.Ledger
+	}
+	return nil
+}
+
+func (x *DesiredAttempt) GetLastSave() *v1.Checkpoint {
+	if x != nil {
+		return x.LastSave
 	}
 	return nil
 }
@@ -4370,7 +4389,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tnode_list\x18\x01 \x01(\tR\bnodeList\x12\"\n" +
 	"\rcpus_per_node\x18\x02 \x01(\tR\vcpusPerNode\x12$\n" +
 	"\x0etasks_per_node\x18\x03 \x01(\tR\ftasksPerNode\x12\x1b\n" +
-	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\x9c\x11\n" +
+	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\x83\x12\n" +
 	"\x0eDesiredAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12-\n" +
@@ -4430,7 +4449,9 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\rinspects_hang\x18, \x01(\rR\finspectsHang\x128\n" +
 	"\flimit_notice\x18- \x01(\v2\x15.muster.api.v1.NoticeR\vlimitNotice\x126\n" +
 	"\x17skips_local_checkpoints\x18. \x01(\bR\x15skipsLocalCheckpoints\x12%\n" +
-	"\x0eskipped_hashes\x18/ \x03(\tR\rskippedHashes\"y\n" +
+	"\x0eskipped_hashes\x18/ \x03(\tR\rskippedHashes\x12-\n" +
+	"\x06ledger\x180 \x01(\v2\x15.muster.log.v1.LedgerR\x06ledger\x126\n" +
+	"\tlast_save\x181 \x01(\v2\x19.muster.api.v1.CheckpointR\blastSave\"y\n" +
 	"\x10DesiredRetention\x125\n" +
 	"\bprunable\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\bprunable\x12.\n" +
 	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\xe7\b\n" +
@@ -4719,13 +4740,14 @@ var file_muster_node_v1_node_proto_goTypes = []any{
 	(*v1.Progress)(nil),            // 68: muster.api.v1.Progress
 	(*v1.Suspension)(nil),          // 69: muster.api.v1.Suspension
 	(*v1.NodeChange)(nil),          // 70: muster.api.v1.NodeChange
-	(*timestamppb.Timestamp)(nil),  // 71: google.protobuf.Timestamp
-	(*v1.HostAccess)(nil),          // 72: muster.api.v1.HostAccess
-	(*v11.Restore)(nil),            // 73: muster.log.v1.Restore
-	(*WitnessList)(nil),            // 74: muster.node.v1.WitnessList
-	(*v1.NodeRepair)(nil),          // 75: muster.api.v1.NodeRepair
-	(*v1.TaskExit)(nil),            // 76: muster.api.v1.TaskExit
-	(v1.CredentialOrigin)(0),       // 77: muster.api.v1.CredentialOrigin
+	(*v11.Ledger)(nil),             // 71: muster.log.v1.Ledger
+	(*timestamppb.Timestamp)(nil),  // 72: google.protobuf.Timestamp
+	(*v1.HostAccess)(nil),          // 73: muster.api.v1.HostAccess
+	(*v11.Restore)(nil),            // 74: muster.log.v1.Restore
+	(*WitnessList)(nil),            // 75: muster.node.v1.WitnessList
+	(*v1.NodeRepair)(nil),          // 76: muster.api.v1.NodeRepair
+	(*v1.TaskExit)(nil),            // 77: muster.api.v1.TaskExit
+	(v1.CredentialOrigin)(0),       // 78: muster.api.v1.CredentialOrigin
 }
 var file_muster_node_v1_node_proto_depIdxs = []int32{
 	45,  // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
@@ -4784,68 +4806,70 @@ var file_muster_node_v1_node_proto_depIdxs = []int32{
 	54,  // 53: muster.node.v1.DesiredAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
 	70,  // 54: muster.node.v1.DesiredAttempt.last_change:type_name -> muster.api.v1.NodeChange
 	66,  // 55: muster.node.v1.DesiredAttempt.limit_notice:type_name -> muster.api.v1.Notice
-	65,  // 56: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
-	49,  // 57: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
-	18,  // 58: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
-	15,  // 59: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
-	50,  // 60: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
-	48,  // 61: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
-	71,  // 62: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
-	9,   // 63: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
-	11,  // 64: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
-	47,  // 65: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
-	72,  // 66: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
-	73,  // 67: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
-	74,  // 68: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
-	71,  // 69: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
-	75,  // 70: muster.node.v1.SyncResponse.repair:type_name -> muster.api.v1.NodeRepair
-	1,   // 71: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	22,  // 72: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,   // 73: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,   // 74: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	76,  // 75: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	76,  // 76: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	8,   // 77: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	46,  // 78: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	71,  // 79: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	33,  // 80: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	66,  // 81: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	71,  // 82: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	71,  // 83: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	71,  // 84: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,   // 85: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	77,  // 86: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
-	13,  // 87: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	20,  // 88: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	3,   // 89: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	13,  // 90: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	43,  // 91: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	35,  // 92: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	37,  // 93: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	21,  // 94: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	24,  // 95: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	26,  // 96: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	28,  // 97: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	30,  // 98: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	32,  // 99: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	39,  // 100: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	5,   // 101: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	20,  // 102: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	44,  // 103: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	36,  // 104: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	38,  // 105: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	23,  // 106: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	25,  // 107: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	27,  // 108: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	29,  // 109: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	31,  // 110: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	34,  // 111: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	40,  // 112: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	101, // [101:113] is the sub-list for method output_type
-	89,  // [89:101] is the sub-list for method input_type
-	89,  // [89:89] is the sub-list for extension type_name
-	89,  // [89:89] is the sub-list for extension extendee
-	0,   // [0:89] is the sub-list for field type_name
+	71,  // 56: muster.node.v1.DesiredAttempt.ledger:type_name -> muster.log.v1.Ledger
+	65,  // 57: muster.node.v1.DesiredAttempt.last_save:type_name -> muster.api.v1.Checkpoint
+	65,  // 58: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
+	49,  // 59: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
+	18,  // 60: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
+	15,  // 61: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
+	50,  // 62: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
+	48,  // 63: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
+	72,  // 64: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
+	9,   // 65: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
+	11,  // 66: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
+	47,  // 67: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
+	73,  // 68: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
+	74,  // 69: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
+	75,  // 70: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
+	72,  // 71: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
+	76,  // 72: muster.node.v1.SyncResponse.repair:type_name -> muster.api.v1.NodeRepair
+	1,   // 73: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	22,  // 74: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,   // 75: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,   // 76: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	77,  // 77: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	77,  // 78: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	8,   // 79: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	46,  // 80: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	72,  // 81: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	33,  // 82: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	66,  // 83: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	72,  // 84: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	72,  // 85: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	72,  // 86: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,   // 87: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	78,  // 88: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
+	13,  // 89: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	20,  // 90: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	3,   // 91: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	13,  // 92: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	43,  // 93: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	35,  // 94: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	37,  // 95: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	21,  // 96: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	24,  // 97: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	26,  // 98: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	28,  // 99: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	30,  // 100: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	32,  // 101: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	39,  // 102: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	5,   // 103: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	20,  // 104: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	44,  // 105: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	36,  // 106: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	38,  // 107: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	23,  // 108: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	25,  // 109: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	27,  // 110: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	29,  // 111: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	31,  // 112: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	34,  // 113: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	40,  // 114: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	103, // [103:115] is the sub-list for method output_type
+	91,  // [91:103] is the sub-list for method input_type
+	91,  // [91:91] is the sub-list for extension type_name
+	91,  // [91:91] is the sub-list for extension extendee
+	0,   // [0:91] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }

@@ -166,7 +166,7 @@ type GraceSignal int32
 const (
 	// They do not.
 	GraceSignal_GRACE_SIGNAL_UNSPECIFIED GraceSignal = 0
-	// Only if the first process of every task has a handler for it.
+	// Only if every task has a handler for it, in its first process or in a program behind that.
 	GraceSignal_GRACE_SIGNAL_IF_HANDLED GraceSignal = 1
 	// They do.
 	GraceSignal_GRACE_SIGNAL_ALWAYS GraceSignal = 2
@@ -586,10 +586,12 @@ type Warning struct {
 	Signal uint32 `protobuf:"varint,2,opt,name=signal,proto3" json:"signal,omitempty"`
 	// When, in milliseconds after the start. One that was sent is sent again only if it is moved to a time that is still to come.
 	AfterMs uint64 `protobuf:"varint,3,opt,name=after_ms,json=afterMs,proto3" json:"after_ms,omitempty"`
-	// To the whole tree, not only to the first process of each task.
+	// To the programs in the tree of each task, not only to its first process.
 	Tree bool `protobuf:"varint,4,opt,name=tree,proto3" json:"tree,omitempty"`
 	// Its time came before the step began: it counts as sent. Only where it is new.
-	Passed        bool `protobuf:"varint,5,opt,name=passed,proto3" json:"passed,omitempty"`
+	Passed bool `protobuf:"varint,5,opt,name=passed,proto3" json:"passed,omitempty"`
+	// In place of signal, for a batch script: a signal for the programs that it runs without srun, if they handle it.
+	ScriptSignal  uint32 `protobuf:"varint,6,opt,name=script_signal,json=scriptSignal,proto3" json:"script_signal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -657,6 +659,13 @@ func (x *Warning) GetPassed() bool {
 		return x.Passed
 	}
 	return false
+}
+
+func (x *Warning) GetScriptSignal() uint32 {
+	if x != nil {
+		return x.ScriptSignal
+	}
+	return 0
 }
 
 // Terminal is the terminal of a task.
@@ -2359,10 +2368,14 @@ type Signal struct {
 	Ordinal uint32 `protobuf:"varint,1,opt,name=ordinal,proto3" json:"ordinal,omitempty"`
 	// Signal number.
 	Signal uint32 `protobuf:"varint,2,opt,name=signal,proto3" json:"signal,omitempty"`
-	// The whole process group or tree of each task, not only its first process.
+	// To the programs in the tree of each task, not only to its first process.
 	Tree bool `protobuf:"varint,3,opt,name=tree,proto3" json:"tree,omitempty"`
 	// Text to write to the standard error of rank 0, instead of a signal.
-	Notification  string `protobuf:"bytes,4,opt,name=notification,proto3" json:"notification,omitempty"`
+	Notification string `protobuf:"bytes,4,opt,name=notification,proto3" json:"notification,omitempty"`
+	// In place of signal, for a batch script: a signal for the programs that it runs without srun, if they handle it.
+	ScriptSignal uint32 `protobuf:"varint,5,opt,name=script_signal,json=scriptSignal,proto3" json:"script_signal,omitempty"`
+	// With tree: no process is spared.
+	SparesNone    bool `protobuf:"varint,6,opt,name=spares_none,json=sparesNone,proto3" json:"spares_none,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2423,6 +2436,20 @@ func (x *Signal) GetNotification() string {
 		return x.Notification
 	}
 	return ""
+}
+
+func (x *Signal) GetScriptSignal() uint32 {
+	if x != nil {
+		return x.ScriptSignal
+	}
+	return 0
+}
+
+func (x *Signal) GetSparesNone() bool {
+	if x != nil {
+		return x.SparesNone
+	}
+	return false
 }
 
 // Terminate ends the tree.
@@ -2834,7 +2861,13 @@ type Grace struct {
 	// The job counts as preempted however this step ends.
 	Preempted bool `protobuf:"varint,5,opt,name=preempted,proto3" json:"preempted,omitempty"`
 	// The notice is of a restart or of the time limit, so tasks that end at its signal were not preempted.
-	IsOwnEnd      bool `protobuf:"varint,6,opt,name=is_own_end,json=isOwnEnd,proto3" json:"is_own_end,omitempty"`
+	IsOwnEnd bool `protobuf:"varint,6,opt,name=is_own_end,json=isOwnEnd,proto3" json:"is_own_end,omitempty"`
+	// With no signal: the job's own signal, which comes as a warning. Tasks that handle SIGTERM but would die of this one get SIGTERM.
+	OwnSignal uint32 `protobuf:"varint,7,opt,name=own_signal,json=ownSignal,proto3" json:"own_signal,omitempty"`
+	// With no signal, for a batch script: the programs that it runs without srun get SIGTERM if they handle it, and not own_signal.
+	SignalsScript bool `protobuf:"varint,8,opt,name=signals_script,json=signalsScript,proto3" json:"signals_script,omitempty"`
+	// Milliseconds from its beginning to the SIGTERM, so that the signal of the batch script comes first.
+	SignalDelayMs uint64 `protobuf:"varint,9,opt,name=signal_delay_ms,json=signalDelayMs,proto3" json:"signal_delay_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2909,6 +2942,27 @@ func (x *Grace) GetIsOwnEnd() bool {
 		return x.IsOwnEnd
 	}
 	return false
+}
+
+func (x *Grace) GetOwnSignal() uint32 {
+	if x != nil {
+		return x.OwnSignal
+	}
+	return 0
+}
+
+func (x *Grace) GetSignalsScript() bool {
+	if x != nil {
+		return x.SignalsScript
+	}
+	return false
+}
+
+func (x *Grace) GetSignalDelayMs() uint64 {
+	if x != nil {
+		return x.SignalDelayMs
+	}
+	return 0
 }
 
 // ContainerPlan is a container that some tasks of the node share.
@@ -3402,13 +3456,14 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\acommand\x18\x01 \x03(\tR\acommand\x12\x1b\n" +
 	"\tbefore_ms\x18\x02 \x01(\rR\bbeforeMs\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x03 \x01(\rR\ttimeoutMs\"\x80\x01\n" +
+	"timeout_ms\x18\x03 \x01(\rR\ttimeoutMs\"\xa5\x01\n" +
 	"\aWarning\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\rR\x06signal\x12\x19\n" +
 	"\bafter_ms\x18\x03 \x01(\x04R\aafterMs\x12\x12\n" +
 	"\x04tree\x18\x04 \x01(\bR\x04tree\x12\x16\n" +
-	"\x06passed\x18\x05 \x01(\bR\x06passed\"8\n" +
+	"\x06passed\x18\x05 \x01(\bR\x06passed\x12#\n" +
+	"\rscript_signal\x18\x06 \x01(\rR\fscriptSignal\"8\n" +
 	"\bTerminal\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\rR\x04rows\x12\x18\n" +
 	"\acolumns\x18\x02 \x01(\rR\acolumns\"\x98\x02\n" +
@@ -3548,12 +3603,15 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\x04args\x18\x03 \x03(\tR\x04args\x12\x14\n" +
 	"\x05lines\x18\x04 \x03(\tR\x05lines\"2\n" +
 	"\x06Extend\x12(\n" +
-	"\x10deadline_boot_ns\x18\x01 \x01(\x03R\x0edeadlineBootNs\"r\n" +
+	"\x10deadline_boot_ns\x18\x01 \x01(\x03R\x0edeadlineBootNs\"\xb8\x01\n" +
 	"\x06Signal\x12\x18\n" +
 	"\aordinal\x18\x01 \x01(\rR\aordinal\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\rR\x06signal\x12\x12\n" +
 	"\x04tree\x18\x03 \x01(\bR\x04tree\x12\"\n" +
-	"\fnotification\x18\x04 \x01(\tR\fnotification\"\xb1\x01\n" +
+	"\fnotification\x18\x04 \x01(\tR\fnotification\x12#\n" +
+	"\rscript_signal\x18\x05 \x01(\rR\fscriptSignal\x12\x1f\n" +
+	"\vspares_none\x18\x06 \x01(\bR\n" +
+	"sparesNone\"\xb1\x01\n" +
 	"\tTerminate\x12\x19\n" +
 	"\bgrace_ms\x18\x01 \x01(\rR\agraceMs\x12\x1a\n" +
 	"\bsentence\x18\x02 \x01(\tR\bsentence\x12\x19\n" +
@@ -3575,7 +3633,7 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\x05state\x18\x02 \x01(\v2\x1f.muster.supervisor.v1.StepStateR\x05state\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\"'\n" +
 	"\aSuspend\x12\x1c\n" +
-	"\tsuspended\x18\x01 \x01(\bR\tsuspended\"\xce\x01\n" +
+	"\tsuspended\x18\x01 \x01(\bR\tsuspended\"\xbc\x02\n" +
 	"\x05Grace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12 \n" +
 	"\fbegins_in_ms\x18\x02 \x01(\x04R\n" +
@@ -3585,7 +3643,11 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\x06signal\x18\x04 \x01(\x0e2!.muster.supervisor.v1.GraceSignalR\x06signal\x12\x1c\n" +
 	"\tpreempted\x18\x05 \x01(\bR\tpreempted\x12\x1c\n" +
 	"\n" +
-	"is_own_end\x18\x06 \x01(\bR\bisOwnEnd\"\xca\x03\n" +
+	"is_own_end\x18\x06 \x01(\bR\bisOwnEnd\x12\x1d\n" +
+	"\n" +
+	"own_signal\x18\a \x01(\rR\townSignal\x12%\n" +
+	"\x0esignals_script\x18\b \x01(\bR\rsignalsScript\x12&\n" +
+	"\x0fsignal_delay_ms\x18\t \x01(\x04R\rsignalDelayMs\"\xca\x03\n" +
 	"\rContainerPlan\x12\x14\n" +
 	"\x05ranks\x18\x01 \x03(\rR\x05ranks\x122\n" +
 	"\aoptions\x18\x02 \x01(\v2\x18.muster.api.v1.ContainerR\aoptions\x12:\n" +
