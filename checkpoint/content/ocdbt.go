@@ -19,6 +19,8 @@ const (
 	MaxOCDBTNode = 128 << 20
 	// maxOCDBTTree bounds the decoded bytes of all nodes and file names of one database.
 	maxOCDBTTree = 512 << 20
+	// maxOCDBTKey is the length at which keys are cut off. They are the names of arrays.
+	maxOCDBTKey = 1 << 10
 )
 
 const malformedOCDBT = Torn("its list of data files is malformed")
@@ -39,6 +41,11 @@ type OCDBTFiles interface {
 	Require(Extent) error
 }
 
+// ocdbtVisitor is an OCDBTFiles that is told every key. The value is inline if the extent has no path.
+type ocdbtVisitor interface {
+	Visit(key string, inline []byte, stored Extent)
+}
+
 // WalkOCDBT checks the manifest and the tree of the newest version, and requires every value. Values are not read. The error
 // is Torn, ErrUnknown for another version of the format or a tree beyond the bounds, or one that files returned.
 func WalkOCDBT(manifest []byte, files OCDBTFiles) error {
@@ -48,11 +55,13 @@ func WalkOCDBT(manifest []byte, files OCDBTFiles) error {
 	}
 	defer decompressor.Close()
 	w := &ocdbtWalk{files: files, decompressor: decompressor}
+	w.visitor, _ = files.(ocdbtVisitor)
 	return w.walkManifest(manifest)
 }
 
 type ocdbtWalk struct {
 	files        OCDBTFiles
+	visitor      ocdbtVisitor // may be nil
 	decompressor *zstd.Decoder
 	decoded      uint64 // bytes so far, against maxOCDBTTree
 }
@@ -134,7 +143,7 @@ func (w *ocdbtWalk) walkManifest(data []byte) error {
 	if length == math.MaxUint64 { // an empty database has no root
 		return nil
 	}
-	return w.walkNode(table, id, offset, length, heights[versions-1])
+	return w.walkNode(table, id, offset, length, heights[versions-1], "")
 }
 
 // readFileTable reads a prefix-compressed list of paths.
@@ -168,7 +177,7 @@ func (w *ocdbtWalk) readFileTable(body *fields, parentBase string) ([]dataFile, 
 }
 
 // walkNode walks a subtree. Heights must fall by one at each level, which rules out cycles.
-func (w *ocdbtWalk) walkNode(parentTable []dataFile, id, offset, length uint64, height byte) error {
+func (w *ocdbtWalk) walkNode(parentTable []dataFile, id, offset, length uint64, height byte, keyPrefix string) error {
 	if id >= uint64(len(parentTable)) {
 		return malformedOCDBT
 	}
@@ -191,20 +200,20 @@ func (w *ocdbtWalk) walkNode(parentTable []dataFile, id, offset, length uint64, 
 		return err
 	}
 	entries := body.varint()
-	body.column(max(entries, 1) - 1) // lengths of the keys' shared prefixes
-	keyBytes := body.column(entries).sum()
+	keys := &keyList{prefix: keyPrefix, shared: body.column(max(entries, 1) - 1), lengths: body.column(entries)}
 	if height == 0 {
-		body.bytes(keyBytes)
-		return w.requireValues(body, table, entries)
+		keys.suffixes.rest = body.bytes(keys.lengths.sum())
+		return w.requireValues(body, table, entries, keys)
 	}
-	body.column(entries) // lengths of the subtrees' common prefixes
-	body.bytes(keyBytes)
+	common := body.column(entries) // lengths of the prefixes that the subtrees leave out of their keys
+	keys.suffixes.rest = body.bytes(keys.lengths.sum())
 	ids, offsets, lengths := body.column(entries), body.column(entries), body.column(entries)
 	if body.failed {
 		return malformedOCDBT
 	}
 	for range entries {
-		if err := w.walkNode(table, ids.varint(), offsets.varint(), lengths.varint(), height-1); err != nil {
+		prefix := keys.next(common.varint())
+		if err := w.walkNode(table, ids.varint(), offsets.varint(), lengths.varint(), height-1, prefix); err != nil {
 			return err
 		}
 	}
@@ -212,7 +221,7 @@ func (w *ocdbtWalk) walkNode(parentTable []dataFile, id, offset, length uint64, 
 }
 
 // requireValues requires the values of a leaf that are not inline.
-func (w *ocdbtWalk) requireValues(body *fields, table []dataFile, entries uint64) error {
+func (w *ocdbtWalk) requireValues(body *fields, table []dataFile, entries uint64, keys *keyList) error {
 	lengths, kinds := body.column(entries), body.column(entries)
 	indirect := kinds.sum() // a kind is 0 for inline and 1 for indirect
 	ids, offsets := body.column(indirect), body.column(indirect)
@@ -222,17 +231,44 @@ func (w *ocdbtWalk) requireValues(body *fields, table []dataFile, entries uint64
 	for range entries {
 		length := lengths.varint()
 		if kinds.varint() == 0 {
+			w.visit(keys, body.bytes(length), Extent{})
 			continue
 		}
 		id := ids.varint()
 		if id >= uint64(len(table)) {
 			return malformedOCDBT
 		}
-		if err := w.files.Require(Extent{Path: table[id].path, Offset: offsets.varint(), Length: length}); err != nil {
+		stored := Extent{Path: table[id].path, Offset: offsets.varint(), Length: length}
+		if err := w.files.Require(stored); err != nil {
 			return err
 		}
+		w.visit(keys, nil, stored)
 	}
 	return nil
+}
+
+func (w *ocdbtWalk) visit(keys *keyList, inline []byte, stored Extent) {
+	if w.visitor != nil {
+		w.visitor.Visit(keys.next(maxOCDBTKey), inline, stored)
+	}
+}
+
+// keyList has the keys of a node. Each but the first shares some bytes with the one before.
+type keyList struct {
+	prefix          string
+	shared, lengths *fields
+	suffixes        fields
+	last            []byte
+	hasBegun        bool
+}
+
+// next returns the node's prefix and at most n bytes of the next key.
+func (k *keyList) next(n uint64) string {
+	if k.hasBegun {
+		k.last = k.last[:min(k.shared.varint(), uint64(len(k.last)))]
+	}
+	k.last, k.hasBegun = append(k.last, k.suffixes.bytes(k.lengths.varint())...), true
+	return k.prefix + string(k.last[:min(n, uint64(len(k.last)), uint64(maxOCDBTKey-len(k.prefix)))])
 }
 
 // fields reads consecutive fields. Reading past the end sets failed and returns zero values.
