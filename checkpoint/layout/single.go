@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/checkpoint/content"
+	"github.com/muster-hpc/muster/checkpoint/internal/tensors"
 )
 
 // Checkpoints that are one file.
@@ -62,7 +63,7 @@ func (l *look) singleLayout(name string) *layout {
 	return nil
 }
 
-// file judges a checkpoint that is one file. Its step is in the contents, if Lightning wrote it, or in the name.
+// file judges a checkpoint that is one file. Its step is its key global_step, or in the name, or under another key.
 func (c *candidate) file() *doubt {
 	f := c.files[0]
 	if d := c.whole(f); d != nil {
@@ -71,6 +72,7 @@ func (c *candidate) file() *doubt {
 	if c.layout.format != safetensors {
 		head, _ := c.structure(f, 64<<10)
 		c.step, c.stepKnown = content.NumberAfter(head, "global_step")
+		c.readOtherStep(f)
 	}
 	// All optimizers of PyTorch have groups of parameters.
 	if (c.layout.format == torchSave || c.layout.format == lightning) && c.lacks(f, "param_groups", "optimizer_state") {
@@ -78,4 +80,15 @@ func (c *candidate) file() *doubt {
 			"with muster checkpoint commit")
 	}
 	return c.checkRankName()
+}
+
+// readOtherStep reads the step of a file whose name has none. A name goes first, because it is what the files of one step have in common.
+func (c *candidate) readOtherStep(f file) {
+	if _, isNamed := stepInName(c.name); isNamed || c.stepKnown {
+		return
+	}
+	_ = c.inFile(f, func(r readerAt) error { // whether it is whole is asked elsewhere
+		c.step, c.stepKnown = tensors.Step(tensors.File{Size: f.size, Data: r})
+		return nil
+	})
 }
