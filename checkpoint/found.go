@@ -27,6 +27,8 @@ type Found struct {
 	Unread bool
 	// WeightsOnly tells that no optimizer state was found in a complete checkpoint.
 	WeightsOnly bool
+	// Weights is what a sample has shown, if one was asked for.
+	Weights apiv1.CheckpointWeights
 	// OtherUser tells that it belongs to another user than the one who looked.
 	OtherUser bool
 	// Bytes is the size of its files, and Manifest their hash; see apiv1.Checkpoint.manifest_hash.
@@ -41,5 +43,6 @@ func (f *Found) Entry() *apiv1.Checkpoint {
 	return &apiv1.Checkpoint{
 		Path: f.Path, Step: f.Step, Format: f.Format, Verdict: f.Verdict, Reason: f.Reason, Bytes: f.Bytes, ManifestHash: f.Manifest,
 		ModifyTime: timestamppb.New(f.Last), SaveMs: uint64(max(f.Last.Sub(f.First).Milliseconds(), 0)), WeightsOnly: f.WeightsOnly,
+		Weights: f.Weights,
 	}
 }

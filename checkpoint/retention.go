@@ -39,6 +39,7 @@ func Plan(ledger []*apiv1.Checkpoint, policy Policy) []*apiv1.RetentionDecision 
 		for i, parts := range steps {
 			keepUnlessReplaced(parts, steps[i+1:], policy.Keep)
 		}
+		keepNewestSound(steps)
 		keepLastSaved(steps)
 		for _, parts := range steps {
 			keepTogether(parts)
@@ -201,6 +202,8 @@ func (s *save) replaces(older *save) bool {
 		return false
 	case newer.GetVerdict() != complete && old.GetVerdict() == complete:
 		return false
+	case hasDiverged(newer) && !hasDiverged(old):
+		return false
 	case newer.GetWeightsOnly() && !old.GetWeightsOnly():
 		return false
 	}
@@ -246,12 +249,13 @@ func keepUnlessReplaced(parts []*save, newer [][]*save, keep uint32) {
 
 func (s *save) whyNotReplaced(newer [][]*save, keep uint32) string {
 	var steps, full uint32
-	isOutOfOrder := false
+	isOutOfOrder, hasNaN := false, false
 	for _, step := range newer {
 		i := slices.IndexFunc(step, func(n *save) bool { return n.series == s.series && n.entry.GetVerdict() == complete })
 		if i >= 0 {
 			steps++
 			isOutOfOrder = isOutOfOrder || !step[i].follows(s)
+			hasNaN = hasNaN || hasDiverged(step[i].entry)
 		}
 		if i >= 0 && !step[i].entry.GetWeightsOnly() {
 			full++
@@ -264,6 +268,8 @@ func (s *save) whyNotReplaced(newer [][]*save, keep uint32) string {
 		return "it may be newer than checkpoints of higher steps"
 	case steps < keep:
 		return fmt.Sprintf("it is among the newest %d of its series", keep)
+	case hasNaN:
+		return "newer ones have NaN weights"
 	case full < keep && !s.entry.GetWeightsOnly():
 		return "it is a full training state, and newer ones hold weights only"
 	case replacing([]*save{s}, newer) < keep:

@@ -94,6 +94,9 @@ func (c *candidate) judge() checkpoint.Found {
 		f.Unconfirmed = d.unconfirmed
 	}
 	f.WeightsOnly = (d == nil || f.Settling || f.Unconfirmed) && c.weightsOnly()
+	if c.look.o.SamplesWeights && f.Verdict != partial {
+		f.Weights = c.sampleWeights(f)
+	}
 	f.Step = c.step
 	if !c.stepKnown {
 		f.Step, _ = stepInName(c.name)

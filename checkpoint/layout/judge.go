@@ -53,6 +53,8 @@ type Options struct {
 	// Entered, if set, is the manifest with which the checkpoint was entered as complete. While it is still that, only some of its files are
 	// opened again.
 	Entered string
+	// SamplesWeights has a few megabytes read of each checkpoint that is not partial, to find out whether its weights are finite.
+	SamplesWeights bool
 	// Each, if set, calls do for every number below n, several at a time: file systems answer many questions in the time of one.
 	Each func(n int, do func(i int))
 	// Memory, if set, is what an earlier look at the same directory remembered. It is brought up to date.

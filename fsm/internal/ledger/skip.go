@@ -21,7 +21,7 @@ func SkipTo(tx txn.Tx, job *apiv1.Job, target *apiv1.Checkpoint) {
 
 // Unskip takes back the skipping of a step, because that has not helped.
 func Unskip(tx txn.Tx, job *apiv1.Job, step uint64) {
-	setSkipped(tx, job, "", func(c *apiv1.Checkpoint) bool { return c.Skipped && c.Step == step })
+	setSkipped(tx, job, "", func(c *apiv1.Checkpoint) bool { return c.Skipped && c.Step == step && !HasDiverged(c) })
 }
 
 // UnskipForNewCode takes back SkipTo, because the old code may have been at fault, unless the job has saved since.
@@ -37,10 +37,47 @@ func UnskipForNewCode(tx txn.Tx, job *apiv1.Job) {
 
 // SkipAfterBadOutput skips the checkpoints of an attempt that may hold what its output has shown, if it has shown a failure.
 func SkipAfterBadOutput(tx txn.Tx, a *apiv1.Attempt) {
-	if a.BadOutput != nil {
-		why := "it may hold the failure that followed: " + a.BadOutput.Message
-		setSkipped(tx, tx.State.Job(a.JobId), why, func(c *apiv1.Checkpoint) bool { return MayBeSpoiled(a, checkpoint.Point(c)) })
+	if a.BadOutput == nil {
+		return
 	}
+	job, entries := tx.State.Job(a.JobId), tx.State.Ledger(a.JobId)
+	isInDoubt := func(c *apiv1.Checkpoint) bool { return MayBeSpoiled(a, checkpoint.Point(c)) }
+	spared := findSpared(a, checkpoint.Candidates(entries, job.Spec.Checkpoint), isInDoubt)
+	setSkipped(tx, job, "it may hold the failure that followed: "+a.BadOutput.Message, func(c *apiv1.Checkpoint) bool {
+		hasBetterReason := c.Skipped && HasDiverged(c)
+		return isInDoubt(c) && !hasBetterReason && (spared == nil || !isSavedNoLater(c, spared))
+	})
+}
+
+// findSpared returns the candidate up to which finite weights outweigh the doubt; nil if there is none.
+func findSpared(a *apiv1.Attempt, candidates []*apiv1.Checkpoint, isInDoubt func(*apiv1.Checkpoint) bool) *apiv1.Checkpoint {
+	var finite []*apiv1.Checkpoint
+	hasOther := false
+	for _, c := range candidates {
+		switch {
+		case c.WeightsOnly != candidates[0].WeightsOnly:
+		case !isInDoubt(c):
+			hasOther = true
+		case c.Weights == apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_FINITE:
+			finite = append(finite, c)
+		}
+	}
+	// Without a good line, a program whose every loss is NaN could creep on from save to save.
+	hasTrained := a.BadOutput.GoodStep > 0 || a.BadOutput.GoodTime != nil
+	switch {
+	case len(finite) == 0:
+		return nil
+	case a.DivergedStep != nil: // This failure shows in the weights, so the newest finite ones are from before it.
+		return finite[0]
+	case !hasOther && hasTrained: // The oldest is the job's best chance, and its last.
+		return finite[len(finite)-1]
+	}
+	return nil
+}
+
+// isSavedNoLater reports whether a checkpoint is of the same step as another, or was saved before it.
+func isSavedNoLater(c, other *apiv1.Checkpoint) bool {
+	return c.Step == other.Step || records.Later(checkpoint.Point(other).SaveTime, checkpoint.Point(c).SaveTime)
 }
 
 // MayBeSpoiled reports whether an attempt has saved a checkpoint too close to the failure in its output. That includes the last good

@@ -123,5 +123,9 @@ func CheckpointAtLevel(clusterLevel uint32, c *apiv1.Checkpoint) *apiv1.Checkpoi
 	bare.Origin, bare.OtherJobId, bare.Shared, bare.Excluded = apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_UNSPECIFIED, 0, false, false
 	bare.Skipped, bare.Abandoned, bare.SkipMessage = false, false, ""
 	bare.WeightsOnly = bare.WeightsOnly && clusterLevel >= level.CheckpointOrigins
+	bare.FiniteLossFollowed = false
+	if clusterLevel < level.SampledWeights {
+		bare.Weights = apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_UNSPECIFIED
+	}
 	return bare
 }
