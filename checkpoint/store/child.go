@@ -19,6 +19,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/layout"
+	"github.com/muster-hpc/muster/checkpoint/store/internal/aside"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -46,10 +47,11 @@ type order struct {
 	// ClockOffset is what must be added to the wall clock to get the cluster's time.
 	ClockOffset time.Duration
 	Remember    bool
-	Memory      json.RawMessage `json:",omitempty"`
-	Entries     []entered       `json:",omitempty"`
-	Remove      []removal       `json:",omitempty"`
-	Subjects    []subject       `json:",omitempty"`
+	Memory      json.RawMessage     `json:",omitempty"`
+	Entries     []entered           `json:",omitempty"`
+	Remove      []removal           `json:",omitempty"`
+	Subjects    []subject           `json:",omitempty"`
+	Ledger      []*apiv1.Checkpoint `json:",omitempty"`
 }
 
 // known is what is known about who writes.
@@ -64,10 +66,12 @@ type known struct {
 
 // entered is an entry of the ledger.
 type entered struct {
-	Path     string
-	Format   apiv1.CheckpointFormat
-	Verdict  apiv1.CheckpointVerdict
-	Manifest string
+	Path      string
+	Format    apiv1.CheckpointFormat
+	Verdict   apiv1.CheckpointVerdict
+	Manifest  string
+	Bytes     uint64
+	AsidePath string
 }
 
 // removal is an entry whose files are to be removed, below a directory.
@@ -78,11 +82,12 @@ type removal struct {
 
 // answer is what the child says.
 type answer struct {
-	Error  string             `json:",omitempty"`
-	Found  []checkpoint.Found `json:",omitempty"`
-	Check  *Check             `json:",omitempty"`
-	Held   map[string]string  `json:",omitempty"`
-	Memory json.RawMessage    `json:",omitempty"`
+	Error  string              `json:",omitempty"`
+	Found  []checkpoint.Found  `json:",omitempty"`
+	Check  *Check              `json:",omitempty"`
+	Moved  []*apiv1.Checkpoint `json:",omitempty"`
+	Held   map[string]string   `json:",omitempty"`
+	Memory json.RawMessage     `json:",omitempty"`
 }
 
 // where names what the order is about, for sentences and to know a file system that hangs.
@@ -135,6 +140,10 @@ func (o *order) carryOut() (a answer) {
 		a.Check, err = o.verify()
 	case verbPointers:
 		a.Held, err = o.findPointers()
+	case verbSetAside:
+		a.Moved, err = aside.SetAside(o.asideJob())
+	case verbBringBack:
+		a.Moved, err = aside.BringBack(o.asideJob())
 	case verbRemove:
 		err = o.remove()
 	default:
@@ -265,6 +274,9 @@ func (o *order) verify() (*Check, error) {
 
 // compare says why an entry is not as it was entered; "" if it is.
 func (o *order) compare(e entered) (reason, manifest string, err error) {
+	if e.isAside() {
+		return o.compareAside(e)
+	}
 	o.Known.Format, o.Known.Since = e.Format, time.Time{}
 	path, err := meant(e.Path)
 	var found []checkpoint.Found
@@ -343,6 +355,9 @@ func (o *order) spares(path string) error {
 
 // removeOne removes what an entry means, below a directory. The directory's handle keeps links from leading out of it.
 func (o *order) removeOne(r removal) error {
+	if r.isAside() {
+		return os.RemoveAll(r.AsidePath)
+	}
 	root, err := os.OpenRoot(r.Directory)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

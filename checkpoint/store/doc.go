@@ -7,7 +7,7 @@
 // at once instead of adding to it.
 //
 // Invariants: only directories that the caller names are looked at; files are removed below them only, never through a link, and never the
-// directories themselves; contents are never executed, unpickled or changed.
+// directories themselves; contents are never executed, unpickled or changed. What is set aside follows the rules of internal/aside instead.
 //
 // Called by the agent and by the commands that look at a checkpoint for a user.
 //

@@ -17,6 +17,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/content"
+	"github.com/muster-hpc/muster/checkpoint/store/internal/aside"
 )
 
 const verbPointers = "pointers"
@@ -138,7 +139,7 @@ func (s *pointerSearch) walk(dir, inside string) error {
 			owner = path
 		}
 		switch {
-		case strings.HasPrefix(e.Name(), removing):
+		case strings.HasPrefix(e.Name(), removing), strings.HasPrefix(e.Name(), aside.Prefix):
 		case e.Type()&fs.ModeSymlink != 0:
 			s.followLink(path, owner)
 		case e.IsDir():

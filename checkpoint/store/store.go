@@ -171,7 +171,10 @@ func Remove(ctx context.Context, r Request, entries []*apiv1.Checkpoint) error {
 }
 
 func entry(e *apiv1.Checkpoint) entered {
-	return entered{Path: filepath.Clean(e.GetPath()), Format: e.GetFormat(), Verdict: e.GetVerdict(), Manifest: e.GetManifestHash()}
+	return entered{
+		Path: filepath.Clean(e.GetPath()), Format: e.GetFormat(), Verdict: e.GetVerdict(), Manifest: e.GetManifestHash(),
+		Bytes: e.GetBytes(), AsidePath: e.GetAsidePath(),
+	}
 }
 
 // declared returns the directories in their shortest form.

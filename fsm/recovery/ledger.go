@@ -43,11 +43,22 @@ func Enter(ledger []*apiv1.Checkpoint, e *apiv1.Checkpoint) ([]*apiv1.Checkpoint
 	}
 	next = append(next, e)
 	for len(next) > MaxEntries {
-		newest := Newest(next)
-		i := slices.IndexFunc(next, func(c *apiv1.Checkpoint) bool { return !c.Pinned && c != newest })
+		i := findForgettable(next)
 		next = slices.Delete(next, i, i+1)
 	}
 	return next, e
+}
+
+// findForgettable returns the position of the entry that a full ledger forgets. In its older half it spares the records of files that
+// are set aside, which nothing else lists.
+func findForgettable(ledger []*apiv1.Checkpoint) int {
+	newest := Newest(ledger)
+	mayForget := func(c *apiv1.Checkpoint) bool { return !c.Pinned && c != newest }
+	isPlain := func(c *apiv1.Checkpoint) bool { return mayForget(c) && c.AsidePath == "" && len(c.EarlierSaves) == 0 }
+	if i := slices.IndexFunc(ledger[:MaxEntries/2], isPlain); i >= 0 {
+		return i
+	}
+	return slices.IndexFunc(ledger, mayForget)
 }
 
 // sameFiles reports whether two entries speak of the same contents.

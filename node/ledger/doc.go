@@ -10,6 +10,7 @@
 //   - The last look is over, or its time is, before Last returns; the agent reports an attempt as reaped after that only.
 //   - A checkpoint that is being written is not told before it is complete, or nobody will write it any more.
 //   - Nothing is removed that is not below a declared directory, that has changed since the controllers decided, or that they did not name.
+//   - Checkpoints are set aside only by an order that has the ledger. The attempt is prepared only when the controllers know where they are.
 //   - Absence proves a removal only where other checkpoints are still seen: a file system that is not mounted has lost nothing.
 //
 // It is called by package node, which says what the controllers want. It never decides what a job resumes from, nor what is kept: that is

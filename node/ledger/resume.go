@@ -23,28 +23,19 @@ func (a Attempt) looksBefore() bool {
 	return a.declared() && (a.Order.GetFence().GetAttempt() > 1 || a.options().GetAcceptOlder())
 }
 
-// prepare finds out what the attempt can resume from: first what nobody has told yet, then which of the candidates is as it was entered.
-// It does so once for the same candidates, and once more when nobody is left who could write over them.
+// prepare finds out what the attempt can resume from. It does so once for the same candidates, and once more when nobody is left who
+// could write over them.
 func (b *book) prepare(ctx context.Context) {
-	a := b.attempt()
-	if b.isChecked(a) {
+	if b.isChecked(b.attempt()) {
 		return
 	}
-	var outage *storage.Fault
-	for outage == nil && b.mustCatchUp(a) {
-		if err := b.catchUp(ctx, a); err != nil && ctx.Err() == nil && !errors.As(err, &outage) {
-			b.k.cfg.Log.Warn("cannot check whether a job has checkpoints that are missing from its ledger", "job", a.job(), "err", err)
-		}
-		b.looked = outage == nil
-		b.lookedAlone = b.looked && a.Order.GetAlone()
-		a = b.attempt()
-	}
+	a, failed := b.updateLedger(ctx)
 	var check *logv1.ResumeCheck
-	var failed error
-	if outage != nil {
-		failed = outage // checkpoints that are not in the ledger may be out of sight
-	} else if ctx.Err() == nil {
-		check, failed = b.verify(ctx, a, a.Order.GetResumeCandidates())
+	if failed == nil && ctx.Err() == nil {
+		check, failed = b.verify(ctx, a, atTheirPaths(a.Order.GetResumeCandidates()))
+	}
+	if failed == nil && ctx.Err() == nil {
+		failed = b.setAside(ctx, a, check)
 	}
 	if ctx.Err() != nil {
 		return
@@ -53,6 +44,32 @@ func (b *book) prepare(ctx context.Context) {
 	b.check, b.checked, b.failed, b.asked = check, true, failed, signature(a.Order)
 	b.k.mu.Unlock()
 	b.k.cfg.Changed()
+	b.news.Notify() // A wait for the ledger may have taken the signal of a new order.
+}
+
+// updateLedger brings back the checkpoints that count again, and tells those that nobody has told yet. It returns the order to which
+// that has led. After an error, checkpoints may be out of sight.
+func (b *book) updateLedger(ctx context.Context) (Attempt, error) {
+	for {
+		a := b.attempt()
+		if err := b.move(ctx, a, mover.bringBack, a.Order.GetLedger().GetCheckpoints()); err != nil {
+			return a, err
+		}
+		if b.mustCatchUp(a) {
+			err := b.catchUp(ctx, a)
+			if outage, ok := errors.AsType[*storage.Fault](err); ok {
+				b.looked, b.lookedAlone = false, false
+				return b.attempt(), outage
+			}
+			if err != nil && ctx.Err() == nil {
+				b.k.cfg.Log.Warn("cannot check whether a job has checkpoints that are missing from its ledger", "job", a.job(), "err", err)
+			}
+			b.looked, b.lookedAlone = true, a.Order.GetAlone()
+		}
+		if now := b.attempt(); signature(now.Order) == signature(a.Order) {
+			return now, nil
+		}
+	}
 }
 
 // unusedLevel is the feature level from which controllers accept the report of an unused checkpoint.
@@ -137,7 +154,7 @@ func signature(order *nodev1.DesiredAttempt) string {
 	return s.String()
 }
 
-// catchUp tells the checkpoints that are better than what the controllers offer, and waits a while until they offer them.
+// catchUp scans, and tells what the controllers must know before the attempt starts.
 func (b *book) catchUp(ctx context.Context, a Attempt) error {
 	limited, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -145,6 +162,14 @@ func (b *book) catchUp(ctx context.Context, a Attempt) error {
 	if err != nil {
 		return err
 	}
+	if err := b.tellBetter(ctx, a, found); err != nil || !a.setsAside() {
+		return err
+	}
+	return b.tellUnrecorded(ctx, found)
+}
+
+// tellBetter tells the checkpoints that are better than what the controllers offer, and waits a while until they offer them.
+func (b *book) tellBetter(ctx context.Context, a Attempt, found []*apiv1.Checkpoint) error {
 	now := time.Now()
 	var better, parts []*apiv1.Checkpoint
 	untoldSteps := map[uint64]bool{}
@@ -239,9 +264,11 @@ func splitNewest(found []*apiv1.Checkpoint) (newest, older []*apiv1.Checkpoint) 
 func (b *book) settle(ctx context.Context, best *apiv1.Checkpoint) error {
 	timeout := time.After(settleTimeout)
 	for {
-		if slices.ContainsFunc(b.attempt().Order.GetResumeCandidates(), func(o *apiv1.Checkpoint) bool {
+		order := b.attempt().Order
+		isOffered := slices.ContainsFunc(order.GetResumeCandidates(), func(o *apiv1.Checkpoint) bool {
 			return o.GetPath() == best.GetPath() && o.GetManifestHash() == best.GetManifestHash()
-		}) {
+		})
+		if isOffered || slices.Contains(order.GetSkippedHashes(), best.GetManifestHash()) {
 			return nil
 		}
 		select {

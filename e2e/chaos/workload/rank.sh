@@ -49,7 +49,12 @@ save_paced() { # KEEP IS_LAST
 }
 
 list_checkpoints() {
-	local files=("$checkpoints"/step-*.safetensors)
+	local files=("$checkpoints"/step-*.safetensors) hidden
+	for hidden in {checkpoints,"$checkpoints"}/.muster-aside-"$SLURM_JOB_ID"/*.aside; do # What is set aside must not be lost either.
+		hidden=$checkpoints/step-${hidden##*-step-}
+		hidden=${hidden%.*.aside}
+		[[ " ${files[*]} " == *" $hidden "* ]] || files+=("$hidden")
+	done
 	files=("${files[@]##*/step-}")
 	local steps=${files[*]%.safetensors}
 	if [[ $steps != "$listed" ]]; then

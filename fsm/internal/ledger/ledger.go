@@ -40,6 +40,7 @@ func CheckEntry(e *apiv1.Checkpoint) *apiv1.ErrorDetail {
 func Enter(tx txn.Tx, job uint32, writer *apiv1.Fence, e *apiv1.Checkpoint, committed bool) bool {
 	e.JobId, e.Fence, e.CommitTime, e.Revision = job, writer, tx.Now(), tx.Revision
 	e.Pinned, e.Torn, e.Pruned, e.Skipped, e.Abandoned, e.SkipMessage = false, false, false, false, false, ""
+	keepAside(tx, e)
 	if tx.State.Level() >= level.Restarts {
 		keepPassedOver(tx.View(), e, committed)
 	}
@@ -88,7 +89,7 @@ func Update(tx txn.Tx, op *logv1.UpdateCheckpoint) *logv1.Result {
 		return txn.Refused(refusal)
 	}
 	var change func(*apiv1.Checkpoint)
-	on, prunes := true, false
+	path, on, prunes := r.Path, true, false
 	switch c := r.Change.(type) {
 	case *apiv1.UpdateCheckpointRequest_Pin:
 		change = func(e *apiv1.Checkpoint) { e.Pinned = c.Pin }
@@ -96,7 +97,11 @@ func Update(tx txn.Tx, op *logv1.UpdateCheckpoint) *logv1.Result {
 			refusal = mayPin(tx.View(), job.Id, r.Path)
 		}
 	case *apiv1.UpdateCheckpointRequest_Pruned:
-		change, on, prunes = func(e *apiv1.Checkpoint) { e.Pruned, e.Reason = true, cmp.Or(r.Reason, e.Reason) }, c.Pruned, true
+		change = func(e *apiv1.Checkpoint) { e.Pruned, e.Reason, e.AsidePath = true, cmp.Or(r.Reason, e.Reason), "" }
+		on, prunes = c.Pruned, true
+	case *apiv1.UpdateCheckpointRequest_Restored:
+		path, change = restoration(tx.State.Ledger(job.Id), r.Path)
+		on = c.Restored
 	case *apiv1.UpdateCheckpointRequest_Torn:
 		change, on = func(e *apiv1.Checkpoint) { e.Torn, e.Reason = true, cmp.Or(r.Reason, e.Reason) }, c.Torn
 	default:
@@ -106,7 +111,7 @@ func Update(tx txn.Tx, op *logv1.UpdateCheckpoint) *logv1.Result {
 		return txn.Refused(txn.Refuse("CHANGE_MISSING", "change", "the request does not say what to do with the checkpoint"))
 	}
 	if refusal == nil {
-		refusal = ChangeEntry(tx, job, r.Path, change, prunes)
+		refusal = ChangeEntry(tx, job, path, change, prunes)
 	}
 	if refusal != nil {
 		return txn.Refused(refusal)

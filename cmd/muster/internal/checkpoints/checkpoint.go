@@ -30,7 +30,8 @@ func Command(a *cli.App) *cobra.Command {
 job's --checkpoint-dir directories are recorded automatically.
 
 Inside a job, JOB defaults to the current job. Name a checkpoint by its path or its training step.`,
-		checkpointList(a), checkpointCommit(a), checkpointVerify(a), checkpointPin(a, true), checkpointPin(a, false), checkpointPrune(a))
+		checkpointList(a), checkpointCommit(a), checkpointVerify(a), checkpointPin(a, true), checkpointPin(a, false), checkpointPrune(a),
+		checkpointRestore(a))
 }
 
 func checkpointList(a *cli.App) *cobra.Command {
@@ -60,6 +61,9 @@ func listCheckpoints(ctx context.Context, a *cli.App, api *client.Client, job ui
 	for i, regressed := range checkpoint.Regressed(answer.Checkpoints) {
 		e := answer.Checkpoints[i]
 		e.Regressed = regressed
+		for _, earlier := range earlierSaves(e) {
+			t.Add(checkpointRow(earlier, false)...)
+		}
 		t.Add(checkpointRow(e, answer.Resume.GetPath() == e.Path && !resumesLocally)...)
 	}
 	if local := answer.Local; local != nil {
@@ -78,20 +82,28 @@ func checkpointRow(e *apiv1.Checkpoint, resume bool) []string {
 	if e.SaveMs > 0 {
 		took = describe.Seconds(e.SaveMs)
 	}
+	place := e.Path
+	if e.AsidePath != "" {
+		place += " -> " + e.AsidePath
+	}
 	return []string{
 		strconv.FormatUint(e.Step, 10), checkpointState(e, resume), size(e.Bytes), describe.Timestamp(checkpoint.Point(e).SaveTime), took,
-		strconv.Itoa(int(e.Fence.GetAttempt())), recovery.Format(e.Format), value.Safe(e.Path),
+		strconv.Itoa(int(e.Fence.GetAttempt())), recovery.Format(e.Format), value.Safe(place),
 	}
 }
 
 // checkpointState is whether a checkpoint can be resumed from, what else is to be known of it, and why it is not complete.
 func checkpointState(e *apiv1.Checkpoint, resume bool) string {
 	words := []string{strings.ToLower(strings.TrimPrefix(e.Verdict.String(), "CHECKPOINT_VERDICT_"))}
+	if isEarlierSave(e) {
+		words = []string{"replaced"}
+	}
 	for _, mark := range []struct {
 		set  bool
 		word string
 	}{{e.Torn, "torn"}, {e.Pruned, "removed"}, {e.Pinned, "pinned"}, {e.Regressed, "older step again"},
-		{e.WeightsOnly, "weights only"}, {e.Excluded, "not resumed from"}, {e.Skipped, "skipped"}, {e.Abandoned, "abandoned"}, {resume, "resume"}} {
+		{e.WeightsOnly, "weights only"}, {e.Excluded, "not resumed from"}, {e.Skipped, "skipped"}, {e.Abandoned, "abandoned"},
+		{e.AsidePath != "", "set aside"}, {e.Restored, "restored"}, {resume, "resume"}} {
 		if mark.set {
 			words = append(words, mark.word)
 		}
@@ -100,7 +112,7 @@ func checkpointState(e *apiv1.Checkpoint, resume bool) string {
 		words = append(words, origin)
 	}
 	text := strings.Join(words, ", ")
-	for _, why := range []string{e.SkipMessage, e.Reason} {
+	for _, why := range []string{e.SkipMessage, e.Reason, e.AsideMessage} {
 		if why != "" {
 			text += " (" + value.Safe(why) + ")"
 		}
@@ -294,7 +306,7 @@ func (c *chosen) find(name string) (*apiv1.Checkpoint, error) {
 	}
 	step, notStep := strconv.ParseUint(name, 10, 64)
 	for _, e := range slices.Backward(c.ledger) {
-		if e.Path == path || notStep == nil && e.Step == step && !e.Pruned {
+		if e.Path == path || e.AsidePath == path || notStep == nil && e.Step == step && !e.Pruned {
 			return e, nil
 		}
 	}

@@ -124,6 +124,12 @@ func (c *chosen) directories(entries []*apiv1.Checkpoint) []string {
 }
 
 func pruneNamed(ctx context.Context, a *cli.App, api *client.Client, of *chosen, name string, dry bool) error {
+	for _, e := range of.allSaves() {
+		if path, _ := filepath.Abs(name); isEarlierSave(e) && path == e.AsidePath {
+			decision := &apiv1.RetentionDecision{Checkpoint: e, Remove: true, Message: "the earlier save that was set aside"}
+			return carryOutPrune(ctx, a, api, of, []*apiv1.RetentionDecision{decision}, dry)
+		}
+	}
 	entry, err := of.find(name)
 	if err != nil {
 		return err
@@ -181,6 +187,15 @@ func updateCheckpoint(ctx context.Context, api *client.Client, request *apiv1.Up
 	return err
 }
 
+func recordPruned(ctx context.Context, api *client.Client, job uint32, entry *apiv1.Checkpoint) error {
+	if isEarlierSave(entry) {
+		return forgetAside(ctx, api, entry)
+	}
+	return updateCheckpoint(ctx, api, &apiv1.UpdateCheckpointRequest{
+		JobId: job, Path: entry.Path, Change: &apiv1.UpdateCheckpointRequest_Pruned{Pruned: true}, Reason: "removed by muster checkpoint prune",
+	})
+}
+
 // carryOutPrune removes checkpoints, first from the choice and then their files, and lists every decision.
 func carryOutPrune(ctx context.Context, a *cli.App, api *client.Client, of *chosen, decisions []*apiv1.RetentionDecision, dry bool) error {
 	var entries []*apiv1.Checkpoint
@@ -192,10 +207,7 @@ func carryOutPrune(ctx context.Context, a *cli.App, api *client.Client, of *chos
 	for _, entry := range checkpoint.InRemovalOrder(entries) {
 		d := decisionOf[entry]
 		if d.Remove && !dry {
-			err := updateCheckpoint(ctx, api, &apiv1.UpdateCheckpointRequest{
-				JobId: of.job.Id, Path: entry.Path, Change: &apiv1.UpdateCheckpointRequest_Pruned{Pruned: true}, Reason: "removed by muster checkpoint prune",
-			})
-			if err != nil {
+			if err := recordPruned(ctx, api, of.job.Id, entry); err != nil {
 				return err
 			}
 			if err := store.Remove(ctx, of.files(filepath.Dir(entry.Path)), []*apiv1.Checkpoint{entry}); err != nil {

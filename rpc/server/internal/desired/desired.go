@@ -14,13 +14,13 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/proto/suspension"
 )
 
-// maxCandidates bounds the checkpoints that an attempt may resume from, and those that are removed at a time, as the protocol says.
-// The job waits while they are verified.
+// maxCandidates bounds the candidates for removal in DesiredAttempt.prunable, as the protocol says.
 const maxCandidates = 8
 
 // desiredView is the part of a view that a node's orders are made of.
@@ -182,8 +182,8 @@ func lookAfter(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.Attemp
 	orderRetention(view, d, attempt)
 	switch d.Want {
 	case nodev1.WorkState_WORK_STATE_PREPARED:
-		candidates := checkpoint.Candidates(view.Ledger(d.Job.Id), options)
-		d.ResumeCandidates = candidates[:min(len(candidates), maxCandidates)]
+		// All are listed, or the first unlisted one would be used unverified. The node stops at the first that is intact.
+		d.ResumeCandidates = checkpoint.Candidates(view.Ledger(d.Job.Id), options)
 		for _, c := range view.Ledger(d.Job.Id) {
 			if c.Skipped || c.Abandoned {
 				d.SkippedHashes = append(d.SkippedHashes, c.ManifestHash)
@@ -192,6 +192,9 @@ func lookAfter(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.Attemp
 		d.Alone = true
 		for before := range view.Unconcluded(d.Job.Id) {
 			d.Alone = d.Alone && before.Number >= attempt.Number
+		}
+		if d.Alone && view.Level() >= level.SetAside && len(options.GetDirectories()) > 0 {
+			d.Ledger = &logv1.Ledger{JobId: d.Job.Id, Checkpoints: view.Ledger(d.Job.Id)}
 		}
 	case nodev1.WorkState_WORK_STATE_RUNNING:
 		if d.Job.Spec.GetRecovery().GetHang() != nil {

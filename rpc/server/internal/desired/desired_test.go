@@ -211,7 +211,7 @@ func TestDesiredTellsWhatToResumeFrom(t *testing.T) {
 		t.Errorf("it runs: %v", got)
 	}
 	v.attempts[1].State = apiv1.AttemptState_ATTEMPT_STATE_PREPARING
-	if got := desired(v, 1, nil)[0].ResumeCandidates; len(got) != 8 || got[0].Step != 10 || got[7].Step != 3 {
+	if got := desired(v, 1, nil)[0].ResumeCandidates; len(got) != 11 || got[0].Step != 10 || got[10].Step != 0 {
 		t.Errorf("candidates %v", got)
 	}
 	if got := desired(v, 2, nil)[0].ResumeCandidates; len(got) != 0 {

@@ -1,0 +1,103 @@
+package aside
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	// copyLimit bounds a copy, so that the attempt is prepared in time. copyChunk is the number of bytes between looks at the clock.
+	copyLimit = 12 * time.Second
+	copyChunk = 32 << 20
+)
+
+var (
+	errSlowCopy = errors.New("a copy takes too long; make this name a symbolic link, or use --resume-args")
+	// plainWord is a word in a file's name that does not say which model or part it holds.
+	plainWord = regexp.MustCompile(`^(last|latest|newest|current|resume|ckpt|checkpoint|snapshot|state|step|iter|epoch|v|pt|pth|tar)$`)
+	letters   = regexp.MustCompile(`[a-z]+`)
+)
+
+// replaceLastCopy puts a copy of the best save in the place of a file such as last.ckpt that is set aside. Without that name the program
+// would start from nothing. A link would not do: the program's next save would write through it, and destroy its target.
+func (all saves) replaceLastCopy(s *save) error {
+	name := filepath.Base(s.Path)
+	meansNewest := pointerName.MatchString(name) && filepath.Base(s.series) == name // It has no step.
+	if s.AsidePath == "" || s.isPresent || !s.isOwn() || !meansNewest {
+		return nil
+	}
+	source := all.best(func(other *save) bool {
+		isBeside := filepath.Dir(other.Path) == filepath.Dir(s.Path)
+		holdsSame := s.Format == lightning || slices.Equal(tellingWords(other.Path), tellingWords(s.Path))
+		return isBeside && other.Format == s.Format && holdsSame
+	})
+	if source == nil {
+		return nil
+	}
+	deadline := time.Now().Add(copyLimit)
+	s.AsideMessage = "a copy of " + filepath.Base(source.Path) + " took its place"
+	return s.shelf.install(s.Path, func(temporary string) error { return copyTree(source.Path, temporary, deadline) })
+}
+
+// tellingWords returns the words of a name that tell models, trainings and parts apart.
+func tellingWords(path string) []string {
+	return slices.DeleteFunc(letters.FindAllString(strings.ToLower(filepath.Base(path)), -1), plainWord.MatchString)
+}
+
+// copyTree copies a file or directory. The files keep their times, so that the copy does not count as a new save.
+func copyTree(from, to string, deadline time.Time) error {
+	return filepath.Walk(from, func(path string, info fs.FileInfo, err error) error {
+		copied := to + strings.TrimPrefix(path, from)
+		switch {
+		case err != nil:
+			return err
+		case info.IsDir():
+			return os.Mkdir(copied, info.Mode().Perm()|0o700)
+		case !info.Mode().IsRegular():
+			if link, ok := readPointer(path); ok {
+				return link.writeTo(copied)
+			}
+			return nil
+		}
+		if err := writeFile(copied, info.Mode(), func(f *os.File) error { return copyData(path, f, deadline) }); err != nil {
+			return err
+		}
+		return os.Chtimes(copied, time.Time{}, info.ModTime())
+	})
+}
+
+func copyData(from string, to *os.File, deadline time.Time) error {
+	source, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	for time.Now().Before(deadline) {
+		_, err := io.CopyN(to, source, copyChunk)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		// Without a sync for each chunk, the last one could take far longer than the limit.
+		if err := errors.Join(err, to.Sync()); err != nil {
+			return err
+		}
+	}
+	return errSlowCopy
+}
+
+// writeFile creates a file, and returns when its contents are on disk.
+func writeFile(path string, mode fs.FileMode, fill func(*os.File) error) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode.Perm())
+	if err != nil {
+		return err
+	}
+	_ = f.Chmod(mode.Perm()) // The umask is the agent's. Some file systems have no modes.
+	return errors.Join(fill(f), f.Sync(), f.Close())
+}
