@@ -48,6 +48,21 @@ func IsSavedBy(a *apiv1.Attempt, c *apiv1.Checkpoint) bool {
 	return c.Origin == originCommitted || c.Origin == originOwn && !isOlder
 }
 
+// FindLastIfDiverged returns the job's own last save, if that is skipped for its weights and still at its path.
+func FindLastIfDiverged(entries []*apiv1.Checkpoint) *apiv1.Checkpoint {
+	for _, c := range slices.Backward(entries) {
+		isOwn := c.Origin == originOwn || c.Origin == originCommitted
+		switch {
+		case !isOwn || c.Pruned || c.Torn || c.AsidePath != "":
+		case HasDiverged(c) && c.Skipped:
+			return c
+		default:
+			return nil
+		}
+	}
+	return nil
+}
+
 // MarkSound marks the checkpoints that an attempt has saved before its last finite loss.
 func MarkSound(tx txn.Tx, a *apiv1.Attempt) {
 	if a.FiniteLoss == nil {

@@ -1,0 +1,86 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/muster-hpc/muster/fsm/internal/ledger"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// This file draws the conclusions from a checkpoint's weights and from a finite loss. Neither is reported below level.SampledWeights.
+
+// noteFiniteLoss takes in the last finite loss of an attempt, which may be nil.
+func (m *Machine) noteFiniteLoss(a *apiv1.Attempt, loss *apiv1.FiniteLoss) {
+	if a == nil || loss.GetTime().CheckValid() != nil || loss.Step == a.FiniteLoss.GetStep() {
+		return
+	}
+	ledger.MarkSound(m.tx(), m.changeAttempt(a, func(a *apiv1.Attempt) { a.FiniteLoss = loss }))
+}
+
+// noteWeights follows the entry of a checkpoint. An attempt that has saved NaN weights gets a warning, and fails under --auto-resume.
+func (m *Machine) noteWeights(e *apiv1.Checkpoint) {
+	a := m.s.Attempt(e.JobId, e.Fence.GetAttempt())
+	if a == nil {
+		return
+	}
+	ledger.MarkSound(m.tx(), a)
+	if !ledger.HasDiverged(e) || !ledger.IsSavedBy(a, e) || a.DivergedStep != nil {
+		return
+	}
+	message := describeDivergence(e)
+	a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.DivergedStep = new(e.Step) })
+	if !ledger.RejectsNaN(m.s.Job(a.JobId)) {
+		m.warn(a, apiv1.AttemptWarning_KIND_DIVERGED_WEIGHTS, fmt.Sprintf("%s; see muster checkpoint list %d", message, a.JobId))
+		return
+	}
+	a = m.warn(a, apiv1.AttemptWarning_KIND_DIVERGED_WEIGHTS, message+"; if that is intended, submit with --checkpoint-accept=nan")
+
+	// From here on it is like a NaN in the output, which also puts the local checkpoints since the last finite loss in doubt.
+	bad := &apiv1.BadOutput{GoodStep: a.FiniteLoss.GetStep(), GoodTime: a.FiniteLoss.GetTime(), Message: message}
+	a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.BadOutput = cmp.Or(a.BadOutput, bad) })
+	if a.State == attemptRunning {
+		m.finishAttempt(a, ending{class: classUserCode, sentence: message, exit: exit{code: 1}})
+	} else if requeuesIntoDivergence(&m.s.View, a) {
+		m.changeJob(m.s.Job(a.JobId), func(s *apiv1.JobStatus) {
+			s.Held = cmp.Or(s.Held, heldByUser)
+			s.Sentence = fmt.Sprintf("held, because for the second time in a row %s; fix the cause, then run: muster release %d", message, a.JobId)
+			m.noteHeldByMuster(s)
+		})
+	}
+}
+
+// doubtWeights turns an attempt's success into a failure if the job's last save has diverged and is still in the program's sight.
+// The program has then probably loaded it, and found nothing left to do.
+func doubtWeights(v *View, a *apiv1.Attempt, e ending) ending {
+	isSuccess := e.class == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED
+	if !isSuccess || a.FiniteLoss != nil || a.HasSaved {
+		return e
+	}
+	if last := ledger.FindLastIfDiverged(v.Ledger(a.JobId)); last != nil {
+		e.class, e.exit = classUserCode, exit{code: 1}
+		e.sentence = describeDivergence(last) + ", and the job has ended without another save; remove that one with muster checkpoint prune"
+	}
+	return e
+}
+
+func describeDivergence(c *apiv1.Checkpoint) string {
+	if c.Step == 0 {
+		return "the training has diverged: its checkpoint has NaN weights"
+	}
+	return fmt.Sprintf("the training has diverged: its checkpoint of step %d has NaN weights", c.Step)
+}
+
+// requeuesIntoDivergence reports whether a job that saves and then requeues itself, as Lightning does, goes in circles. A requeue is no
+// failure, so no diagnosis would stop it.
+func requeuesIntoDivergence(v *View, a *apiv1.Attempt) bool {
+	isRequeued := a.State == attemptEnding && a.Failure == classRequeued && a.FinalState == jobPending
+	if !isRequeued || a.Restart != nil || a.KeepUntil != nil {
+		return false
+	}
+	before := lastStartedBefore(v, a)
+	return before != nil && before.DivergedStep != nil && !slices.ContainsFunc(v.Ledger(a.JobId), func(c *apiv1.Checkpoint) bool {
+		return ledger.IsSavedBy(a, c) && !c.Skipped && c.Step > a.Resume.GetStep()
+	})
+}
