@@ -156,8 +156,8 @@ func metadata(shards ...string) []byte {
 	return append(b, '.')
 }
 
-// tensors is a safetensors file.
-func tensors() []byte {
+// safetensorsOf is a safetensors file.
+func safetensorsOf() []byte {
 	header := `{"__metadata__":{"format":"pt"},"a":{"dtype":"F32","shape":[4],"data_offsets":[0,16]},"b":{"dtype":"F32","shape":[2],"data_offsets":[16,24]}}`
 	b := binary.LittleEndian.AppendUint64(nil, uint64(len(header)))
 	return append(append(b, header...), make([]byte, 24)...)
@@ -214,8 +214,8 @@ var shapes = []shape{
 	}},
 	{name: "torchtitan's export", format: torchtitan, save: func(t *tree, step int) string {
 		dir := fmt.Sprintf("checkpoint/step-%d", step)
-		t.write(dir+"/model-00001-of-00002.safetensors", tensors())
-		t.write(dir+"/model-00002-of-00002.safetensors", tensors())
+		t.write(dir+"/model-00001-of-00002.safetensors", safetensorsOf())
+		t.write(dir+"/model-00002-of-00002.safetensors", safetensorsOf())
 		t.write(dir+"/model.safetensors.index.json", index("model-00001-of-00002.safetensors", "model-00002-of-00002.safetensors"))
 		return dir
 	}},
@@ -244,8 +244,8 @@ var shapes = []shape{
 	}},
 	{name: "Trainer", format: hfTrainer, save: func(t *tree, step int) string {
 		dir := fmt.Sprintf("out/checkpoint-%d", step)
-		t.write(dir+"/model-00001-of-00002.safetensors", tensors())
-		t.write(dir+"/model-00002-of-00002.safetensors", tensors())
+		t.write(dir+"/model-00001-of-00002.safetensors", safetensorsOf())
+		t.write(dir+"/model-00002-of-00002.safetensors", safetensorsOf())
 		t.write(dir+"/model.safetensors.index.json", index("model-00001-of-00002.safetensors", "model-00002-of-00002.safetensors"))
 		for _, f := range []string{"optimizer.pt", "scheduler.pt", "rng_state_0.pth", "rng_state_1.pth", "training_args.bin"} {
 			t.write(dir+"/"+f, saved())
@@ -273,7 +273,7 @@ var shapes = []shape{
 		for _, f := range []string{"model.safetensors", "optimizer.bin", "scheduler.bin", "sampler.bin"} {
 			t.write(dir+"/"+f, saved())
 		}
-		t.write(dir+"/model.safetensors", tensors())
+		t.write(dir+"/model.safetensors", safetensorsOf())
 		t.write(dir+"/random_states_0.pkl", saved())
 		t.write(dir+"/random_states_1.pkl", saved())
 		return dir
@@ -315,7 +315,7 @@ var shapes = []shape{
 	}},
 	{name: "NeMo AutoModel", format: nemo, save: func(t *tree, step int) string {
 		dir := fmt.Sprintf("checkpoints/epoch_0_step_%d", step)
-		t.write(dir+"/model/shard-00001-model-00001-of-00001.safetensors", tensors())
+		t.write(dir+"/model/shard-00001-model-00001-of-00001.safetensors", safetensorsOf())
 		t.distributed(dir + "/optim")
 		t.text(dir+"/losses.json", "{}")
 		return dir
@@ -335,13 +335,13 @@ var shapes = []shape{
 	}},
 	{name: "safetensors", format: safetensors, save: func(t *tree, step int) string {
 		file := fmt.Sprintf("lora-step%08d.safetensors", step)
-		t.write(file, tensors())
+		t.write(file, safetensorsOf())
 		return file
 	}},
 	{name: "safetensors in parts", format: safetensors, save: func(t *tree, step int) string {
 		dir := fmt.Sprintf("step_%d", step)
-		t.write(dir+"/model-00001-of-00002.safetensors", tensors())
-		t.write(dir+"/model-00002-of-00002.safetensors", tensors())
+		t.write(dir+"/model-00001-of-00002.safetensors", safetensorsOf())
+		t.write(dir+"/model-00002-of-00002.safetensors", safetensorsOf())
 		t.write(dir+"/model.safetensors.index.json", index("model-00001-of-00002.safetensors", "model-00002-of-00002.safetensors"))
 		return dir
 	}},

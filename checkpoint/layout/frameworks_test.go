@@ -84,7 +84,7 @@ func TestVerdictsFollowTheFrameworksLoaders(t *testing.T) {
 		{shape: "NeMo AutoModel", name: "the step scheduler is torn", verdict: partial, reason: "is torn", change: func(t *tree, dir string) { t.write(dir+"/step_scheduler.pt", saved()[:99]) }},
 		{
 			shape: "NeMo AutoModel", name: "a rank's weights are lost", verdict: unknown, reason: "shard-00002",
-			both:   func(t *tree, dir string) { t.write(dir+"/model/shard-00002.safetensors", tensors()) },
+			both:   func(t *tree, dir string) { t.write(dir+"/model/shard-00002.safetensors", safetensorsOf()) },
 			change: func(t *tree, dir string) { t.remove(dir + "/model/shard-00002.safetensors") },
 		},
 
@@ -142,7 +142,7 @@ func TestVerdictsFollowTheFrameworksLoaders(t *testing.T) {
 		{shape: "Trainer", name: "a file of the user's", verdict: complete, change: func(t *tree, dir string) { t.text(dir+"/vocabulary.bin", "words") }},
 		{shape: "Trainer", name: "named adapters", verdict: complete, change: func(t *tree, dir string) {
 			t.remove(dir+"/model-00001-of-00002.safetensors", dir+"/model-00002-of-00002.safetensors", dir+"/model.safetensors.index.json")
-			t.write(dir+"/policy/adapter_model.safetensors", tensors())
+			t.write(dir+"/policy/adapter_model.safetensors", safetensorsOf())
 		}},
 		{shape: "Trainer", name: "FSDP's copy of the model is lost", verdict: partial, reason: "pytorch_model_fsdp is missing", change: func(t *tree, dir string) {
 			t.remove(dir + "/optimizer.pt")
@@ -157,7 +157,7 @@ func TestVerdictsFollowTheFrameworksLoaders(t *testing.T) {
 			t.write(dir+"/optimizer.bin", saved())
 		}},
 		{shape: "Accelerate", name: "the first of two models is lost", verdict: partial, reason: "model number 0", change: func(t *tree, dir string) {
-			t.write(dir+"/model_1.safetensors", tensors())
+			t.write(dir+"/model_1.safetensors", safetensorsOf())
 			t.remove(dir + "/model.safetensors")
 		}},
 		{

@@ -240,7 +240,7 @@ func TestABaseModelIsNoCheckpoint(t *testing.T) {
 	} {
 		tree := newTree()
 		for _, f := range files {
-			tree.write(f, tensors())
+			tree.write(f, safetensorsOf())
 		}
 		if strings.HasPrefix(name, "the result") {
 			shapeOf("Trainer").save(tree, 100)
@@ -258,8 +258,8 @@ func TestTrainingMaySaveBesideAModelThatWasFetched(t *testing.T) {
 		tree := newTree()
 		tree.text(".cache/huggingface/download/model.safetensors.metadata", "x")
 		tree.text("out/.cache/huggingface/download/model.safetensors.metadata", "x")
-		tree.write("model.safetensors", tensors())
-		tree.write("out/model.safetensors", tensors())
+		tree.write("model.safetensors", safetensorsOf())
+		tree.write("out/model.safetensors", safetensorsOf())
 		if want, got := shapeOf(name).save(tree, 100), tree.resumed(); got != want {
 			t.Errorf("%s: resumed from %q:%s", name, got, describe(tree.look(Options{})))
 		}
@@ -449,8 +449,8 @@ func TestStepsAreReadFromNames(t *testing.T) {
 func TestADeclaredDirectoryIsNoCheckpoint(t *testing.T) {
 	for _, name := range []string{"ckpt-5", "checkpoints-38", "step-7", "iter_0000100", "checkpoint-9", "global_step3", "42", "run.ckpt"} {
 		tree := newTree()
-		tree.write("a.safetensors", tensors()) // a model beside the checkpoints, by which the directory looks like one
-		tree.write("step-00000600.safetensors", tensors())
+		tree.write("a.safetensors", safetensorsOf()) // a model beside the checkpoints, by which the directory looks like one
+		tree.write("step-00000600.safetensors", safetensorsOf())
 		tree.distributed("step-500")
 		o := Options{Root: "/shared/" + name, Now: now, Memory: newMemory()}
 		o.Declared = []string{o.Root}
