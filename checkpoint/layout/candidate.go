@@ -86,6 +86,11 @@ func (c *candidate) judge() checkpoint.Found {
 			f.Last = e.changed
 		}
 	}
+	if len(c.files) == 0 { // Without a time it would seem older than any job.
+		if info, err := fs.Stat(c.look.fsys, c.path); err == nil {
+			f.First, f.Last = info.ModTime(), info.ModTime()
+		}
+	}
 	if c.look.o.Writing && err == nil && c.look.o.Now.Sub(f.Last) < settle {
 		f.Settling, d = d == nil || d.unconfirmed, torn("it is still being written")
 	}

@@ -89,6 +89,7 @@ var layouts = []*layout{
 	{format: torchDCP, is: isDistributed, files: distributedFile, judge: (*candidate).plainDistributed},
 	{format: safetensors, is: isModel, files: weightsFile, judge: (*candidate).model},
 	{is: isCustom, files: dataFile, judge: (*candidate).custom},
+	{is: isBegun, files: dataFile, judge: (*candidate).custom},
 }
 
 // layoutOf returns the layout of a directory; nil if it is no checkpoint.
@@ -182,6 +183,26 @@ func isCustom(d *dir) bool {
 		}
 	}
 	return false
+}
+
+// firstFile is a file that a save writes before any data has its final name.
+var firstFile = regexp.MustCompile(`config\.json$|^README\.md$|^checkpoint-is-incomplete\.txt$|^\.tmp|\.(tmp|part)$`)
+
+// isBegun tells whether a save was interrupted before it had any data. A program that picks its checkpoint by name still opens it.
+func isBegun(d *dir) bool {
+	hasMore := slices.ContainsFunc(d.entries, func(e entry) bool { return e.dir || !firstFile.MatchString(e.name) })
+	if hasMore || !savedName.MatchString(d.name) {
+		return false
+	}
+	if hfName.MatchString(d.name) {
+		return true
+	}
+	previous, _ := (&candidate{name: d.name, parent: d.parent}).neighbors()
+	if previous == "" {
+		return false
+	}
+	before := d.parent.child(previous)
+	return before != nil && before.any(dataFile)
 }
 
 var plainNumber = regexp.MustCompile(`^\d+$`)
