@@ -26,9 +26,6 @@ import (
 // Invariants: while a diagnosis is open, the job keeps its nodes as if it restarted, and is not placed. An attempt that has ended on all
 // its nodes has no open diagnosis.
 
-// maxAvoidedNodes bounds a list that goes to every node of the job with each order.
-const maxAvoidedNodes = 256
-
 // maxOtherFailedNodes keeps an attempt's record small when a rack fails.
 const maxOtherFailedNodes = 64
 
@@ -112,6 +109,7 @@ func (m *Machine) reviewDiagnoses() {
 		for _, key := range due {
 			m.diagnoseIfDue(m.s.Attempt(state.UnpackAttempt(key)), false)
 			m.noteOtherFailedNodes(m.s.Attempt(state.UnpackAttempt(key)))
+			m.reviewRemedies(m.s.Attempt(state.UnpackAttempt(key)))
 		}
 	}
 }
@@ -146,6 +144,7 @@ func (m *Machine) reviewAttempt(c *logv1.ReviewAttempt) *logv1.Result {
 		m.endHungTasks(a)
 	}
 	m.recordUnfencedNodes(m.s.Attempt(c.JobId, c.Attempt), c.Unfenced)
+	m.scheduleRemedyReview(m.s.Attempt(c.JobId, c.Attempt))
 	return &logv1.Result{Attempt: a.Number}
 }
 
@@ -189,12 +188,14 @@ func (m *Machine) concludeDiagnosis(a *apiv1.Attempt) {
 	c := diagnosis.OfAttempt(&m.s.View, a, diagnosis.With(a.Diagnosis, more...))
 	d := diagnosis.Diagnose(c)
 	m.closeDiagnosis(a, d)
+	if diagnosis.IsPause(c, d) {
+		m.clearSuspects(m.s.Job(a.JobId), c.Suspects)
+		m.announceFailingStarts(m.s.Job(a.JobId), d)
+	}
 	job := m.s.Job(a.JobId)
 	switch {
 	case d.Remedy == apiv1.Diagnosis_REMEDY_REPLACE_SUSPECT:
-		for _, name := range d.BlamedNodes {
-			m.avoidSuspect(job.Id, m.s.NodeByName(name), d)
-		}
+		m.avoidSuspects(a, nil, c, d, d.BlamedNodes...)
 	case d.Remedy == apiv1.Diagnosis_REMEDY_SKIP_CHECKPOINT:
 		ledger.SkipTo(m.tx(), job, c.Older)
 		m.clearSuspects(m.s.Job(job.Id), c.Suspects)
@@ -202,6 +203,8 @@ func (m *Machine) concludeDiagnosis(a *apiv1.Attempt) {
 		ledger.Unskip(m.tx(), job, d.Streak.SkippedStep)
 		m.clearSuspects(m.s.Job(job.Id), c.Suspects)
 	}
+	m.advanceTrial(a, c, d)
+	m.queueRemedyReview(a)
 	if d.Failure == classHardware {
 		m.chargeBlamedNodes(a, d)
 	}
@@ -257,36 +260,6 @@ func (m *Machine) chargeBlamedNodes(a *apiv1.Attempt, d *apiv1.Diagnosis) {
 			m.recordHardwareFault(m.s.NodeByName(e.Node).GetNumber(), a.JobId, e.Message)
 		}
 	}
-}
-
-// avoidSuspect keeps a job away from the node that it has blamed without proof. The node's history shows that.
-func (m *Machine) avoidSuspect(id uint32, n *apiv1.Node, d *apiv1.Diagnosis) {
-	job := m.s.Job(id)
-	if n == nil { // It was removed since.
-		return
-	}
-	m.changeNode(n, func(n *apiv1.Node) {
-		n.Faults = withFault(n.Faults, &apiv1.NodeFault{Time: m.now(), JobId: job.Id, Sentence: d.ActionMessage, Reported: true, Suspected: true})
-	})
-	m.changeJob(job, func(s *apiv1.JobStatus) {
-		avoided := slices.DeleteFunc(slices.Clone(s.AvoidedNodes), func(old *apiv1.AvoidedNode) bool { return old.Node == n.Spec.Name })
-		avoided = append(avoided, &apiv1.AvoidedNode{Node: n.Spec.Name, Resumes: n.Resumes})
-		s.AvoidedNodes = avoided[max(0, len(avoided)-maxAvoidedNodes):]
-	})
-}
-
-// clearSuspects takes back the blame of a job's last suspects, because the job has failed without them too.
-func (m *Machine) clearSuspects(job *apiv1.Job, suspects []string) {
-	for _, name := range suspects {
-		if n := m.s.NodeByName(name); n != nil {
-			m.changeNode(n, func(n *apiv1.Node) {
-				n.Faults = slices.DeleteFunc(slices.Clone(n.Faults), func(f *apiv1.NodeFault) bool { return f.Suspected && f.JobId == job.Id })
-			})
-		}
-	}
-	m.changeJob(job, func(s *apiv1.JobStatus) {
-		s.AvoidedNodes = slices.DeleteFunc(slices.Clone(s.AvoidedNodes), func(n *apiv1.AvoidedNode) bool { return slices.Contains(suspects, n.Node) })
-	})
 }
 
 // resumesFromProgress reports whether a starting attempt shows progress of the one before, which that one's diagnosis may not have known:

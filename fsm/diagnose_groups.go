@@ -117,7 +117,8 @@ func (m *Machine) concludeGroupDiagnosis(step *apiv1.Step) {
 			more = append(more, diagnosis.OfConditions(n, h.cpus, h.gpus))
 		}
 	}
-	d := diagnosis.Diagnose(diagnosis.OfGroup(&m.s.View, step, diagnosis.With(step.Diagnosis, more...)))
+	c := diagnosis.OfGroup(&m.s.View, step, diagnosis.With(step.Diagnosis, more...))
+	d := diagnosis.Diagnose(c)
 	if d.Failure == classPreemption || d.Action != actionFail && d.Action != actionHold { // A group is never requeued.
 		d.Action = actionInPlace
 	}
@@ -132,9 +133,12 @@ func (m *Machine) concludeGroupDiagnosis(step *apiv1.Step) {
 	})
 	if d.Action != actionInPlace {
 		m.announceStoppedGroup(m.s.Attempt(a.JobId, a.Number), d.Action == actionHold)
+		if m.s.Level() >= level.ConfirmedSuspects {
+			m.clearSuspects(m.s.Job(a.JobId), c.Suspects)
+		}
 	}
 	for _, name := range d.BlamedNodes {
-		m.removeBlamedNode(m.s.Attempt(a.JobId, a.Number), m.s.NodeByName(name).GetNumber(), d)
+		m.removeBlamedNode(step, m.s.NodeByName(name).GetNumber(), c, d)
 	}
 }
 
@@ -143,7 +147,8 @@ func withoutStoppedGroup(groups []*apiv1.StoppedGroup, index uint32) []*apiv1.St
 }
 
 // removeBlamedNode takes a node out of a running attempt, unless it has left already.
-func (m *Machine) removeBlamedNode(a *apiv1.Attempt, node uint32, d *apiv1.Diagnosis) {
+func (m *Machine) removeBlamedNode(step *apiv1.Step, node uint32, c diagnosis.Case, d *apiv1.Diagnosis) {
+	a := m.s.Attempt(step.JobId, step.Attempt)
 	if _, index := holding(a, node); index < 0 || a.State != attemptRunning {
 		return
 	}
@@ -151,7 +156,7 @@ func (m *Machine) removeBlamedNode(a *apiv1.Attempt, node uint32, d *apiv1.Diagn
 		m.failNode(a, ending{class: classHardware, fault: node, sentence: d.CauseMessage})
 		return
 	}
-	m.avoidSuspect(a.JobId, m.s.Node(node), d)
+	m.avoidSuspects(a, step, c, d, m.s.Node(node).Spec.Name)
 	switch {
 	case m.mayVacate(a, node):
 		m.vacate(a, node, &apiv1.NodeChange{Cause: causeReported, Message: d.ActionMessage})

@@ -95,7 +95,11 @@ func (m *Machine) recordFollowUp(a *apiv1.Attempt, f followUp) {
 	a.Action, a.Diagnosis, a.KeepUntil = f.Action, f.diagnosis, nil
 	if f.Action == actionInPlace || diagnosis.IsOpen(f.diagnosis) {
 		from := cmp.Or(f.diagnosis.GetDeadline(), m.now())
-		a.KeepUntil = &timestamppb.Timestamp{Seconds: from.Seconds + int64(m.s.Settings().KeepNodesS), Nanos: from.Nanos}
+		keepS := int64(m.s.Settings().KeepNodesS)
+		if m.s.Level() >= level.OutlastedOutages { // The wait for a replacement begins after the pause.
+			keepS += int64(f.diagnosis.GetDelayS())
+		}
+		a.KeepUntil = &timestamppb.Timestamp{Seconds: from.Seconds + keepS, Nanos: from.Nanos}
 	}
 }
 

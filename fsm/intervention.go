@@ -17,6 +17,7 @@ const (
 	interventionUnfenced      = apiv1.Intervention_KIND_UNFENCED_NODES
 	interventionTooFewNodes   = apiv1.Intervention_KIND_TOO_FEW_NODES
 	interventionStoppedGroups = apiv1.Intervention_KIND_STOPPED_GROUPS
+	interventionFailingStarts = apiv1.Intervention_KIND_FAILING_STARTS
 )
 
 // noteHeldByMuster is for a status that has just been held, with the reason and the remedy in its sentence.
@@ -26,12 +27,24 @@ func (m *Machine) noteHeldByMuster(s *apiv1.JobStatus) {
 	}
 }
 
-// followIntervention keeps the intervention in step with a changed status.
+// announceFailingStarts tells of a job that pauses. The intervention lasts through its retries, so its owner gets one mail.
+func (m *Machine) announceFailingStarts(job *apiv1.Job, d *apiv1.Diagnosis) {
+	message := fmt.Sprintf("%s; the last failure: %s; to retry at once, run: muster release %d", d.ActionMessage, d.CauseMessage, job.Id)
+	m.changeJob(job, func(s *apiv1.JobStatus) {
+		s.Intervention = &apiv1.Intervention{Kind: interventionFailingStarts, Message: message, Time: d.Streak.FirstPauseTime}
+	})
+}
+
+// followIntervention keeps the intervention, and the review time that depends on it, in step with a changed status.
 func (m *Machine) followIntervention(s *apiv1.JobStatus) {
 	if m.s.Level() < level.Interventions {
 		return
 	}
 	lacksNodes := s.State == jobPending && s.Restarts > 0 && s.Reason == apiv1.WaitReason_WAIT_REASON_REQ_NODE_NOT_AVAIL
+	isRetrying := s.Streak.GetPauses() > 0 && s.Held == 0 && s.EndTime == nil && !lacksNodes
+	if s.Intervention.GetKind() == interventionFailingStarts && !isRetrying {
+		s.Intervention = nil
+	}
 	switch kind := s.Intervention.GetKind(); {
 	case kind == interventionHeld && s.Held == 0, kind == interventionTooFewNodes && !lacksNodes,
 		kind == interventionStoppedGroups && (s.State != jobRunning || s.Completing):
@@ -48,6 +61,7 @@ func (m *Machine) followIntervention(s *apiv1.JobStatus) {
 		}
 		s.Intervention = &apiv1.Intervention{Kind: interventionTooFewNodes, Message: message, Time: m.now()}
 	}
+	m.followRemedies(s)
 }
 
 // recordUnfencedNodes records for which nodes an attempt needs proof that its tasks have ended there.
@@ -55,6 +69,9 @@ func (m *Machine) recordUnfencedNodes(a *apiv1.Attempt, nodes []uint32) {
 	job := m.s.Job(a.JobId)
 	old, isOpen := job.Status.Intervention, setOf(a.Unaccounted)
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n uint32) bool { return !isOpen[n] })
+	if old.GetKind() == interventionFailingStarts { // No retry can start before the proof.
+		old = nil
+	}
 	isAboutOther := old != nil && (old.Kind != interventionUnfenced || old.Attempt != a.Number)
 	if isAboutOther || slices.Equal(old.GetNodes(), nodes) {
 		return

@@ -130,6 +130,7 @@ func (m *Machine) progressed(node uint32, line *logv1.TaskReport, p *logv1.Progr
 	if a == nil || a.State != attemptRunning || !slices.Contains(a.Unaccounted, node) {
 		return
 	}
+	m.queueRemedyReview(a)
 	m.noteGroupProgress(a, node, p.Step)
 	a = m.s.Attempt(a.JobId, a.Number)
 	progress := m.advanceProgress(a.Progress, p.Step)

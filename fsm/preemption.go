@@ -146,8 +146,9 @@ func (m *Machine) madeWay(a *apiv1.Attempt, class apiv1.FailureClass) (by uint32
 	return n.ForJob, cancelled
 }
 
-// gotFurther begins a job's budget for preemption anew if an attempt of it made progress.
+// gotFurther begins a job's budget for preemption anew if an attempt of it made progress. It is called when an attempt saves or ends.
 func (m *Machine) gotFurther(a *apiv1.Attempt) {
+	m.queueRemedyReview(a)
 	job := m.s.Job(a.JobId)
 	if job.Status.PreemptedGpuS == 0 || a.StartTime == nil || job.Status.Attempt != a.Number {
 		return

@@ -174,8 +174,11 @@ func (m *Machine) release(job *apiv1.Job) *apiv1.ErrorDetail {
 		return refusal
 	}
 	m.changeJob(job, func(s *apiv1.JobStatus) {
-		s.Held, s.Sentence, s.Streak = 0, "", nil
-		s.NotBefore, s.LaunchFailures, s.StalledRestarts, s.EligibleTime = nil, 0, 0, m.now()
+		if onlyEndsPause := s.Intervention.GetKind() == interventionFailingStarts; !onlyEndsPause {
+			s.Streak, s.StalledRestarts = nil, 0
+		}
+		s.Held, s.Sentence = 0, ""
+		s.NotBefore, s.LaunchFailures, s.EligibleTime = nil, 0, m.now()
 		if isHeldInCleanup {
 			return
 		}

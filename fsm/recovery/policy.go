@@ -197,6 +197,8 @@ func CheckSettings(full *apiv1.Settings) *apiv1.ErrorDetail {
 		value, least, most uint32
 	}{
 		{"keep_nodes_s", full.KeepNodesS, 1, 86_400},
+		{"outage_retry_s", full.OutageRetryS, 0, 7 * 86_400},
+		{"outage_keep_nodes_s", full.OutageKeepNodesS, 0, 86_400},
 		{"recovery_grace_s", full.RecoveryGraceS, 1, 3_600},
 		{"stalled_tries", full.StalledTries, 1, maxTries},
 		{"progress_after_s", full.ProgressAfterS, 1, 7 * 86_400},

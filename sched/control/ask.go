@@ -164,6 +164,7 @@ func (r *leaderTerm) lookAround(ctx context.Context) *around {
 	for a.m.Follow(a.v); a.m.IsReading() && ctx.Err() == nil; {
 		a.m.ReadOn(a.v)
 	}
+	a.m.FollowTime(a.v, a.now)
 	if memory := r.memory(ctx); memory != nil {
 		a.m.View().Recall(memory)
 	}
@@ -192,7 +193,7 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 		return nil, &RefusedError{Detail: &apiv1.ErrorDetail{Reason: "JOB_UNKNOWN", Subject: fmt.Sprintf("job %d", q.JobId),
 			Sentence: fmt.Sprintf("job %d does not exist", q.JobId)}}
 	}
-	if needed := job.Status.Intervention; needed != nil && needed.Kind != apiv1.Intervention_KIND_TOO_FEW_NODES && !mirror.IsSetAside(job) {
+	if needed := job.Status.Intervention; needed != nil && !a.waitsForNodes(job) && !mirror.IsSetAside(job) {
 		return &apiv1.ExplainJobResponse{Sentence: needed.Message, Reason: job.Status.Reason}, nil
 	}
 	if last := a.v.Attempt(job.Id, job.Status.Attempt); job.Status.Completing && len(last.GetUnaccounted()) > 0 {
@@ -253,6 +254,14 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 		answer.Remedies = append(answer.Remedies, &apiv1.Remedy{Sentence: r.Sentence, Options: r.Options, StartTime: moment(r.Start)})
 	}
 	return answer, nil
+}
+
+// waitsForNodes reports whether the planner has more to say about a job than its intervention does.
+func (a *around) waitsForNodes(job *apiv1.Job) bool {
+	s := job.Status
+	isPastPause := s.State == apiv1.JobState_JOB_STATE_PENDING && mirror.Time(s.NotBefore) <= a.now
+	kind := s.Intervention.GetKind()
+	return kind == apiv1.Intervention_KIND_TOO_FEW_NODES || kind == apiv1.Intervention_KIND_FAILING_STARTS && isPastPause
 }
 
 // avoided returns a job's suspects as an obstacle, except those that the planner has listed because the job may have them back.

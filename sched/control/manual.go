@@ -66,6 +66,7 @@ func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 	p.followState(v)
 	p.mirror.ReweighAll(v, at)
 	now := sched.Time(at.UnixMilli())
+	p.mirror.FollowTime(v, now)
 	if p.needsPass(now, at) {
 		p.resizer.beginPass(v, &p.mirror, time.UnixMilli(int64(now)))
 		p.last, p.settle = p.mirror.Plan(now, p.r.c.limits), at.Add(settleWait)
@@ -121,12 +122,12 @@ func (m *Manual) Next() (time.Time, bool) {
 		return p.settle.Add(resumeWait - settleWait), true
 	case p.last != nil && !p.last.Settled:
 		return p.settle, true
-	case p.mirror.HasResizable() && sched.Time(p.resizer.nextLook.UnixMilli()) < view.NextWake():
+	case p.mirror.HasResizable() && sched.Time(p.resizer.nextLook.UnixMilli()) < p.mirror.NextWake():
 		return p.resizer.nextLook, true
-	case view.NextWake() == sched.Never:
+	case p.mirror.NextWake() == sched.Never:
 		return time.Time{}, false
 	}
-	return time.UnixMilli(int64(view.NextWake())), true
+	return time.UnixMilli(int64(p.mirror.NextWake())), true
 }
 
 // Placed tells the outcome of a placement: refused, not written, or neither. The next Plan must be given a view that includes it.

@@ -120,6 +120,7 @@ func (p *planning) round(ctx context.Context) time.Duration {
 		return wait
 	}
 	at := now(v)
+	p.mirror.FollowTime(v, sched.Time(at.UnixMilli()))
 	if p.needsPass(sched.Time(at.UnixMilli()), time.Now()) {
 		p.resizer.beginPass(v, &p.mirror, at)
 		p.last = p.pass(ctx, sched.Time(at.UnixMilli()))
@@ -307,9 +308,8 @@ func (p *planning) explanation(d *sched.Decisions) (*logv1.ExplainJobs, bool) {
 
 // explain writes the reasons that changed, if it is time, and returns when the planner is to look again.
 func (p *planning) explain(ctx context.Context, d *sched.Decisions, at time.Time) time.Duration {
-	view := p.mirror.View()
 	wait := time.Minute
-	if next := view.NextWake(); next != sched.Never {
+	if next := p.mirror.NextWake(); next != sched.Never {
 		wait = min(wait, max(0, time.UnixMilli(int64(next)).Sub(at)))
 	}
 	if p.explaining != nil {

@@ -9,9 +9,9 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/repair"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/suspension"
 )
 
 // recentFailures is how many unexplained failures a node's failing first is remembered for. Over a longer time, sound nodes of a
@@ -24,7 +24,8 @@ func OfAttempt(v *state.View, a *apiv1.Attempt, found *apiv1.Diagnosis) Case {
 	c := Case{
 		Spec: job.Spec, Settings: v.Settings(), Symptom: found.Symptom, Message: a.EndSentence, Evidence: found.Evidence,
 		Nodes: len(a.Placement.Epochs), HasStarted: a.StartTime != nil, Progress: progressOfAttempt(v, job, a),
-		History: historyOf(diagnosesOfAttempts(v, a)),
+		History: historyOf(diagnosesOfAttempts(v, a)), Level: v.Level(), Now: v.Now(),
+		ResumedLocally: a.LocalResume != nil, IsThorough: found.IsThorough, Trial: job.Status.CheckpointTrial,
 	}
 	c.WasSuspect = suspectsOfLate(v, found)
 	c.RanS = a.EndTime.GetSeconds() - a.StartTime.GetSeconds()
@@ -41,6 +42,12 @@ func OfAttempt(v *state.View, a *apiv1.Attempt, found *apiv1.Diagnosis) Case {
 	c.FailedToResume = resumed > 0 && resumed == c.SavedStep && a.Progress.GetStep() <= resumed
 	if i := slices.IndexFunc(candidates, func(e *apiv1.Checkpoint) bool { return e.Step < resumed && !e.WeightsOnly }); i >= 0 {
 		c.Older = candidates[i]
+	}
+	if prior := v.Attempt(job.Id, a.Number-1); prior.GetStartTime() != nil {
+		c.PriorRanS = ranS(v, prior)
+	}
+	if c.HasStarted && v.Level() >= level.OutlastedOutages {
+		c.describeStart(v, job, a)
 	}
 	return c
 }
@@ -61,7 +68,7 @@ func progressOfAttempt(v *state.View, job *apiv1.Job, a *apiv1.Attempt) Progress
 		return NoProgress
 	case checkpoint.Advanced(ledger, a.Number):
 		return Saved
-	case maySaveUnseen && suspension.Ran(a, cmp.Or(a.FaultTime, a.EndTime).AsTime()).Milliseconds()/1000 >= int64(v.Settings().ProgressAfterS):
+	case maySaveUnseen && ranS(v, a) >= int64(v.Settings().ProgressAfterS):
 		return RanLong
 	}
 	return NoProgress
@@ -109,8 +116,9 @@ func OfGroup(v *state.View, step *apiv1.Step, found *apiv1.Diagnosis) Case {
 	c := Case{
 		Spec: job.Spec, Settings: v.Settings(), Symptom: found.Symptom, Message: step.EndSentence, Evidence: found.Evidence,
 		Nodes: len(step.Placement.Epochs), HasStarted: true, Progress: progressOfGroup(v, step, found.Symptom), IsGroup: true,
-		RanS: step.EndTime.GetSeconds() - step.StartTime.GetSeconds(),
+		RanS: step.EndTime.GetSeconds() - step.StartTime.GetSeconds(), Level: v.Level(), Now: v.Now(),
 	}
+	c.FailedAtStart = c.Progress == NoProgress
 	var own []*apiv1.Diagnosis
 	restarts, isUp := map[apiv1.FailureClass]uint32{}, map[uint32]bool{}
 	for other := range v.AttemptSteps(step.JobId, step.Attempt) {

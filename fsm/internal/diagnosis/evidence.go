@@ -59,7 +59,8 @@ const onRepeatedFailure = apiv1.CheckTime_CHECK_TIME_ON_REPEATED_FAILURE
 func CallsForThoroughChecks(v *state.View, a *apiv1.Attempt) bool {
 	job := v.Job(a.JobId)
 	tries := cmp.Or(job.Spec.GetRecovery().GetStalledTries(), v.Settings().StalledTries)
-	return job.Status.StalledRestarts == min(2, tries) && progressOfAttempt(v, job, a) == NoProgress &&
+	isDue := job.Status.StalledRestarts == min(2, tries) && job.Status.Streak.GetPauses() == 0
+	return isDue && progressOfAttempt(v, job, a) == NoProgress &&
 		slices.ContainsFunc(v.Settings().HealthChecks, func(c *apiv1.HealthCheck) bool { return slices.Contains(c.Times, onRepeatedFailure) })
 }
 

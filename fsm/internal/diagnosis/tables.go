@@ -6,7 +6,9 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
@@ -41,6 +43,9 @@ const (
 type Case struct {
 	Spec     *apiv1.JobSpec
 	Settings *apiv1.Settings
+	// Level is the cluster's feature level, and Now its time.
+	Level uint32
+	Now   *timestamppb.Timestamp
 	// Symptom is how the failure showed, and Message says that in words, or is empty.
 	Symptom  apiv1.FailureClass
 	Message  string
@@ -48,13 +53,23 @@ type Case struct {
 	// Nodes is the number of nodes of the attempt or group.
 	Nodes      int
 	HasStarted bool
-	// RanS is for how many seconds it ran.
-	RanS     int64
-	Progress Progress
+	// RanS is for how many seconds it ran, and PriorRanS for how many the attempt before it did.
+	RanS, PriorRanS int64
+	Progress        Progress
 	// SavedStep is the step of the checkpoint that a restart would load; 0 if it has none.
 	SavedStep uint64
 	// FailedToResume is set if the run began from that checkpoint and reported no later step.
 	FailedToResume bool
+	// ResumedLocally is set if it began from a local checkpoint.
+	ResumedLocally bool
+	// FailedAtStart is set if it failed before it trained, and HasTrained if an earlier attempt with the same code has trained.
+	FailedAtStart, HasTrained bool
+	// HasDiverged is set if its output or its weights have shown a failure of the training.
+	HasDiverged bool
+	// IsThorough is set if the nodes have run their thorough checks.
+	IsThorough bool
+	// Trial may be nil.
+	Trial *apiv1.CheckpointTrial
 	// Older is the checkpoint before that one; nil if there is none.
 	Older *apiv1.Checkpoint
 	// IsGroup is set for a replica group, and OthersRun if another group runs or has completed.
@@ -113,9 +128,11 @@ var actions = []row{
 	{(*inquiry).blamesNewNode, (*inquiry).restartExcused},
 	{(*inquiry).isLastGroupToFail, (*inquiry).endAllGroups},
 	{(*inquiry).keepsStartingOver, (*inquiry).stopUnsaved},
+	{(*inquiry).failsFromNewestAgain, (*inquiry).skipCheckpointForGood},
 	{(*inquiry).hasSuspect, (*inquiry).replaceSuspect},
 	{(*inquiry).cannotResume, (*inquiry).skipCheckpoint},
 	{(*inquiry).hasStalledTriesLeft, (*inquiry).retry},
+	{(*inquiry).mayBeOutage, (*inquiry).pauseForOutage},
 	{always, (*inquiry).stopStalled},
 }
 
@@ -210,6 +227,7 @@ func (q *inquiry) hasProgressed() bool {
 func (q *inquiry) countFailure() {
 	before := cmp.Or(q.History.Streak, &apiv1.FailureStreak{})
 	s := proto.CloneOf(before)
+	q.noteStart(s)
 	switch {
 	case q.isNotTheJobsFailure():
 	case q.hasProgressed() && q.Progress == RanLong && q.isUnexplained():
@@ -220,7 +238,7 @@ func (q *inquiry) countFailure() {
 		s.Excused++
 	default:
 		s.Stalled++
-		if q.isUnexplained() && q.FailedToResume {
+		if q.isUnexplained() && q.FailedToResume && q.Trial == nil {
 			s.FailedResumes++
 		}
 	}
@@ -307,6 +325,9 @@ func (q *inquiry) hasRelapse() bool {
 }
 
 func (q *inquiry) hasSuspect() bool {
+	if q.streak().Pauses > 0 { // The job has failed everywhere.
+		return false
+	}
 	limit := maxReplacedSuspects + q.streak().ReplacedStallers
 	if q.Failure == hang {
 		limit = maxReplacedStallers
@@ -334,13 +355,16 @@ func (q *inquiry) replaceSuspect() {
 
 func (q *inquiry) cannotResume() bool {
 	keepsFailing := q.streak().FailedResumes >= min(resumesBeforeSkip, q.stalledTries()+1)
-	return q.isAutoResumed() && q.isUnexplained() && q.FailedToResume && keepsFailing && q.Older != nil && q.streak().SkippedStep == 0
+	return q.isAutoResumed() && q.isUnexplained() && q.FailedToResume && keepsFailing && q.Older != nil && q.mayTryOlder()
 }
 
 func (q *inquiry) skipCheckpoint() {
-	q.streak().SkippedStep, q.Remedy = q.SavedStep, apiv1.Diagnosis_REMEDY_SKIP_CHECKPOINT
+	q.streak().SkippedStep, q.Remedy = max(q.streak().SkippedStep, q.SavedStep), apiv1.Diagnosis_REMEDY_SKIP_CHECKPOINT
 	q.ActionMessage = fmt.Sprintf("it failed %d times without getting beyond the checkpoint of step %d, so it goes back to step %d",
 		q.streak().FailedResumes, q.SavedStep, q.Older.Step)
+	if q.Level >= level.OutlastedOutages {
+		q.streak().FailedResumes = 0 // They count towards the next try.
+	}
 }
 
 func (q *inquiry) stalledTries() uint32 {
@@ -365,6 +389,9 @@ func (q *inquiry) stopStalled() {
 	if s.SkippedStep > 0 {
 		tried += ", also from an older checkpoint"
 	}
+	if s.Pauses > 0 {
+		tried += ", and retries for " + formatSeconds(q.waitedS())
+	}
 	q.giveUp(fmt.Sprintf("at least %d restarts in a row without progress%s", q.stalledTries(), tried))
 }
 
@@ -372,6 +399,10 @@ func (q *inquiry) stopStalled() {
 // default the second restart comes 15 s after the last start at the earliest, and each further one a minute.
 func (q *inquiry) delayRepeatedRestart() {
 	if !q.isAutoResumed() || !q.isUnexplained() || q.hasRuleToStop() || q.streak().Stalled < 2 {
+		return
+	}
+	// An outage is waited out later. If it ended during a delay now, the other node or checkpoint would seem to be the cure.
+	if q.mayBeOutage() && (q.DelayS > 0 || q.Remedy != apiv1.Diagnosis_REMEDY_UNSPECIFIED) {
 		return
 	}
 	spacingS := int64(q.Settings.GetProgressAfterS()) / 10

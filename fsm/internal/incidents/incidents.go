@@ -76,8 +76,9 @@ func RecordAttempt(tx txn.Tx, a *apiv1.Attempt) {
 	default:
 		return
 	}
+	blamesNode := len(a.Diagnosis.GetBlamedNodes()) > 0 && !isUnconfirmed(tx.View(), a.Diagnosis)
 	isLongRun := job.Spec.Recovery.GetAutoResume() && len(a.Placement.Epochs) > 1
-	if a.StartTime == nil || !isOfCluster && !isLongRun && len(a.Diagnosis.GetBlamedNodes()) == 0 {
+	if a.StartTime == nil || !isOfCluster && !isLongRun && !blamesNode {
 		return
 	}
 	d := cmp.Or(a.Diagnosis, &apiv1.Diagnosis{Failure: a.Failure, CauseMessage: a.EndSentence})
@@ -117,11 +118,40 @@ func RecordGroup(tx txn.Tx, step *apiv1.Step, d *apiv1.Diagnosis) {
 	}
 	i := describe(tx.View(), step.JobId, tx.Now(), d, "")
 	i.LostGpuS = gpuSeconds(step.Placement, cmp.Or(step.Progress.GetLastTime(), step.EndTime, tx.Now()), tx.Now())
-	put(tx, fmt.Sprintf("job/%d.%d.%d", step.JobId, step.Attempt, step.Id), i)
+	put(tx, subjectOfGroup(step.JobId, step.Attempt, step.Id), i)
+}
+
+func subjectOfGroup(job, attempt, step uint32) string {
+	return fmt.Sprintf("job/%d.%d.%d", job, attempt, step)
+}
+
+// isUnconfirmed reports whether a diagnosis blames nodes against which nothing counts before ConfirmSuspect.
+func isUnconfirmed(v *state.View, d *apiv1.Diagnosis) bool {
+	return d.Remedy == apiv1.Diagnosis_REMEDY_REPLACE_SUSPECT && v.Level() >= level.ConfirmedSuspects
+}
+
+// ConfirmSuspect names a node in the record of the failure that made it a suspect. further has got further without it.
+func ConfirmSuspect(tx txn.Tx, further *apiv1.Attempt, suspect *apiv1.AvoidedNode) {
+	s := suspect.Suspicion
+	failed := tx.State.Attempt(further.JobId, s.Attempt)
+	at, subject := failed.EndTime, subjectOf(failed)
+	if s.Step != nil {
+		at, subject = s.Time, subjectOfGroup(failed.JobId, s.Attempt, s.GetStep())
+	}
+	i := proto.CloneOf(tx.State.Entry(keyOf(at, subject)).GetIncident())
+	if i == nil { // A small job's own failures are not recorded.
+		i = &apiv1.Incident{Kind: apiv1.Incident_KIND_FAILURE, Time: at, JobIds: []uint32{failed.JobId}}
+		i.Message, i.LostGpuS = failed.Diagnosis.GetCauseMessage(), lostBy(failed, further.Resume, at)
+	}
+	i.Cause, i.Nodes = repair.FaultSuspect, append(i.Nodes, suspect.Node)
+	put(tx, subject, i)
 }
 
 func describe(v *state.View, job uint32, at *timestamppb.Timestamp, d *apiv1.Diagnosis, faultNode string) *apiv1.Incident {
 	i := &apiv1.Incident{Kind: apiv1.Incident_KIND_FAILURE, Time: at, Message: d.CauseMessage, Nodes: d.BlamedNodes, JobIds: []uint32{job}}
+	if isUnconfirmed(v, d) {
+		i.Nodes = nil
+	}
 	if len(i.Nodes) == 0 && faultNode != "" && d.Failure == apiv1.FailureClass_FAILURE_CLASS_HARDWARE {
 		i.Nodes = []string{faultNode}
 	}

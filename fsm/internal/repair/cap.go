@@ -33,8 +33,18 @@ func MayDrain(v *state.View) bool {
 		return hasRoomThisHour
 	}
 	faulty := v.FaultyNodes()
+	if v.Level() >= level.ConfirmedSuspects { // Suspects yield to proven faults.
+		faulty.Drained -= faulty.SuspectsDrained
+		faulty.Withheld -= faulty.SuspectsWithheld
+	}
 	isWidespread := faulty.Drained+faulty.Withheld > max(2, v.PoweredNodeCount()/4)
 	return faulty.Drained < Cap(v) || hasRoomThisHour && !isWidespread
+}
+
+// mayDrainSuspect reports whether the cap has room that no proven fault needs.
+func mayDrainSuspect(v *state.View) bool {
+	faulty := v.FaultyNodes()
+	return faulty.Drained+faulty.Withheld-faulty.SuspectsWithheld < Cap(v)
 }
 
 func after(t *timestamppb.Timestamp, seconds int64) *timestamppb.Timestamp {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -70,6 +71,10 @@ type Step struct {
 
 // Take takes the next step, if one is due.
 func (s *Step) Take() Outcome {
+	if s.mustYield() {
+		s.enter(queued, 0)
+		return Advanced
+	}
 	switch s.Node.Repair.GetState() {
 	case acting:
 		return s.awaitAction()
@@ -80,6 +85,18 @@ func (s *Step) Take() Outcome {
 	default:
 		return s.awaitTurn()
 	}
+}
+
+func (s *Step) isOnlySuspected() bool {
+	return s.View.Level() >= level.ConfirmedSuspects && state.IsOnlySuspected(s.Node)
+}
+
+// mustYield reports whether a suspect returns to service, because proven faults need its place under the cap. Once an
+// action has begun, only a test returns the node.
+func (s *Step) mustYield() bool {
+	phase := s.Node.Repair.GetState()
+	isUntouched := (phase == draining || phase == needsPerson) && s.Node.Repair.Action == nil
+	return isUntouched && s.isOnlySuspected() && s.View.FaultyNodes().Drained > Cap(s.View)
 }
 
 func (s *Step) dropIf(isOver bool) Outcome {
@@ -119,6 +136,11 @@ func (s *Step) awaitTurn() Outcome {
 	case r.State == queued && n.DrainedByHealth:
 		s.enter(draining, 0)
 		return Advanced
+	case r.State == queued && s.isOnlySuspected():
+		if mayDrainSuspect(s.View) {
+			s.enter(draining, 0)
+			return Advanced // It does not count among the hour's drains, which are for proven faults.
+		}
 	case r.State == queued && MayDrain(s.View):
 		s.enter(draining, 0)
 		return Drained

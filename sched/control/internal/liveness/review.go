@@ -25,17 +25,27 @@ func (p *pass) reviewAttempts() {
 	t.nextReview = p.at.Add(p.timing.Lease / 2)
 	onLostNodes := p.findWorkOnLostNodes()
 	for a := range p.view.LiveAttempts() {
-		known := p.view.Job(a.JobId).Status.Intervention
+		status := p.view.Job(a.JobId).Status
+		known := status.Intervention
+		if known.GetKind() == apiv1.Intervention_KIND_FAILING_STARTS { // Unfenced nodes take its place.
+			known = nil
+		}
 		unfenced := onLostNodes[a]
 		if a.State == apiv1.AttemptState_ATTEMPT_STATE_ENDING {
 			unfenced = p.findUnfencedNodes(a, known.GetNodes())
 		}
 		isAboutOther := known != nil && (known.Kind != apiv1.Intervention_KIND_UNFENCED_NODES || known.Attempt != a.Number)
-		if hasChanged := !isAboutOther && !slices.Equal(unfenced, known.GetNodes()); hasChanged || p.hasOverdueDiagnosis(a) {
+		hasChanged := !isAboutOther && !slices.Equal(unfenced, known.GetNodes())
+		if hasChanged || p.hasReachedReviewTime(status, a) || p.hasOverdueDiagnosis(a) {
 			review := &logv1.ReviewAttempt{JobId: a.JobId, Attempt: a.Number, Unfenced: unfenced}
 			p.Decisions = append(p.Decisions, Decision{Command: &logv1.Command{Op: &logv1.Command_ReviewAttempt{ReviewAttempt: review}}})
 		}
 	}
+}
+
+func (p *pass) hasReachedReviewTime(status *apiv1.JobStatus, a *apiv1.Attempt) bool {
+	isRunning := a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING
+	return isRunning && status.ReviewTime != nil && p.at.After(clustertime.ToLocal(status.ReviewTime.AsTime()))
 }
 
 func (p *pass) hasOverdueDiagnosis(a *apiv1.Attempt) bool {

@@ -156,7 +156,9 @@ func keptGroups(a *apiv1.Attempt, besides map[uint32]bool) []sched.Group {
 func Replacement(v *fsm.View, j *apiv1.Job, a *apiv1.Attempt) *sched.Replacement {
 	r := &sched.Replacement{Job: Job(v, j), Partition: j.Status.Partition, Spares: keptGroups(a, nil), Avoid: map[sched.NodeID]bool{}}
 	r.Job.Attempt = a.Number
-	avoidSuspects(v, j, &r.Job, len(a.Placement.Epochs))
+	if !hasOverdueVacancy(v, a) {
+		avoidSuspects(v, j, &r.Job, len(a.Placement.Epochs))
+	}
 	if a.Reservation != "" {
 		r.Job.Windows, r.Job.Windowed = []string{a.Reservation}, true
 	}

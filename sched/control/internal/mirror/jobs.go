@@ -45,7 +45,7 @@ func (m *Mirror) followJobRecord(v *fsm.View, id uint32, j *apiv1.Job) {
 		waiting.Request.Spares, waiting.Request.SparePercent = 0, 0 // No restart waits for spares. It gets them while it runs.
 	}
 	m.outages.avoid(v, j, &waiting)
-	if len(j.Status.AvoidedNodes) > 0 {
+	if len(j.Status.AvoidedNodes) > 0 && m.suspects.isStillAvoiding(v, j) {
 		avoidSuspects(v, j, &waiting, nodesNeeded(j, keep))
 	}
 	m.view.SetJob(waiting)

@@ -36,6 +36,8 @@ type Mirror struct {
 	weights weights
 	// outages are the storage outages that nodes report and jobs wait for.
 	outages outages
+	// suspects has the times at which waiting jobs stop avoiding their suspects.
+	suspects suspectTimers
 	// lenders has the jobs that are suspended for each: their ends move with its own.
 	lenders map[uint32]map[uint32]bool
 	// unread is the id from which on jobs have yet to be translated anew; 0 if none. partial tells that the view does not have these at all, again that

@@ -1,13 +1,73 @@
 package mirror
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/sched"
 )
+
+// patience is how long a job waits for other nodes before it accepts its suspects. It still has its kept nodes then.
+func patience(v *fsm.View) sched.Time { return sched.Time(v.Settings().KeepNodesS) * 1000 / 2 }
+
+// suspectTimers has jobs translated again when their patience ends, which changes nothing in the state.
+type suspectTimers struct {
+	now   sched.Time
+	until map[uint32]sched.Time
+}
+
+// isStillAvoiding reports whether a waiting job still does without its suspects, and then notes until when.
+func (s *suspectTimers) isStillAvoiding(v *fsm.View, j *apiv1.Job) bool {
+	if v.Level() < level.ConfirmedSuspects || j.Status.Completing {
+		return true
+	}
+	until := max(Time(j.Status.EligibleTime), Time(j.Status.NotBefore)) + patience(v)
+	if until <= max(s.now, Time(v.Now())) {
+		return false
+	}
+	if s.until == nil {
+		s.until = map[uint32]sched.Time{}
+	}
+	s.until[j.Id] = until
+	return true
+}
+
+// FollowTime lets the jobs that have waited long enough have their suspects. v is the view of the last Follow.
+func (m *Mirror) FollowTime(v *fsm.View, now sched.Time) {
+	m.suspects.now = now
+	for _, id := range slices.Sorted(maps.Keys(m.suspects.until)) {
+		if m.suspects.until[id] <= now {
+			delete(m.suspects.until, id)
+			m.followJob(v, id)
+			m.followQuotaUse(v)
+		}
+	}
+}
+
+// NextWake returns when the planner or FollowTime next has something to do; sched.Never if neither has.
+func (m *Mirror) NextWake() sched.Time {
+	next := m.view.NextWake()
+	for _, until := range m.suspects.until {
+		next = min(next, until)
+	}
+	return next
+}
+
+// hasOverdueVacancy reports whether a replica group has waited for a node beyond the job's patience. The state's time
+// is recent, because the leases of a running job pass through the log.
+func hasOverdueVacancy(v *fsm.View, a *apiv1.Attempt) bool {
+	if v.Level() < level.ConfirmedSuspects {
+		return false
+	}
+	return slices.ContainsFunc(a.Membership.GetChanges(), func(c *apiv1.NodeChange) bool {
+		isVacant := c.Replacement == "" && slices.Contains(a.Membership.Vacant, v.NodeByName(c.Node).GetNumber())
+		return isVacant && Time(c.Time)+patience(v) <= Time(v.Now())
+	})
+}
 
 // avoidSuspects excludes the nodes that a job has left because they kept failing first. Nothing has proven them bad, so the oldest
 // suspects stay usable if the job needs them to have enough nodes.
