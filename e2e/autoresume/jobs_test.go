@@ -46,11 +46,10 @@ func TestANodeThatKeepsFailingFirstIsReplaced(t *testing.T) {
 
 func TestWhyNamesTheNodesThatAJobAvoids(t *testing.T) {
 	s := startSite(t, 3)
-	s.configure(func(c *apiv1.Configuration) { c.Settings.KeepNodesS = 1 })
-	s.WaitState(cluster.Slack(30*time.Second), s.Must(s.Dir, "sbatch", "--parsable", "--exclusive", "-w", "n1", "--wrap", "sleep 600"), "RUNNING")
+	s.WaitState(cluster.Slack(30*time.Second), s.Must(s.Dir, "sbatch", "--parsable", "--exclusive", "-N2", "-w", "n[1-2]", "--wrap", "sleep 600"), "RUNNING")
 	s.touch("bad.n3")
-	id := s.Must(s.Dir, "sbatch", "--parsable", "--exclusive", "-N2", "--auto-resume", "--wrap", "srun -K "+s.rank)
-	s.await(id, s.output("muster", "why", id), "n2: free now", "n3: avoided", "the nodes that it avoids after failures there")
+	id := s.Must(s.Dir, "sbatch", "--parsable", "--exclusive", "--auto-resume", "--wrap", "srun -K "+s.rank)
+	s.await(id, s.output("muster", "why", id), "n3: avoided", "the nodes that it avoids after failures there")
 }
 
 func TestABugIsHeldAlthoughOtherJobsHaveAllNodesButItsSuspects(t *testing.T) {
@@ -107,7 +106,7 @@ func TestAJobGoesBackOneCheckpointIfTheNewestCrashesItsLoader(t *testing.T) {
 	}
 
 	t.Log("a bug that fails on every node and checkpoint is held, says so everywhere, and drains no node")
-	id = s.submit("srun "+script+" 100 200", "--auto-resume", "--mail-type=FAIL")
+	id = s.submit("srun "+script+" 100 200", "--auto-resume", "--stalled-tries=3", "--mail-type=FAIL")
 	reason := []string{"without progress, also on other nodes, also from an older checkpoint", "muster release " + id}
 	s.await(id, s.output("squeue", "-h", "-j", id), append(reason, "JobHeldRecovery")...)
 	s.await(id, s.output("muster", "why", id), reason...)

@@ -1,0 +1,119 @@
+package autoresume
+
+import (
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// fetcher trains on data from the service at port $1, and saves steps 100 and 200. It reports no progress.
+const fetcher = `#!/bin/bash -e
+fetch() { { printf 'GET / HTTP/1.0\r\n\r\n' >&0; grep -q '200 OK'; } <> /dev/tcp/127.0.0.1/$1; }
+fetch $1
+if [ $MUSTER_ATTEMPT = 1 ]; then
+	for step in 100 200; do echo w > step-$step; muster checkpoint commit step-$step --step $step; done
+fi
+echo "trains from ${MUSTER_CHECKPOINT_STEP:-0}"
+until [ -e done.$SLURM_JOB_ID ]; do fetch $1; sleep 0.2; done
+`
+
+func (s *site) repairSuspects() {
+	s.configure(func(c *apiv1.Configuration) {
+		test := []*apiv1.RepairAction{{Kind: apiv1.RepairAction_KIND_TEST}}
+		c.Settings.Repairs = []*apiv1.RepairRule{{Faults: []string{"node/SUSPECT"}, AfterS: new(uint32(0)), Actions: test}}
+	})
+}
+
+func (s *site) checkNoSuspectIsCharged() {
+	s.t.Helper()
+	s.checkDrained("")
+	if report := s.Must(s.Dir, "muster", "failures"); strings.Contains(report, "SUSPECT") {
+		s.t.Errorf("a sound node is charged:\n%s", report)
+	}
+}
+
+func TestATypoRepairsNoNodeButABadNodeIsRepaired(t *testing.T) {
+	s := startSite(t, 4)
+	s.repairSuspects()
+	s.configure(func(c *apiv1.Configuration) { c.Settings.ProgressAfterS = 10 })
+	for range 2 {
+		id := s.submit("pyhton train.py", "--auto-resume")
+		s.await(id, s.output("squeue", "-h", "-j", id), "JobHeldRecovery")
+	}
+	s.checkNoSuspectIsCharged()
+
+	s.touch("bad.n2")
+	id := s.submit("srun "+s.rank, "--auto-resume")
+	s.awaitStarts(id, "n2 n2 n3")
+	s.await(id, s.output("muster", "failures"), "n2", "node/SUSPECT", "passed its test")
+}
+
+func TestAJobOutlastsAnOutageOfItsDataService(t *testing.T) {
+	s := startSite(t, 4)
+	s.repairSuspects()
+	var isAway atomic.Bool
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if isAway.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}))
+	defer service.Close()
+	_, port, _ := net.SplitHostPort(service.Listener.Addr().String())
+	id := s.submit("srun "+s.Script("fetcher", fetcher)+" "+port, "--auto-resume", "--mail-type=FAIL")
+	s.await(id, s.file("out."+id), "trains from 0")
+
+	isAway.Store(true)
+	for _, text := range []func() string{s.file("mail"), s.output("squeue", "-h", "-j", id), s.output("muster", "why", id)} {
+		s.await(id, text, "fails at every start", "muster release "+id)
+	}
+
+	t.Log("a release ends a long pause")
+	s.configure(func(c *apiv1.Configuration) { c.Settings.ProgressAfterS = 36_000 })
+	s.await(id, s.output("squeue", "-h", "-j", id), "other jobs may use its nodes")
+	s.configure(func(c *apiv1.Configuration) { c.Settings.ProgressAfterS = 10 })
+	isAway.Store(false)
+	s.Must(s.Dir, "muster", "release", id)
+	s.await(id, s.file("out."+id), "trains from 200")
+	s.Eventually(patience, "the job needs no person", func() bool {
+		return !strings.Contains(s.output("squeue", "-h", "-j", id)(), "fails at every start")
+	})
+	s.finish(id)
+	s.checkNoSuspectIsCharged()
+	if mail := s.read("mail"); strings.Count(mail, "fails at every start") != 1 {
+		t.Errorf("want one mail about the outage:\n%s", mail)
+	}
+}
+
+func TestAJobTakesItsIdleSuspectBackWhenNoOtherNodeComesFree(t *testing.T) {
+	for name, c := range map[string]struct {
+		options []string
+		slot    int
+		suspect string
+		busy    []string
+	}{
+		"one node":  {nil, 0, "n2", []string{"-N2", "--nodelist=n[3-4]"}},
+		"two nodes": {[]string{"-N2"}, 1, "n3", []string{"--nodelist=n4"}},
+		"groups":    {[]string{"-N2", "--group-size=1"}, 1, "n3", []string{"--nodelist=n4"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startSite(t, 4)
+			s.configure(func(c *apiv1.Configuration) { c.Settings.KeepNodesS = 6 })
+			s.awaitStart(s.submit("srun "+s.rank, c.busy...), 0, 1)
+			id := s.submit("srun -K "+s.rank, append(c.options, "--auto-resume")...)
+			for start := 1; start <= 2; start++ {
+				s.awaitStart(id, 0, 1)
+				s.awaitStart(id, c.slot, start)
+				s.touch("once." + c.suspect)
+			}
+			s.await(id, s.output("muster", "show", "job", id), "Avoided nodes")
+			if node := s.awaitStart(id, c.slot, 3); node != c.suspect {
+				t.Errorf("it runs on %s", node)
+			}
+		})
+	}
+}
