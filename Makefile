@@ -95,14 +95,15 @@ QUICK_SUITES := $(wildcard ./e2e/manual ./e2e/api ./e2e/ettr ./e2e/house) ./e2e/
 # These suites only compute, and wait for no clock.
 MODEL_SUITES := ./e2e/virtual ./e2e/replay ./e2e/leasemodel
 SLOW_SUITES  := $(filter-out $(QUICK_SUITES) $(MODEL_SUITES) ./e2e/cluster ./e2e/internal ./e2e/outage,$(patsubst %/,%,$(wildcard ./e2e/*/)))
-LONG_SUITES  := $(addprefix ./e2e/,pytorch recovery containers disaster kubernetes inslurm packages clients failover)
+LONG_SUITES  := $(addprefix ./e2e/,pytorch recovery programs containers disaster kubernetes inslurm packages clients failover)
 # These tests assert tight bounds of time, so nothing else runs beside them.
 TIMED_SUITES := ./e2e/budgets ./e2e/recovery ./e2e/failover ./e2e/upgrade
 TIMED_TESTS  := ^Test(EverydayCommands|AGangRunsAgainWithinSeconds|KillingTheLeaderLosesNothing|APausedLeaderIsReplaced|AGracefulTransferFails|ShortPausesCost|TheUpgradePage)
 # These tests take the most processor time, and others try the same features with cheaper jobs. CI leaves them out to end in 45 minutes.
 HEAVY_SUITES := $(addprefix ./e2e/,pytorch containers examples clients outage)
 HEAVY_TESTS  := ^Test(ARunThatGetsANewScript|AnElasticTraining|TheOtherGroupsTrainOn|PySpyShows|ATrainingThat(LosesA|FailsBegins)
-HEAVY_TESTS  := $(HEAVY_TESTS)|PyTorchTrainsInAnImage|TrainingRecipesResume|TheRayRecipe|ALargeJobKeepsItsProcesses)
+HEAVY_TESTS  := $(HEAVY_TESTS)|PyTorchTrainsInAnImage|TrainingRecipesResume|TheRayRecipe|ALargeJobKeepsItsProcesses
+HEAVY_TESTS  := $(HEAVY_TESTS)|EveryProgramGetsPast|ATrainerThatRotates|TwoTrainersInOneScript)
 # Packages outside e2e with tests that need other programs.
 TAGGED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build integration' $(PKGS:/...=))))
 
@@ -133,8 +134,9 @@ test-outages: ## outages of the controllers and networks, and a mass failure amo
 	$(TEST) -tags integration -timeout 45m -skip '$(HEAVY_TESTS)' ./e2e/outage
 
 .PHONY: test-heavy
-test-heavy: ## the longest real trainings, and controller outages under 100 agents (part of test-integration, but not of CI)
+test-heavy: ## long real trainings, the table of e2e/programs, and outages under 100 agents (part of test-integration, but not of CI)
 	$(TEST) -tags integration -p 1 -timeout 45m -run '$(HEAVY_TESTS)' $(HEAVY_SUITES)
+	$(TEST) -tags integration -parallel $(SIDE) -timeout 45m -run '$(HEAVY_TESTS)' ./e2e/programs
 
 .PHONY: test-models
 test-models: ## the days in virtual time, the replay and the Spin model (part of test-integration)
@@ -236,6 +238,7 @@ lint: ## formatting, vet, staticcheck, protos, generated code, go.mod, compatibi
 
 # Older examples and test programs are checked for errors only.
 TYPED_PYTHON = examples/ray/count.py examples/pytorch/groups.py rpc/python/muster_client e2e/pytorch/testdata/faulty.py $(addprefix ops/deploy/site/,power-fence check-dcgm check-nccl)
+TYPED_PYTHON += $(wildcard e2e/programs/testdata/*.py)
 PYTHON_LINT = $(or $(MUSTER_FRAMEWORKS),/opt/muster-frameworks)/lint/bin
 
 .PHONY: lint-python

@@ -1,0 +1,117 @@
+//go:build integration
+
+package programs
+
+import (
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/muster-hpc/muster/e2e/internal/fatal"
+)
+
+// failure is a column of the table.
+type failure struct {
+	name string
+	// step is where the program stops for the failure.
+	step int
+	// strike causes the failure while the program waits at that step, and checks how the program goes on.
+	strike func(j *job, step int)
+	// scriptSuffix follows the program's command in the batch script.
+	scriptSuffix string
+}
+
+var (
+	deadNode       = failure{name: "dead-node", step: 25, strike: killNode}
+	crashBehindTee = failure{name: "crash-behind-tee", step: 25, strike: crash, scriptSuffix: " 2>&1 | tee -a train.log"}
+	killDuringSave = failure{name: "kill-during-save", step: 29, strike: tearNextSave}
+	rollback       = failure{name: "rollback", step: 25, strike: rollBack}
+	nan            = failure{name: "nan", step: 27, strike: diverge}
+	preemption     = failure{name: "preemption", step: 21, strike: preempt}
+
+	failures = []failure{deadNode, crashBehindTee, killDuringSave, rollback, nan, preemption}
+)
+
+func (f failure) at(step int) failure {
+	f.step = step
+	return f
+}
+
+func killNode(j *job, step int) {
+	j.cluster.AwaitWitnesses()
+	j.cluster.Dev("kill", j.lastNode())
+	j.order(step, "slow down") // A surviving rank runs into the dead one.
+	j.expectResumeFrom(lastSaveBefore(step))
+}
+
+func crash(j *job, step int) {
+	j.order(step, "crash")
+	j.expectResumeFrom(lastSaveBefore(step))
+}
+
+func tearNextSave(j *job, step int) {
+	j.order(step, "die in the next save")
+	expectNextSaveLost(j, step)
+}
+
+func diverge(j *job, step int) {
+	j.order(step, "diverge")
+	expectNextSaveLost(j, step)
+}
+
+// expectNextSaveLost expects a resume from the save before a step. If the program has overwritten that save, it expects a hold
+// with the reason, and a start from the beginning after a release.
+func expectNextSaveLost(j *job, step int) {
+	if !j.program.keepsOneSave {
+		j.expectResumeFrom(lastSaveBefore(step))
+		return
+	}
+	j.await("the job is held", func() bool { return strings.Contains(j.state(), heldReason) })
+	why := j.must("muster", "why", j.id)
+	j.t.Logf("the program has overwritten its only sound checkpoint, so it cannot recover:\n%s", why)
+	if !strings.Contains(why, "checkpoint") || !strings.Contains(why, "muster release") {
+		j.t.Error("the hold lacks its reason or its remedy")
+	}
+	j.must("muster", "release", j.id)
+	j.expectResumeFrom(0)
+}
+
+// rollBack goes back to the save before the last. If the program has overwritten that save, the job must be left running.
+func rollBack(j *job, step int) {
+	target := lastSaveBefore(step) - saveInterval
+	args := []string{"restart", j.id, "--from-step", strconv.Itoa(target)}
+	if !j.program.keepsOneSave {
+		j.must("muster", args...)
+		j.order(step, "slow down")
+		j.expectResumeFrom(target)
+		return
+	}
+	outcome := j.cluster.Run(j.dir, "muster", args...)
+	if outcome.Code == 0 || !strings.Contains(outcome.Stderr, "step "+strconv.Itoa(target)) {
+		j.t.Fatalf("the rollback to an overwritten checkpoint was not refused with the reason: %+v", outcome)
+	}
+	j.t.Logf("the program has overwritten the target, so it cannot go back: %s", outcome.Stderr)
+	j.order(step, "continue")
+}
+
+// preempt expects that the program saves on the notice, and resumes from that save.
+func preempt(j *job, step int) {
+	j.must("sbatch", "--partition=urgent", "--exclusive", "--nodelist", j.lastNode(), "--wrap", "true")
+	// Lightning saves inside its signal handler, so its notice may be over between two looks.
+	j.await("the job gets notice", func() bool {
+		shown := j.must("scontrol", "show", "job", j.id)
+		return strings.Contains(shown, "PreemptTime=2") || !strings.Contains(shown, "Restarts="+strconv.Itoa(j.starts-1))
+	})
+	j.order(step, "slow down")
+	before, after := j.awaitRestart()
+	// Trainer may save at the beginning of a step, and still finishes that step.
+	if resumed := after.first - 1; resumed < max(step, before.last-1) {
+		j.t.Fatalf("the program was preempted at step %d, but resumed from step %d", before.last, resumed)
+	}
+	if j.program.inexactSave != "" {
+		var err error
+		j.inexactSave, err = os.ReadFile(filepath.Join(j.dir, j.program.inexactSave))
+		fatal.On(j.t, err)
+	}
+}

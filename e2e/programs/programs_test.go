@@ -1,0 +1,84 @@
+//go:build integration
+
+package programs
+
+import (
+	"sync"
+	"testing"
+
+	"github.com/muster-hpc/muster/e2e/cluster"
+)
+
+// program is a row of the table.
+type program struct {
+	name string
+	// environment names a file of .ci/frameworks.
+	environment string
+	nodes       int
+	// command is the line of the batch script.
+	command string
+	// signal is the value of --signal that the framework documents, if any.
+	signal string
+	// keepsOneSave: each save destroys the one before, so nothing can take the program back.
+	keepsOneSave bool
+	// inexactSave is the file that the program saves on a notice, if it cannot resume exactly from there. To resume from such a
+	// file by hand, a user copies it to resumePath.
+	inexactSave, resumePath string
+
+	// undisturbed has the final weights of a run without failures, once a test has needed them.
+	undisturbed struct {
+		sync.Mutex
+		weights string
+	}
+}
+
+var (
+	trainer   = &program{name: "trainer", environment: "pytorch", nodes: 1, command: "srun python train_trainer.py"}
+	lightning = &program{
+		name: "lightning", environment: "pytorch", nodes: 1, command: "srun python train_lightning.py", signal: "USR1@90",
+		// After a save in the middle of an epoch, Lightning reads that epoch's data from the beginning.
+		inexactSave: "out/hpc_ckpt_1.ckpt", resumePath: "out/last.ckpt",
+	}
+	ddp = &program{
+		name: "ddp", environment: "pytorch", nodes: 2,
+		command: "srun torchrun --nnodes=2 --nproc-per-node=1 --rdzv-backend=c10d --rdzv-id=$SLURM_JOB_ID " +
+			"--rdzv-endpoint=$HEAD_NODE train_ddp.py",
+	}
+	jax  = &program{name: "jax", environment: "orbax", nodes: 2, command: "srun python train_jax.py"}
+	loop = &program{name: "loop", environment: "pytorch", nodes: 1, command: "srun python train_loop.py", keepsOneSave: true}
+
+	programs = []*program{trainer, lightning, ddp, jax, loop}
+)
+
+func (p *program) findPython(t *testing.T) string {
+	return cluster.Python(t, p.environment, p.environment == "pytorch")
+}
+
+// options returns all that a user should have to add to a job.
+func (p *program) options() []string {
+	options := []string{"--auto-resume", "--checkpoint-dir=out"}
+	if p.signal != "" {
+		options = append(options, "--signal="+p.signal)
+	}
+	return options
+}
+
+// trainUndisturbed returns the final weights of a run without failures. The test fails if Muster restarts or holds that run.
+func (p *program) trainUndisturbed(t *testing.T, c *cluster.Cluster) string {
+	p.undisturbed.Lock()
+	defer p.undisturbed.Unlock()
+	if p.undisturbed.weights == "" {
+		j := newJob(t, c, p, "undisturbed")
+		j.submit(p.command, p.options()...)
+		p.undisturbed.weights = j.awaitWeights()
+	}
+	return p.undisturbed.weights
+}
+
+// resumeByHand returns the final weights of a job without recovery options that starts from a checkpoint.
+func (p *program) resumeByHand(t *testing.T, c *cluster.Cluster, checkpoint []byte) string {
+	j := newJob(t, c, p, "resumed-by-hand")
+	j.write(p.resumePath, string(checkpoint))
+	j.submit(p.command)
+	return j.awaitWeights()
+}

@@ -1,0 +1,82 @@
+"""Records what a training does, and injects the faults that a test orders. It knows neither a framework nor the workload manager.
+
+The first rank appends to $PROBE_DIR/record: "start", "step N" after each update, and "weights DIGEST" at the end. If the file stop-N exists,
+it removes that file after step N, and waits for an order in the file order-N.
+"""
+import hashlib
+import os
+import pathlib
+import resource
+import signal
+import time
+from collections.abc import Iterable
+from typing import Any
+
+import numpy
+
+DIRECTORY = pathlib.Path(os.environ["PROBE_DIR"])
+IS_FIRST_RANK = os.environ.get("RANK", os.environ["SLURM_PROCID"]) == "0"
+# This is more than a log or a batch, and less than one rank's share of a checkpoint.
+TORN_FILE_BYTES = 64 << 10
+
+is_disturbed = False
+
+
+def record(line: str) -> None:
+    if IS_FIRST_RANK:
+        with open(DIRECTORY / "record", "a") as file:
+            print(line, file=file)
+
+
+def after_step(step: int) -> float:
+    """Records an update. The caller multiplies its weights by the result, which is 1 unless the training is to diverge."""
+    record(f"step {step}")
+    stop = DIRECTORY / f"stop-{step}"
+    if IS_FIRST_RANK and not is_disturbed and stop.exists():
+        stop.unlink()
+        return obey(await_order(step))
+    # A real training has hours to go when a fault strikes. This one must not end before anything can react.
+    time.sleep(float(os.environ["PROBE_SLOW_STEP_SECONDS"]) if is_disturbed else 0.05)
+    return 1.0
+
+
+def after_torch_step(step: int, parameters: Iterable[Any]) -> None:
+    factor = after_step(step)
+    for parameter in parameters:
+        parameter.data.mul_(factor)
+
+
+def await_order(step: int) -> str:
+    path = DIRECTORY / f"order-{step}"
+    while not (path.exists() and path.read_text()):
+        time.sleep(0.1)
+    return path.read_text()
+
+
+def obey(order: str) -> float:
+    global is_disturbed
+    is_disturbed = order != "continue"
+    match order:
+        case "continue" | "slow down":
+            pass
+        case "crash":
+            raise RuntimeError("crashing on purpose")
+        case "diverge":
+            return float("nan")
+        case "die in the next save":
+            # The kernel kills the process in the middle of its next large file, whichever library writes it.
+            signal.signal(signal.SIGXFSZ, signal.SIG_DFL)
+            resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+            resource.setrlimit(resource.RLIMIT_FSIZE, (TORN_FILE_BYTES, TORN_FILE_BYTES))
+        case _:
+            raise ValueError(f"unknown order: {order}")
+    return 1.0
+
+
+def finish(tensors: Iterable[Any]) -> None:
+    weights = numpy.concatenate([numpy.asarray(tensor).ravel() for tensor in tensors])
+    digest = hashlib.sha256(weights.tobytes()).hexdigest()[:16]
+    record(f"weights {digest if numpy.isfinite(weights).all() else 'NaN'}")
+
+
+record("start")
