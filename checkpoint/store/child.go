@@ -62,6 +62,8 @@ type known struct {
 	Writing     bool
 	Ranks       int
 	LikelyRanks int
+
+	SamplesWeights bool
 }
 
 // entered is an entry of the ledger.
@@ -158,7 +160,7 @@ func (o *order) carryOut() (a answer) {
 func (o *order) options(root string) layout.Options {
 	return layout.Options{
 		Each: several, Root: root, Format: o.Known.Format, Since: o.Known.Since, Spared: o.Known.Spared, Writing: o.Known.Writing, Ranks: o.Known.Ranks,
-		LikelyRanks: o.Known.LikelyRanks,
+		LikelyRanks: o.Known.LikelyRanks, SamplesWeights: o.Known.SamplesWeights,
 	}
 }
 

@@ -43,6 +43,8 @@ type Request struct {
 	// LikelyRanks is the number of processes that the job's allocation suggests, or 0. It can confirm that all ranks saved,
 	// never refute it.
 	LikelyRanks int
+	// SamplesWeights has a few megabytes read of each checkpoint, to find out whether its weights are finite.
+	SamplesWeights bool
 	// Keep is the number of steps of each series that Review spares. If it is not 0, Remove removes only what Review allows.
 	Keep uint32
 	// Limit is how long it may take; 0 means the default of the call.
@@ -188,5 +190,6 @@ func (r *Request) declared() (dirs []string) {
 func (r *Request) known() known {
 	return known{
 		Format: r.Format, Since: r.Since, Spared: slices.Collect(maps.Keys(r.Settled)), Writing: r.Writing, Ranks: r.Ranks, LikelyRanks: r.LikelyRanks,
+		SamplesWeights: r.SamplesWeights,
 	}
 }

@@ -33,7 +33,7 @@ func Enter(ledger []*apiv1.Checkpoint, e *apiv1.Checkpoint) ([]*apiv1.Checkpoint
 	if i := Find(ledger, e.Path); i >= 0 {
 		old := ledger[i]
 		if sameFiles(old, e) {
-			if old.Verdict == e.Verdict && !old.Torn && !old.Pruned {
+			if old.Verdict == e.Verdict && old.Weights == e.Weights && !old.Torn && !old.Pruned {
 				return ledger, old
 			}
 			e.Fence, e.Regressed = old.Fence, old.Regressed
@@ -52,8 +52,8 @@ func Enter(ledger []*apiv1.Checkpoint, e *apiv1.Checkpoint) ([]*apiv1.Checkpoint
 // findForgettable returns the position of the entry that a full ledger forgets. In its older half it spares the records of files that
 // are set aside, which nothing else lists.
 func findForgettable(ledger []*apiv1.Checkpoint) int {
-	newest := Newest(ledger)
-	mayForget := func(c *apiv1.Checkpoint) bool { return !c.Pinned && c != newest }
+	newest, sound := Newest(ledger), newestSound(ledger)
+	mayForget := func(c *apiv1.Checkpoint) bool { return !c.Pinned && c != newest && c != sound }
 	isPlain := func(c *apiv1.Checkpoint) bool { return mayForget(c) && c.AsidePath == "" && len(c.EarlierSaves) == 0 }
 	if i := slices.IndexFunc(ledger[:MaxEntries/2], isPlain); i >= 0 {
 		return i
@@ -78,6 +78,18 @@ func Change(ledger []*apiv1.Checkpoint, at int, change func(*apiv1.Checkpoint)) 
 func Newest(ledger []*apiv1.Checkpoint) *apiv1.Checkpoint {
 	if best := checkpoint.Candidates(ledger, nil); len(best) > 0 {
 		return best[0]
+	}
+	return nil
+}
+
+// newestSound returns the best candidate that is known to be sound, or nil. It is not forgotten either (G9).
+func newestSound(ledger []*apiv1.Checkpoint) *apiv1.Checkpoint {
+	if !slices.ContainsFunc(ledger, checkpoint.IsSound) { // That spares ordering the ledger.
+		return nil
+	}
+	candidates := checkpoint.Candidates(ledger, nil)
+	if i := slices.IndexFunc(candidates, checkpoint.IsSound); i >= 0 {
+		return candidates[i]
 	}
 	return nil
 }

@@ -44,6 +44,7 @@ func Enter(tx txn.Tx, job uint32, writer *apiv1.Fence, e *apiv1.Checkpoint, comm
 	if tx.State.Level() >= level.Restarts {
 		keepPassedOver(tx.View(), e, committed)
 	}
+	judgeWeights(tx.View(), e)
 	var next []*apiv1.Checkpoint
 	var entered *apiv1.Checkpoint
 	if tx.State.Level() >= level.CheckpointOrigins {

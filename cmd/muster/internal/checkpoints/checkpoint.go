@@ -21,6 +21,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Command is `muster checkpoint`.
@@ -108,6 +109,7 @@ func checkpointState(e *apiv1.Checkpoint, resume bool) string {
 			words = append(words, mark.word)
 		}
 	}
+	words = append(words, describeWeights(e)...)
 	if origin := originText(e); origin != "" {
 		words = append(words, origin)
 	}
@@ -199,9 +201,7 @@ The directory is moved away, and another node of the job keeps a copy. If the co
 				if final {
 					ctx = recovery.OutlastOwnEnd(ctx)
 				}
-				answer, err := api.Checkpoints().CommitCheckpoint(ctx, &apiv1.CommitCheckpointRequest{
-					RequestId: client.NewRequestID(), Checkpoint: entry, Final: final,
-				})
+				answer, err := commitSampled(ctx, api, entry, final)
 				if err != nil {
 					return err
 				}
@@ -243,7 +243,7 @@ func inspect(ctx context.Context, path, format string, numbered bool, step uint6
 	if path, err = filepath.Abs(path); err != nil {
 		return nil, fmt.Errorf("find the working directory: %w", err)
 	}
-	found, err := store.Inspect(ctx, store.Request{UID: uint32(os.Getuid()), GID: uint32(os.Getgid()), Format: layout}, path)
+	found, err := store.Inspect(ctx, store.Request{UID: uint32(os.Getuid()), GID: uint32(os.Getgid()), Format: layout, SamplesWeights: true}, path)
 	if err != nil {
 		return nil, err
 	}
@@ -355,7 +355,7 @@ func checkpointVerify(a *cli.App) *cobra.Command {
                          the next attempt would resume from that one
   verify JOB PATH|STEP   check only the named checkpoint
   verify PATH            list the checkpoints under PATH (which must contain a slash), their layout, and whether
-                         they are complete
+                         they are complete and their weights finite
 
 Exit code 1 means that there is no checkpoint to resume from.`,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -416,7 +416,7 @@ func inspectPath(ctx context.Context, a *cli.App, path string) error {
 	if err != nil {
 		return fmt.Errorf("find the working directory: %w", err)
 	}
-	found, err := store.Inspect(ctx, store.Request{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}, path)
+	found, err := store.Inspect(ctx, store.Request{UID: uint32(os.Getuid()), GID: uint32(os.Getgid()), SamplesWeights: true}, path)
 	if err != nil {
 		return err
 	}
@@ -438,4 +438,30 @@ func inspectPath(ctx context.Context, a *cli.App, path string) error {
 		err = &cli.ExitError{Code: cli.ExitFailed}
 	}
 	return err
+}
+
+// describeWeights says what is known about a divergence before a checkpoint, if anything.
+func describeWeights(e *apiv1.Checkpoint) []string {
+	switch {
+	case e.Pruned || e.Torn:
+	case e.Weights == apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_NAN:
+		return []string{"diverged"}
+	case e.Weights == apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_FINITE:
+		return []string{"finite weights"}
+	case e.FiniteLossFollowed:
+		return []string{"finite loss"}
+	}
+	return nil
+}
+
+// commitSampled commits an entry, without its weights if the controllers are too old to know that field.
+func commitSampled(ctx context.Context, api *client.Client, entry *apiv1.Checkpoint, final bool) (*apiv1.CommitCheckpointResponse, error) {
+	const unsampled = apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_UNSPECIFIED
+	request := &apiv1.CommitCheckpointRequest{RequestId: client.NewRequestID(), Checkpoint: entry, Final: final}
+	answer, err := api.Checkpoints().CommitCheckpoint(ctx, request)
+	if errdetail.NeedsUpgrade(err) && entry.Weights != unsampled {
+		entry.Weights = unsampled
+		return commitSampled(ctx, api, entry, final)
+	}
+	return answer, err
 }

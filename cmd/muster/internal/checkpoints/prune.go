@@ -29,6 +29,7 @@ func checkpointPrune(a *cli.App) *cobra.Command {
 		Long: `Remove a job's old checkpoints by the retention rules. N is --keep, or else the job's --checkpoint-keep. These are kept:
 
   - the newest N steps of each series
+  - the newest checkpoint that is known to be sound, by its weights or by a later loss
   - the only copy of any data
   - checkpoints that another job wrote
   - checkpoints that a symbolic link or a framework's metadata refers to
