@@ -97,6 +97,9 @@ func (m *Machine) checkpointSeen(node uint32, line *logv1.TaskReport, seen *logv
 	if e == nil {
 		return txn.Refuse("REPORT_MALFORMED", txn.JobSubject(line.JobId), "line %d of the journal speaks of no checkpoint", line.JournalId)
 	}
+	if ledger.RecordMove(m.tx(), line.JobId, seen) {
+		return nil
+	}
 	if e.Pruned || e.Torn {
 		return ledger.ChangeEntry(m.tx(), m.s.Job(line.JobId), e.Path, func(c *apiv1.Checkpoint) {
 			c.Pruned, c.Torn = c.Pruned || e.Pruned, c.Torn || e.Torn

@@ -128,7 +128,7 @@ func (r *reader) check(mode Mode, given func(name string) []string) error {
 		return errors.New("--elastic needs a range of sizes, for example --nodes=2-8")
 	}
 	if len(r.checkpoint.Directories) == 0 {
-		for _, name := range []string{"checkpoint-format", "checkpoint-keep", "checkpoint-accept"} {
+		for _, name := range []string{"checkpoint-format", "checkpoint-keep", "checkpoint-accept", "checkpoint-aside"} {
 			if len(given(name)) > 0 {
 				return fmt.Errorf("--%s needs --checkpoint-dir: checkpoints are detected only in those directories", name)
 			}
@@ -280,6 +280,12 @@ func (r *reader) format(text string) (err error) {
 
 func (r *reader) keep(text string) (err error) {
 	r.checkpoint.Keep, err = count(text)
+	return err
+}
+
+func (r *reader) aside(text string) error {
+	on, err := ParseAutoResume(text)
+	r.checkpoint.LeaveInPlace = !on
 	return err
 }
 

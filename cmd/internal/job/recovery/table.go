@@ -51,6 +51,8 @@ var Options = []Option{
 		Help: "complete checkpoints to keep; older ones are deleted"},
 	{Name: "checkpoint-accept", Meta: "older,unknown", Restarts: true, read: (*reader).accept,
 		Help: "also resume from checkpoints that are older than the job, or whose completeness is unknown"},
+	{Name: "checkpoint-aside", Meta: "0|1", Restarts: true, read: (*reader).aside,
+		Help: "before a restart, move torn, diverged and abandoned checkpoints out of the program's sight (default: 1)"},
 	{Name: "from-job", Meta: "JOB", IsFixed: true, read: (*reader).fromJob,
 		Help: "continue the run of an earlier job: wait for its end, and resume from its checkpoints"},
 	{Name: "local-dir", Meta: "SIZE", read: (*reader).localDir,
