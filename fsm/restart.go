@@ -92,6 +92,7 @@ func (m *Machine) applyRestart(job *apiv1.Job, requested *apiv1.RequestedRestart
 		spec.ScriptBlob, spec.EnvironmentBlob, spec.Args, spec.CommandLine = changed.ScriptBlob, changed.EnvironmentBlob, changed.Args, changed.CommandLine
 		spec.Recovery, spec.Checkpoint, spec.AutomaticRecovery = changed.Recovery, changed.Checkpoint, changed.AutomaticRecovery
 		s.Streak, s.StalledRestarts = nil, 0
+		forgetRemedies(m.s.Level(), s, requested)
 	})
 	if restarts.ChangesCode(requested.Pending) {
 		ledger.UnskipForNewCode(m.tx(), m.s.Job(job.Id))
