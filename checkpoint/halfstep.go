@@ -13,7 +13,7 @@ type stepParts map[string]int
 
 // excludeHalfSteps excludes the newest step of a run if it lacks a part and the step before it is whole. It never goes back further: a series
 // that has ended must not hold the job at its last step.
-func excludeHalfSteps(ledger []*apiv1.Checkpoint, positions []position, excluded []bool) {
+func excludeHalfSteps(ledger []*apiv1.Checkpoint, positions []position, excluded []bool, hasStages bool) {
 	runs := map[string][]int{}
 	for i, p := range positions {
 		if excluded[i] || !p.numbered() || isResultName(path.Base(p.series)) || p.countsWithinStep() {
@@ -23,6 +23,9 @@ func excludeHalfSteps(ledger []*apiv1.Checkpoint, positions []position, excluded
 		runs[run] = append(runs[run], i)
 	}
 	for _, run := range runs { // runs have no entries in common, so their order does not matter
+		if hasStages {
+			run = lastStage(ledger, positions, run)
+		}
 		hasParts := slices.ContainsFunc(run, func(i int) bool { return positions[i].series != positions[run[0]].series })
 		if !hasParts {
 			continue
@@ -31,6 +34,26 @@ func excludeHalfSteps(ledger []*apiv1.Checkpoint, positions []position, excluded
 			excluded[i] = true
 		}
 	}
+}
+
+// lastStage leaves out the trainings that a script had finished before it began its last one. The parts of one state
+// are saved in turns, whereas a finished training has saved several steps, all before the first of the next.
+func lastStage(ledger []*apiv1.Checkpoint, positions []position, run []int) []int {
+	run = slices.SortedStableFunc(slices.Values(run), func(i, j int) int {
+		return saveTime(ledger[i]).AsTime().Compare(saveTime(ledger[j]).AsTime())
+	})
+	lastIn := map[string]int{}
+	for place, i := range run {
+		lastIn[positions[i].directory()] = place
+	}
+	begin, end := 0, 0
+	for place, i := range run {
+		if place > end && positions[run[begin]].step != positions[run[end]].step {
+			begin = place
+		}
+		end = max(end, lastIn[positions[i].directory()])
+	}
+	return run[begin:]
 }
 
 // groupByStep groups the entries of a run, earliest step first. Epochs count only if every part names one.

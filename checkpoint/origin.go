@@ -207,12 +207,22 @@ func Excluded(job *apiv1.Job, ledger []*apiv1.Checkpoint) []bool {
 
 // ExcludedBeside is Excluded for a caller that knows whether the other job of a foreign entry ran at the same time as this job.
 func ExcludedBeside(job *apiv1.Job, ledger []*apiv1.Checkpoint, ranBeside func(*apiv1.Checkpoint) bool) []bool {
+	return findExcluded(job, ledger, ranBeside, false)
+}
+
+// ExcludedInStages is ExcludedBeside from feature level 11 on. It does not take trainings that ran one after the other
+// for parts of one state.
+func ExcludedInStages(job *apiv1.Job, ledger []*apiv1.Checkpoint, ranBeside func(*apiv1.Checkpoint) bool) []bool {
+	return findExcluded(job, ledger, ranBeside, true)
+}
+
+func findExcluded(job *apiv1.Job, ledger []*apiv1.Checkpoint, ranBeside func(*apiv1.Checkpoint) bool, hasStages bool) []bool {
 	positions := locate(ledger)
 	excluded := ofOtherJobs(job, ledger, positions)
 	for i, isConcurrent := range ofConcurrentJobs(job, ledger, positions, ranBeside) {
 		excluded[i] = excluded[i] || isConcurrent
 	}
-	excludeHalfSteps(ledger, positions, excluded)
+	excludeHalfSteps(ledger, positions, excluded, hasStages)
 	return excluded
 }
 

@@ -205,7 +205,11 @@ func PutChanged(tx txn.Tx, job *apiv1.Job, ledger []*apiv1.Checkpoint) {
 
 // findExclusions returns, for each entry, whether the job must not resume from it.
 func findExclusions(v *state.View, job *apiv1.Job, ledger []*apiv1.Checkpoint) []bool {
-	return checkpoint.ExcludedBeside(job, ledger, func(c *apiv1.Checkpoint) bool {
+	find := checkpoint.ExcludedBeside
+	if v.Level() >= level.TrainingSteps {
+		find = checkpoint.ExcludedInStages
+	}
+	return find(job, ledger, func(c *apiv1.Checkpoint) bool {
 		other := v.Job(c.OtherJobId)
 		if other == nil {
 			return c.Excluded // what was decided while the other job was in the state stands
