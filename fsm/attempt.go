@@ -15,6 +15,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/outputs"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/totals"
+	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/recovery"
@@ -99,6 +100,9 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 		}
 	}
 	next.LocalResume = acceptLocalResume(&m.s.View, next, c.LocalResume) // never offered below level.LocalCheckpoints
+	if m.holdIfCheckpointIsLost(next) {
+		return &logv1.Result{Attempt: a.Number}
+	}
 	next.State, next.Prepared, next.StartTime, next.Revision = attemptRunning, c.Prepared, m.now(), m.rev
 	next.TimeLimitS = m.untilDeadline(m.s.Job(c.JobId), next.TimeLimitS)
 	next.LimitNoticeS = limitNoticeS(&m.s.View, m.s.Job(c.JobId).Spec, next.TimeLimitS)
@@ -124,6 +128,9 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 	m.clearLaunchFailures(records.NodesOf(a.Placement))
 	totals.CountRecovery(m.tx(), next)
 	incidents.RecordRestart(m.tx(), lastStartedBefore(&m.s.View, next), next)
+	if m.s.Level() >= level.TrainingSteps && trainings.CannotBeToldApart(&m.s.View, next) {
+		m.warn(m.s.Attempt(a.JobId, a.Number), apiv1.AttemptWarning_KIND_SEVERAL_TRAININGS, severalTrainingsMessage)
+	}
 	m.touchPlacement(a.Placement)
 	return &logv1.Result{Attempt: a.Number}
 }
@@ -473,6 +480,7 @@ func (m *Machine) concludeAttempt(a *apiv1.Attempt) {
 		m.concludeDiagnosis(a)
 		a = m.s.Attempt(a.JobId, a.Number)
 	}
+	a = m.warnOfFailedLastStep(a)
 	m.recordUnfencedNodes(a, nil)
 	next := state.CopyAttempt(a)
 	next.State, next.Revision = attemptEnded, m.rev

@@ -81,6 +81,7 @@ func (m *Machine) enterCheckpoint(a *apiv1.Attempt, writer *apiv1.Fence, e *apiv
 	if wrote := m.s.Attempt(a.JobId, writer.Attempt); wrote != nil {
 		m.reconsiderRecovery(wrote)
 		m.gotFurther(m.s.Attempt(a.JobId, writer.Attempt))
+		m.noteSave(m.s.Attempt(a.JobId, writer.Attempt), e)
 	}
 }
 

@@ -53,6 +53,15 @@ func (m *Machine) restart(job *apiv1.Job, callersAttempt uint32, r *apiv1.Restar
 	return nil
 }
 
+// RollbackTarget returns the checkpoint to which the change would roll the job back; nil if there is none.
+func (c JobChange) RollbackTarget() *apiv1.Checkpoint {
+	r := c.Request.GetRestart()
+	if r == nil || r.FromStep == nil || restarts.IsRepeated(c.View, c.Job.Id, r) {
+		return nil
+	}
+	return ledger.RollbackTarget(c.View, c.Job, r.GetFromStep())
+}
+
 // announceRestart gives notice if a restart is pending. It leaves the notice of a preemption or maintenance alone: the job must not keep
 // those nodes.
 func (m *Machine) announceRestart(a *apiv1.Attempt) {

@@ -8,6 +8,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/admission"
 	"github.com/muster-hpc/muster/fsm/internal/blobs"
 	"github.com/muster-hpc/muster/fsm/internal/containers"
+	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
@@ -73,6 +74,9 @@ func (m *Machine) createStep(c *logv1.CreateStep) *logv1.Result {
 		names = append(names, m.s.Node(n).Spec.Name)
 	}
 	step.NodeList = notation.Fold(names)
+	if m.s.Level() >= level.TrainingSteps && trainings.GiveOwnCheckpoint(&m.s.View, a, step) {
+		m.warn(a, apiv1.AttemptWarning_KIND_SEVERAL_TRAININGS, severalTrainingsMessage)
+	}
 	blobs.Hold(m.tx(), c.Spec.EnvironmentBlob)
 	m.s.PutStep(step)
 	m.touchPlacement(layout.Placement)
@@ -250,12 +254,22 @@ func (m *Machine) stepOver(step *apiv1.Step, r stepResult) {
 	}
 	first, has := firstStepID(job.Spec.Kind)
 	a := m.s.Attempt(step.JobId, step.Attempt)
+	stepsDecide := a.State == attemptRunning && stepsDecideOutcome(&m.s.View, a)
+	if stepsDecide {
+		if m.awaitLastSteps(a) {
+			return
+		}
+		step, r = m.s.Step(a.JobId, a.Number, BatchStep), stepResult{}
+	}
 	if !has || step.Id != first || a.State != attemptRunning {
 		return
 	}
 	end := ending{class: classOf(step.State), sentence: step.EndSentence, exit: r.exit, survived: job.Spec.NoKill && step.Id != BatchStep}
 	if m.s.Level() >= level.Launch {
 		end.at = step.EndTime
+	}
+	if stepsDecide {
+		end = failForTraining(&m.s.View, a, end)
 	}
 	failedOnNotice := end.class == apiv1.FailureClass_FAILURE_CLASS_USER_CODE && m.left(a) // Most programs save and exit with an error then.
 	if failedOnNotice || m.endsAsPreempted(a, end.class) {

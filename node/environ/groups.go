@@ -11,6 +11,10 @@ func (r Request) groups(v *vars) {
 	for _, name := range groupVariables {
 		v.unset(name)
 	}
+	if isGroupStep(r.Step) || r.Step.GetStep().GetResume() != nil {
+		v.unset("MUSTER_CHECKPOINT_PATH") // Late has the step's own, which may differ from the script's.
+		v.unset("MUSTER_CHECKPOINT_STEP")
+	}
 	size := uint64(r.Order.GetJob().GetSpec().GetRecovery().GetGroupSize())
 	if size == 0 {
 		return
@@ -23,8 +27,6 @@ func (r Request) groups(v *vars) {
 		v.setNumber("MUSTER_GROUP", uint64(group.Index))
 		v.setNumber("MUSTER_GROUP_RANK", uint64(r.Step.GetNodeIndex()))
 		v.setNumber("MUSTER_GROUP_RESTARTS", uint64(group.Restarts))
-		v.unset("MUSTER_CHECKPOINT_PATH") // Late has a newer one than the script.
-		v.unset("MUSTER_CHECKPOINT_STEP")
 	}
 }
 

@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"cmp"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -39,6 +41,11 @@ func findStep(entries []*apiv1.Checkpoint, step uint64) *apiv1.Checkpoint {
 	return nil
 }
 
+// RollbackTarget returns the checkpoint of a step that a rollback would resume from; nil if there is none.
+func RollbackTarget(v *state.View, job *apiv1.Job, step uint64) *apiv1.Checkpoint {
+	return findStep(possibleTargets(v, job), step)
+}
+
 // CheckRollback refuses a step that has no checkpoint to resume from.
 func CheckRollback(v *state.View, job *apiv1.Job, step uint64) *apiv1.ErrorDetail {
 	targets := possibleTargets(v, job)
@@ -64,9 +71,9 @@ func CheckRollback(v *state.View, job *apiv1.Job, step uint64) *apiv1.ErrorDetai
 }
 
 // RollBack abandons every entry that does not lead to the checkpoint of a step, and takes back those that do. If that checkpoint is gone
-// by now, the job resumes from the one before it.
+// by now, the one before it is the best that is left.
 func RollBack(tx txn.Tx, job *apiv1.Job, step uint64, message string) {
-	target := findStep(possibleTargets(tx.View(), job), step)
+	target := RollbackTarget(tx.View(), job, step)
 	leadsThere := func(c *apiv1.Checkpoint) bool { return !c.Abandoned && c.Step <= step }
 	if target != nil {
 		leadsThere = lineageOf(tx.View(), target)
@@ -78,8 +85,12 @@ func RollBack(tx txn.Tx, job *apiv1.Job, step uint64, message string) {
 		})
 	}
 	for i, c := range entries {
+		if c.Restored { // never set below level.SetAside
+			entries = recovery.Change(entries, i, func(c *apiv1.Checkpoint) { c.Restored, c.Revision = false, tx.Revision })
+		}
 		switch isKept := leadsThere(c); {
 		case c.Pruned:
+		case !isKept && tx.State.Level() >= level.TrainingSteps && isOfEarlierTraining(c, target):
 		case !isKept && !c.Abandoned:
 			mark(i, true, message)
 		case isKept && (c.Abandoned || c.Skipped && c.Step == step):
@@ -95,6 +106,13 @@ func RollBack(tx txn.Tx, job *apiv1.Job, step uint64, message string) {
 		mark(slices.Index(entries, best[0]), true, message)
 	}
 	PutChanged(tx, job, entries)
+}
+
+// isOfEarlierTraining reports whether an entry was saved before a target, which may be nil, and in another directory. Its
+// step may be higher, because each training of a script counts its own.
+func isOfEarlierTraining(c, target *apiv1.Checkpoint) bool {
+	return target != nil && path.Dir(c.Path) != path.Dir(target.Path) &&
+		records.Later(checkpoint.Point(target).SaveTime, checkpoint.Point(c).SaveTime)
 }
 
 // lineageOf returns whether an entry is on the way to a target. It goes back by what each attempt has resumed from.

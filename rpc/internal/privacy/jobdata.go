@@ -21,10 +21,12 @@ func mayReadJobData(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job) boo
 // HasJobData reports whether a step's record differs from caller to caller.
 func HasJobData(step *apiv1.Step) bool {
 	hasVariables := func(part *apiv1.StepSpec) bool { return len(withoutVariables(part.Args)) < len(part.Args) }
-	return step.GetFirstFailure().GetLastLines() != "" || slices.ContainsFunc(step.GetSpec().GetParts(), hasVariables)
+	return step.GetFirstFailure().GetLastLines() != "" || step.GetResume() != nil ||
+		slices.ContainsFunc(step.GetSpec().GetParts(), hasVariables)
 }
 
-// Step returns a step of a job without its tasks' output and its parts' variables, unless the caller may read the job's data.
+// Step returns a step of a job without its tasks' output, its parts' variables and its checkpoint's path,
+// unless the caller may read the job's data.
 func Step(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job, step *apiv1.Step) *apiv1.Step {
 	if !HasJobData(step) || mayReadJobData(view, caller, job) {
 		return step
@@ -34,6 +36,7 @@ func Step(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job, step *apiv1.S
 		shown.FirstFailure = proto.CloneOf(step.FirstFailure)
 		shown.FirstFailure.LastLines = ""
 	}
+	shown.Resume = withoutPath(step.Resume)
 	shown.Spec = proto.CloneOf(step.Spec)
 	for _, part := range shown.Spec.GetParts() {
 		part.Args = withoutVariables(part.Args)
@@ -69,9 +72,7 @@ func Attempt(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job, attempt *a
 		return attempt
 	}
 	shown := state.CopyAttempt(attempt)
-	if resume := attempt.Resume; resume != nil {
-		shown.Resume = &apiv1.ResumePoint{Step: resume.Step, Attempt: resume.Attempt, SaveTime: resume.SaveTime}
-	}
+	shown.Resume = withoutPath(attempt.Resume)
 	if shown.Restart = proto.CloneOf(attempt.Restart); shown.Restart.GetPending() != nil {
 		shown.Restart.Pending = &apiv1.RestartRequest{}
 	}
@@ -83,4 +84,11 @@ func Attempt(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job, attempt *a
 		shown.Samples = append(shown.Samples, &apiv1.ProgressSample{Time: sample.Time, Step: sample.Step})
 	}
 	return shown
+}
+
+func withoutPath(resume *apiv1.ResumePoint) *apiv1.ResumePoint {
+	if resume == nil {
+		return nil
+	}
+	return &apiv1.ResumePoint{Step: resume.Step, Attempt: resume.Attempt, SaveTime: resume.SaveTime}
 }

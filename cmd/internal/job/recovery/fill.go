@@ -244,6 +244,14 @@ func ParseAutoResume(text string) (bool, error) {
 	return false, errors.New("use 1 or 0")
 }
 
+func (r *reader) stepFailures(text string) error {
+	if text != "training" && text != "ignore" {
+		return errors.New("use training or ignore")
+	}
+	r.policy.IgnoreStepFailures = text == "ignore"
+	return nil
+}
+
 func (r *reader) groupSize(text string) (err error) {
 	r.policy.GroupSize, err = count(text)
 	return err

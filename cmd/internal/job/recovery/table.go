@@ -31,6 +31,8 @@ type Option struct {
 var Options = []Option{
 	{Name: "auto-resume", Meta: "0|1", Implied: "1", Restarts: true, read: (*reader).autoResume,
 		Help: "restart after any failure: retry, replace a suspect node, go back one checkpoint, and only then hold; implies --requeue and hang detection"},
+	{Name: "step-failures", Meta: "training|ignore", Restarts: true, read: (*reader).stepFailures,
+		Help: "with --auto-resume, a failed training step fails the attempt (default); with ignore, only the script's exit code counts, as in Slurm"},
 	{Name: "on-failure", Meta: "CLASS:ACTION[:TRIES],...", Repeats: true, Restarts: true, read: (*reader).onFailure,
 		Help: "failure policy; classes: hardware, hang, preemption, user-code, out-of-memory, time-limit; actions: in-place, requeue, requeue-front, hold, fail; with --group-size also hardware:replace"},
 	{Name: "spares", Meta: "N|P%", Restarts: true, read: (*reader).spares,

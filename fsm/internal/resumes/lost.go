@@ -1,0 +1,98 @@
+package resumes
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// ReasonToHold is for an attempt that has its resume point and is about to start. It returns the cause and the remedy
+// if the attempt must not start, and otherwise nothing.
+func ReasonToHold(v *state.View, a *apiv1.Attempt) string {
+	lastRun, rollback, wasReleased := sinceLastRun(v, a)
+	job := v.Job(a.JobId)
+	fromJob := job.Spec.Checkpoint.GetFromJobId()
+	var cause string
+	switch {
+	case wasReleased:
+	case rollback != nil && (a.Resume == nil || a.Resume.Step != *rollback):
+		cause = fmt.Sprintf("the checkpoint of step %d, to which it was rolled back, is gone or damaged; "+
+			"to choose another, run: muster restart %d --from-step STEP", *rollback, job.Id)
+	case a.Resume != nil || a.LocalResume != nil || mayFindItsOwn(v, job):
+	case fromJob != 0 && lastRun == nil:
+		cause = fmt.Sprintf("job %d, which it continues, has left no checkpoint to resume from", fromJob)
+	case (fromJob != 0 || job.Spec.Recovery.GetAutoResume()) && hadCheckpoints(v, lastRun):
+		cause = fmt.Sprintf("it had checkpoints, and none is left to resume from%s; see: muster checkpoint list %d",
+			describeLast(v.Ledger(job.Id)), job.Id)
+	}
+	switch {
+	case cause == "":
+		return ""
+	case a.Resume != nil:
+		return fmt.Sprintf("held: %s; to resume from step %d, run: muster release %d", cause, a.Resume.Step, job.Id)
+	}
+	return fmt.Sprintf("held: %s; to start from the beginning, run: muster release %d", cause, job.Id)
+}
+
+// sinceLastRun looks back from an attempt to the first thing that decides its start: a rollback, a hold for a lost
+// checkpoint, or an attempt that ran.
+func sinceLastRun(v *state.View, a *apiv1.Attempt) (lastRun *apiv1.Attempt, rollback *uint64, wasReleased bool) {
+	for a = v.Attempt(a.JobId, a.Number-1); a != nil; a = v.Attempt(a.JobId, a.Number-1) {
+		switch {
+		case isRolledBack(a):
+			return nil, a.Restart.FromStep, false
+		case a.LackedCheckpoint:
+			return nil, nil, true
+		case a.StartTime != nil:
+			return a, nil, false
+		}
+	}
+	return nil, nil, false
+}
+
+func isRolledBack(a *apiv1.Attempt) bool { return a.Restart != nil && a.Restart.FromStep != nil }
+
+// mayFindItsOwn reports whether the program picks its own checkpoint, and one is left that Muster cannot judge or
+// cannot tell from another job's.
+func mayFindItsOwn(v *state.View, job *apiv1.Job) bool {
+	mayBeSound := func(c *apiv1.Checkpoint) bool {
+		isRuledOut := c.Torn || c.Pruned || c.Skipped || c.Abandoned || isPartial(c)
+		return !isRuledOut && c.Origin != apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_FOREIGN
+	}
+	return len(job.Spec.Checkpoint.GetResumeArgs()) == 0 && slices.ContainsFunc(v.Ledger(job.Id), mayBeSound)
+}
+
+func isPartial(c *apiv1.Checkpoint) bool {
+	return c.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL
+}
+
+// hadCheckpoints reports whether an attempt, which may be nil, has resumed or saved. A torn file without a step in its
+// name counts, because it may have replaced a complete one that no scan saw.
+func hadCheckpoints(v *state.View, a *apiv1.Attempt) bool {
+	if a == nil {
+		return false
+	}
+	wasComplete := func(c *apiv1.Checkpoint) bool {
+		return c.Fence.GetAttempt() == a.Number && !c.Excluded && (!isPartial(c) || c.Step == 0)
+	}
+	hadLocal := a.LocalResume != nil || a.LocalCheckpoint != nil
+	return a.Resume != nil || a.HasSaved || hadLocal || slices.ContainsFunc(v.Ledger(a.JobId), wasComplete)
+}
+
+// describeLast says what has become of the last checkpoint, without its path, which is private.
+func describeLast(ledger []*apiv1.Checkpoint) string {
+	if len(ledger) == 0 {
+		return ""
+	}
+	switch last := ledger[len(ledger)-1]; {
+	case last.Skipped || last.Abandoned:
+		return " (the last one was skipped: " + last.SkipMessage + ")"
+	case isPartial(last):
+		return " (the last one is incomplete)"
+	case last.Torn || last.Pruned:
+		return " (the last one was damaged or deleted)"
+	}
+	return ""
+}

@@ -1,0 +1,107 @@
+package trainings
+
+import (
+	"path"
+	"slices"
+
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+const (
+	// maxEarlierAttempts bounds the search for a training. It exceeds the restarts of a job that waits out an outage.
+	maxEarlierAttempts = 128
+	// reportLagNs is how late progress may be recorded: nodes report it once a minute.
+	reportLagNs = 90e9
+)
+
+// DecidesOutcome reports whether a job's steps can fail an attempt. Replica groups have diagnoses of their own.
+func DecidesOutcome(spec *apiv1.JobSpec) bool {
+	policy := spec.Recovery
+	isScript := spec.Kind == apiv1.JobKind_JOB_KIND_BATCH
+	return isScript && policy.GetAutoResume() && !policy.IgnoreStepFailures && policy.GroupSize == 0
+}
+
+// Failed returns a training step of an attempt that has failed, and that the script has not made up for; nil if there
+// is none.
+func Failed(v *state.View, a *apiv1.Attempt) *apiv1.Step {
+	steps := stepsOf(v, a)
+	failed := slices.DeleteFunc(slices.Clone(steps), func(s *step) bool { return !HasFailed(s.Step) || s.mayBeServer() })
+	if len(failed) == 0 {
+		return nil
+	}
+	earlier := earlierTrainings(v, a)
+	for _, s := range failed {
+		isTraining := s.hasTrained || slices.ContainsFunc(earlier, func(t *step) bool { return s.continues(t, steps) })
+		if isTraining && !s.wasRetried(steps) && !s.wasOvertaken(v, a, steps) {
+			return s.Step
+		}
+	}
+	return nil
+}
+
+// mayBeServer reports whether the script itself may have trained, and then stopped this step.
+func (s *step) mayBeServer() bool {
+	return s.wasStopped() && !slices.ContainsFunc(s.saves, func(c *apiv1.Checkpoint) bool { return s.namedPartOf(c) > 0 })
+}
+
+// earlierTrainings returns the trainings of the last attempt before a that had any, also in the job that this one
+// continues.
+func earlierTrainings(v *state.View, a *apiv1.Attempt) []*step {
+	attempts := slices.Collect(v.Attempts(v.Job(a.JobId).Spec.Checkpoint.GetFromJobId()))
+	for earlier := range v.Attempts(a.JobId) {
+		if earlier.Number < a.Number && (earlier.HasSaved || earlier.Progress != nil) {
+			attempts = append(attempts, earlier)
+		}
+	}
+	for _, earlier := range slices.Backward(attempts[max(0, len(attempts)-maxEarlierAttempts):]) {
+		if found := slices.DeleteFunc(stepsOf(v, earlier), func(s *step) bool { return !s.hasTrained }); len(found) > 0 {
+			return found
+		}
+	}
+	return nil
+}
+
+// continues reports whether, of an attempt's steps, this one takes up a training of an earlier attempt. A script may
+// skip a training that has completed. An unfinished one must be somewhere, even if a new script has changed its command.
+func (s *step) continues(training *step, steps []*step) bool {
+	likeness := s.likenessTo(training)
+	if likeness < training.bestLikeness(steps) {
+		return false
+	}
+	hasAnyTrained := slices.ContainsFunc(steps, func(other *step) bool { return other.hasTrained })
+	return likeness >= sameButForNumbers || !training.hasCompleted() && !hasAnyTrained
+}
+
+// wasRetried reports whether the script has run the same command again, with success.
+func (s *step) wasRetried(steps []*step) bool {
+	return slices.ContainsFunc(steps, func(later *step) bool {
+		isOtherTraining := len(s.saves) > 0 && len(later.saves) > 0 && s.lastDirectory() != later.lastDirectory()
+		return later.Id > s.Id && later.hasCompleted() && later.likenessTo(s) >= sameCommand && !isOtherTraining
+	})
+}
+
+func (s *step) lastDirectory() string { return path.Dir(s.saves[len(s.saves)-1].Path) }
+
+// wasOvertaken reports whether the step's training has got further after its end: in a retry with other arguments, or
+// because the step only ran beside it.
+func (s *step) wasOvertaken(v *state.View, a *apiv1.Attempt, steps []*step) bool {
+	reached := a.Resume
+	if len(s.saves) > 0 {
+		last := s.saves[len(s.saves)-1]
+		reached = &apiv1.ResumePoint{Path: last.Path, Step: last.Step}
+	}
+	if reached != nil {
+		return slices.ContainsFunc(savesOf(v, a), func(c *apiv1.Checkpoint) bool {
+			isFurther := c.Step > reached.Step || c.Path == reached.Path
+			return savedAt(c) > s.until && path.Dir(c.Path) == path.Dir(reached.Path) && isFurther
+		})
+	}
+	hasReportedSince := a.Progress.GetLastTime().GetSeconds()*1e9-reportLagNs > s.until
+	if hasReportedSince && a.Progress.Step > s.Progress.GetStep() {
+		return true
+	}
+	return slices.ContainsFunc(steps, func(later *step) bool {
+		return later.Id > s.Id && later.hasTrained && later.likenessTo(s) >= sameProgram
+	})
+}

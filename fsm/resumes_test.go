@@ -1,0 +1,106 @@
+package fsm
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/muster-hpc/muster/fsm/level"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+func (s *scriptRun) overwrite(step uint64) {
+	s.saveAs("/out/ckpt.pt", step, apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE)
+}
+
+func TestAJobThatHasLostItsCheckpointIsHeldUntilItsRelease(t *testing.T) {
+	for reason, play := range map[string]func(*scriptRun){
+		"damaged or deleted": func(s *scriptRun) {
+			s.save("/out", 10)
+			s.failAndBegin("/out/step-10")
+		},
+		"incomplete": func(s *scriptRun) {
+			s.overwrite(10)
+			s.saveAs("/out/ckpt.pt", 0, apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL)
+			s.failAndBegin()
+		},
+		"to resume from step 10": func(s *scriptRun) {
+			s.save("/out", 10, 20, 30)
+			s.mustRestart(s.job, &apiv1.RestartRequest{FromStep: new(uint64(20))})
+			s.failAndBegin("/out/step-20")
+		},
+		"which it continues": func(s *scriptRun) {
+			s.exitScript(0)
+			*s = *s.submitScript(func(spec *apiv1.JobSpec) { spec.Recovery, spec.Checkpoint.FromJobId = nil, s.job })
+		},
+	} {
+		s := startScript(t, level.Max)
+		play(s)
+		s.tell(&logv1.AttemptReaped{})
+		status := s.status(s.job)
+		if status.Reason != apiv1.WaitReason_WAIT_REASON_JOB_HELD_RECOVERY || !strings.Contains(status.Intervention.GetMessage(), reason) {
+			t.Fatalf("the job is not held with %q: %v", reason, status)
+		}
+		release := &apiv1.UpdateJobRequest{JobIds: []uint32{s.job}, Change: &apiv1.UpdateJobRequest_Hold{}}
+		s.must(alice, &logv1.UpdateJobs{Request: release})
+		if s.begin(); s.attempt().State != attemptRunning {
+			t.Fatalf("%s: the released job does not run: %v", reason, s.status(s.job))
+		}
+	}
+}
+
+func TestAJobThatHasLostNothingIsNotHeld(t *testing.T) {
+	for name, play := range map[string]func(*scriptRun){
+		"it never saved": func(*scriptRun) {},
+		"its first save is torn": func(s *scriptRun) {
+			s.saveAs("/out/step-10", 10, apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL)
+		},
+		"an older one is left": func(s *scriptRun) { s.save("/out", 10, 20) },
+		"its layout is unknown": func(s *scriptRun) {
+			s.saveAs("/out/step-10", 10, apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNKNOWN)
+		},
+	} {
+		s := startScript(t, level.Max)
+		play(s)
+		if s.failAndBegin("/out/step-20"); s.attempt().State != attemptRunning {
+			t.Errorf("%s: %v", name, s.status(s.job))
+		}
+	}
+}
+
+func TestTheFirstStepAfterARestartIsComparedWithTheNamedOne(t *testing.T) {
+	for i, c := range []struct {
+		play func(*scriptRun)
+		want string
+	}{
+		{func(s *scriptRun) { s.logSteps(21, 22) }, ""},
+		{func(s *scriptRun) { s.logSteps(19, 20) }, ""},
+		{func(s *scriptRun) { s.logSteps(100, 200) }, ""},
+		{func(s *scriptRun) { s.save("/out", 30) }, ""},
+		{func(s *scriptRun) { s.save("/out/other", 10) }, ""},
+		{func(s *scriptRun) { s.logSteps(1) }, "did not resume from step 20: it then reported step 1"},
+		{func(s *scriptRun) { s.save("/out", 10) }, "did not resume from step 20: it then saved step 10"},
+		{func(s *scriptRun) { s.logSteps(42, 44) }, "from a later one: its first step was 42"},
+	} {
+		s := startScript(t, level.Max)
+		s.save("/out", 10, 20, 40)
+		s.failAndBegin("/out/step-40")
+		c.play(s)
+		if got := warningsOf(s.attempt()); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			t.Errorf("case %d: the warning is %q, want %q", i, got, c.want)
+		}
+	}
+}
+
+func TestARollbackLeavesAnEarlierTrainingAlone(t *testing.T) {
+	s := startScript(t, level.Max)
+	s.save("/out/pre", 50, 60)
+	s.save("/out/sft", 10, 20)
+	s.mustRestart(s.job, &apiv1.RestartRequest{FromStep: new(uint64(10))})
+	s.failAndBegin()
+	for _, c := range s.m.s.Ledger(s.job) {
+		if c.Abandoned != (c.Step == 20) {
+			t.Errorf("%s: abandoned is %v", c.Path, c.Abandoned)
+		}
+	}
+}

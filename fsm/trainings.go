@@ -1,0 +1,116 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/muster-hpc/muster/fsm/internal/resumes"
+	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+// This file carries out what the packages trainings and resumes find.
+
+const severalTrainingsMessage = "the script seems to run several trainings, and may pass one the checkpoint of another; " +
+	`start each with its own srun and "$@", or let each find its own checkpoint`
+
+// stepsDecideOutcome reports whether an attempt's script has succeeded, and a failed training can still fail it.
+func stepsDecideOutcome(v *View, a *apiv1.Attempt) bool {
+	return v.Level() >= level.TrainingSteps && trainings.DecidesOutcome(v.Job(a.JobId).Spec) &&
+		v.Step(a.JobId, a.Number, BatchStep).GetState() == apiv1.StepState_STEP_STATE_COMPLETED
+}
+
+// awaitLastSteps ends the steps that have outlasted their script, and reports whether there are any. srun hears of an
+// exit before the controllers do, so a script's end can overtake the failure of its training.
+func (m *Machine) awaitLastSteps(a *apiv1.Attempt) bool {
+	live := slices.Collect(m.s.LiveSteps(a.JobId, a.Number))
+	for _, step := range live {
+		if !step.Ending {
+			m.orderStepEnd(step, apiv1.StepState_STEP_STATE_CANCELLED, "")
+		}
+	}
+	return len(live) > 0
+}
+
+// failForTraining turns a script's success into the failure of its training, if that has failed.
+func failForTraining(v *View, a *apiv1.Attempt, end ending) ending {
+	if step := trainings.Failed(v, a); step != nil {
+		end.class, end.exit = classOf(step.State), failIfTasksWereKilled(step, resultOf(step)).exit
+		end.sentence = fmt.Sprintf("its training, step %d.%d, failed, although the script exited with 0", a.JobId, step.Id)
+	}
+	return end
+}
+
+// warnOfFailedLastStep is for an attempt whose steps have all ended. It returns the attempt.
+func (m *Machine) warnOfFailedLastStep(a *apiv1.Attempt) *apiv1.Attempt {
+	if m.s.Level() < level.TrainingSteps || a.FinalState != jobCompleted {
+		return a
+	}
+	last := m.s.LastStep(a.JobId, a.Number)
+	if !trainings.HasFailed(last) || m.s.Job(a.JobId).Spec.Kind != apiv1.JobKind_JOB_KIND_BATCH {
+		return a
+	}
+	return m.warn(a, apiv1.AttemptWarning_KIND_FAILED_STEP, fmt.Sprintf("the script exited with 0, but its last step, "+
+		"%d.%d, failed; to fail the job in that case, begin the script with: set -eo pipefail", a.JobId, last.Id))
+}
+
+// noteTraining records training with the steps that run, and compares its first steps with the resume point.
+func (m *Machine) noteTraining(a *apiv1.Attempt, p *logv1.Progressed) {
+	// HasTrained is never set below level.TrainingSteps.
+	if !p.HasTrained || a.GetState() != attemptRunning || groupSizeOf(m.s.Job(a.JobId)) > 0 {
+		return
+	}
+	for _, step := range slices.Collect(m.s.LiveSteps(a.JobId, a.Number)) {
+		progress := m.advanceProgress(step.Progress, p.Step)
+		if step.Id != BatchStep && step.StartTime != nil && progress != step.Progress {
+			next := state.CopyStep(step)
+			next.Progress, next.Revision = progress, m.rev
+			m.s.PutStep(next)
+		}
+	}
+	if len(p.FirstSteps) > 0 && (a.FirstTrainingStep == 0 || a.FirstTrainingStep == p.FirstSteps[0]) {
+		m.noteFirstStep(a, p.FirstSteps[0], resumes.CompareReported(&m.s.View, a, p.FirstSteps))
+	}
+}
+
+// noteSave takes in an entry that an attempt has added to the ledger.
+func (m *Machine) noteSave(a *apiv1.Attempt, saved *apiv1.Checkpoint) {
+	isComplete := saved.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE
+	isOwn := saved.Fence.GetAttempt() == a.Number && !saved.Excluded && saved.ModifyTime.GetSeconds() >= a.StartTime.GetSeconds()
+	if m.s.Level() < level.VerifiedResumes || a.HasSaved || !isComplete || !isOwn {
+		return
+	}
+	if mismatch := resumes.CompareSaved(a, saved); mismatch != nil {
+		a = m.noteFirstStep(a, saved.Step, mismatch)
+	}
+	m.changeAttempt(a, func(a *apiv1.Attempt) { a.HasSaved = true })
+}
+
+// noteFirstStep records where a program has begun, and returns the attempt. mismatch may be nil.
+func (m *Machine) noteFirstStep(a *apiv1.Attempt, step uint64, mismatch *apiv1.AttemptWarning) *apiv1.Attempt {
+	if a.FirstTrainingStep == 0 {
+		a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.FirstTrainingStep = step })
+	}
+	if mismatch == nil {
+		return a
+	}
+	return m.warn(a, mismatch.Kind, mismatch.Message)
+}
+
+// holdIfCheckpointIsLost holds the job instead of starting an attempt, if the attempt's resume point calls for that.
+func (m *Machine) holdIfCheckpointIsLost(starting *apiv1.Attempt) bool {
+	if m.s.Level() < level.VerifiedResumes {
+		return false
+	}
+	reason := resumes.ReasonToHold(&m.s.View, starting)
+	if reason == "" {
+		return false
+	}
+	a := m.changeAttempt(m.s.Attempt(starting.JobId, starting.Number), func(a *apiv1.Attempt) { a.LackedCheckpoint = true })
+	m.finishAttempt(a, ending{class: classRequeued, sentence: reason, hold: true})
+	m.changeJob(m.s.Job(a.JobId), m.noteHeldByMuster)
+	return true
+}
