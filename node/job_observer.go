@@ -132,6 +132,11 @@ func (o *jobObserver) startFollower(ctx context.Context, name string, order *nod
 		Memory:     o.noticeFile(job.GetId(), order.GetFence().GetAttempt()) + offsetsSuffix,
 		User:       func() (rights.User, error) { return o.userOf(job.GetOwner()) },
 		Progressed: func(step uint64, lossMicros *int64) { o.progress.HearOutput(name, step, lossMicros) },
+		Trained: func(step uint64) {
+			if order.GetFeatureLevel() >= trainingStepsLevel {
+				o.progress.HearTraining(name, step)
+			}
+		},
 		Failed: func(ctx context.Context, bad *apiv1.BadOutput) {
 			o.report(ctx, &logv1.TaskReport{JobId: job.GetId(), Fence: order.GetFence(), Event: &logv1.TaskReport_BadOutput{BadOutput: bad}})
 		},

@@ -109,6 +109,9 @@ func (a *Agent) finish(ctx context.Context, s *step, state *supervisorv1.StepSta
 	if s.id == environ.BatchStep && !reported && !slices.ContainsFunc(state.GetTasks(), hasFailed) { // Its last line may show a failure.
 		a.observed.afterScript(ctx, s.record.GetOrder())
 	}
+	if !reported {
+		a.reportTraining(ctx, s, slices.ContainsFunc(state.GetTasks(), hasFailed))
+	}
 	return reported || a.reportEnd(ctx, s)
 }
 

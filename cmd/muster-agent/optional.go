@@ -6,6 +6,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/serve"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 )
 
 // Package serve finds these interfaces by type assertion, and goes without a service or a safety check if one is missing.
@@ -14,6 +15,7 @@ var (
 	_ serve.OperatorDirectory = hostWithOperators{}
 	_ interface {
 		serve.HostDirectory
+		nodev1connect.CheckpointCheckServiceHandler
 		GPULoad() []*nodev1.GpuLoad
 		AddControllers(*nodev1.AnnounceControllersRequest) error
 		CommitLocal(ctx context.Context, uid uint32, request *nodev1.CommitLocalRequest) (bool, error)

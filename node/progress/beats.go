@@ -52,6 +52,7 @@ type beats struct {
 	lossMicros *int64
 	ranks      map[uint32]*beat
 	lap        lap
+	training   training
 }
 
 // beat is the last sign of a rank.
@@ -154,6 +155,7 @@ func (b *beats) due(now time.Duration, r Rules) (*logv1.Progressed, *logv1.Hung)
 	if b.untold && (b.toldAt == 0 || now-b.toldAt >= tellEvery) {
 		b.untold, b.toldAt = false, max(now, 1)
 		progressed = &logv1.Progressed{Step: b.memory.Step, LossMicros: b.lossMicros}
+		b.training.tell(progressed)
 	}
 	limit := b.limit(r)
 	if limit == 0 || b.quiet < limit || b.hung {

@@ -57,6 +57,8 @@ type Watch struct {
 	cfg  Config
 	zero time.Time
 	wake wake.Signal
+	// reporting is held by look, so that Flush also waits for a report that is on its way.
+	reporting sync.Mutex
 
 	mu       sync.Mutex
 	attempts map[string]*watched
@@ -188,6 +190,8 @@ func (w *Watch) Run(ctx context.Context) {
 
 // look reports what is due of all attempts; false if ctx ended before.
 func (w *Watch) look(ctx context.Context) bool {
+	w.reporting.Lock()
+	defer w.reporting.Unlock()
 	var reports []*logv1.TaskReport
 	memories := map[string]*nodev1.ProgressRecord{}
 	w.mu.Lock()

@@ -126,6 +126,9 @@ func Handler(host Host, guard *rpc.Guard, log *slog.Logger) http.Handler {
 	if follower, ok := host.(controllerFollower); ok {
 		nodev1connect.RegisterMembershipServiceHandler(server, membershipService{follower})
 	}
+	if verifier, ok := host.(nodev1connect.CheckpointCheckServiceHandler); ok {
+		nodev1connect.RegisterCheckpointCheckServiceHandler(server, verifier)
+	}
 	if sampler, ok := host.(gpuSampler); ok {
 		nodev1connect.RegisterGpuLoadServiceHandler(server, gpuLoadService{sampler})
 	}

@@ -9,6 +9,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 )
@@ -64,4 +65,11 @@ func (p *Peers) ReadTaskLog(ctx context.Context, address string, request *nodev1
 // agentAt returns a plain connection to the agent at an address (host:port).
 func agentAt(transport *http.Transport, address string) *connect.Client {
 	return connect.NewClient(newWire(transport, "https://"+address))
+}
+
+// VerifyCheckpoint has the agent at an address (host:port) compare a checkpoint with its files. The certificate must be
+// a controller's.
+func (p *Peers) VerifyCheckpoint(ctx context.Context, address string, c *apiv1.Checkpoint) (*nodev1.VerifyCheckpointResponse, error) {
+	service := nodev1connect.NewCheckpointCheckServiceClient(agentAt(p.transport, address))
+	return service.VerifyCheckpoint(ctx, &nodev1.VerifyCheckpointRequest{Checkpoint: c})
 }

@@ -89,8 +89,10 @@ func New(config Config) *Server {
 	s.queries = jobquery.New(jobquery.Config{
 		Core: s.core, Archived: s.archived, Gate: s.gate, Hub: s.hub, Listings: s.listings, ChargeListing: s.rates.chargeListing,
 	})
+	checkpointVerifier, _ := config.Agents.(jobchange.CheckpointVerifier)
 	s.changes = jobchange.New(jobchange.Config{
 		Core: s.core, Archived: s.archived, Gate: s.gate, Queries: s.queries, Control: s.control, Tracer: config.Tracer, Directives: config.Directives,
+		Verifier: checkpointVerifier,
 	})
 	s.identity = identity.New(s.core, config.Identity, config.Verifier)
 	s.agents = agents.New(agents.Config{Admission: s.admission, Core: s.core, Hub: s.hub, Control: s.control, History: history, Announcer: config.Agents})

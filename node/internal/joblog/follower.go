@@ -42,6 +42,8 @@ type Config struct {
 	// Progressed and Failed are called by Run. lossMicros may be nil.
 	Progressed func(step uint64, lossMicros *int64)
 	Failed     func(context.Context, *apiv1.BadOutput)
+	// Trained is called by Run for each line of a training step. It may be nil.
+	Trained func(step uint64)
 }
 
 // Follower reads the output of one attempt. Its methods are safe for concurrent use.
@@ -78,6 +80,7 @@ func New(cfg Config) (*Follower, error) {
 	if s == nil {
 		return nil, err
 	}
+	s.trained = cfg.Trained
 	f := &Follower{cfg: cfg, scanner: s, offsets: map[string]int64{}, due: wake.NewSignal(), asked: make(chan question), done: make(chan struct{})}
 	return f, nil
 }

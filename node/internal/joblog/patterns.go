@@ -79,6 +79,8 @@ type scanner struct {
 	// trustsAnyOutput makes every line a sign of progress once a pattern has matched. The user has not chosen the patterns, and
 	// may not know that a long evaluation would look like a hang.
 	trustsAnyOutput bool
+	// trained is Config.Trained.
+	trained func(step uint64)
 
 	hasMatched          bool
 	step, announcedStep uint64
@@ -161,6 +163,9 @@ func (s *scanner) take(p pattern, match [][]byte, now time.Time) (isSign bool, b
 		return false, s.describeFailure("its loss is not a number")
 	}
 	s.hasMatched, s.step, s.hiddenNaNs = true, s.announcedStep, 0
+	if s.trained != nil {
+		s.trained(s.step)
+	}
 	if err == nil {
 		const maxLoss = 1e12 // Its millionths fit into 64 bits.
 		s.lossMicros = new(int64(math.Round(max(-maxLoss, min(loss, maxLoss)) * 1e6)))

@@ -44,7 +44,7 @@ type siteDirectives interface {
 	ApplyAtSite(job *apiv1.JobSubmission, owner *apiv1.Principal, cluster *apiv1.Configuration, defaultDir string) (warnings []string, err error)
 }
 
-// Config has what a Service needs. Tracer and Directives may be nil; see server.Config.
+// Config has what a Service needs. Tracer, Directives and Verifier may be nil; see server.Config.
 type Config struct {
 	Core       *core.Controller
 	Archived   *jobarchive.Reader
@@ -53,6 +53,7 @@ type Config struct {
 	Control    FitChecker
 	Tracer     jobtrace.Tracer
 	Directives Directives
+	Verifier   CheckpointVerifier
 }
 
 // Service has the methods of JobService that change something.
@@ -64,6 +65,7 @@ type Service struct {
 	control    FitChecker
 	tracer     jobtrace.Tracer
 	directives Directives
+	verifier   CheckpointVerifier
 	hooks      *rpc.Slots // submit hooks that run
 	uploads    *rpc.Slots // see admitPiece
 }
@@ -73,5 +75,6 @@ func New(config Config) *Service {
 	return &Service{
 		core: config.Core, archived: config.Archived, gate: config.Gate, queries: config.Queries, control: config.Control, tracer: config.Tracer,
 		directives: config.Directives, hooks: rpc.NewSlots(maxHooks, maxHooks/2), uploads: rpc.NewSlots(rpc.MaxUserCalls, 1),
+		verifier: config.Verifier,
 	}
 }

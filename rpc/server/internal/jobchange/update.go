@@ -118,8 +118,14 @@ func (r *updateReview) passes(ctx context.Context, id uint32, records []*apiv1.J
 }
 
 func (r *updateReview) check(ctx context.Context, change fsm.JobChange) *apiv1.ErrorDetail {
+	if !change.Permitted() { // Apply refuses strangers
+		return nil
+	}
+	if refusal := r.service.verifyRollback(ctx, change); refusal != nil {
+		return refusal
+	}
 	after := change.After()
-	if after == nil || !change.Permitted() { // Apply refuses strangers
+	if after == nil {
 		return nil
 	}
 	if refusal := change.CheckRename(); refusal != nil {
