@@ -283,7 +283,7 @@ func lineage(job *apiv1.Job, attempts []*apiv1.Attempt, ledger []*apiv1.Checkpoi
 			continue
 		}
 		counted[i] = until
-		r := cmp.Or(t.GetLocalResume(), t.GetResume())
+		r, _ := Resumed(t)
 		if r == nil {
 			break
 		}

@@ -1,10 +1,10 @@
 package jobreport
 
 import (
-	"cmp"
 	"strings"
 	"time"
 
+	"github.com/muster-hpc/muster/checkpoint"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -22,7 +22,8 @@ func Failed(attempt *apiv1.Attempt) bool {
 func ResumeAfter(attempts []*apiv1.Attempt, i int, upcoming *apiv1.ResumePoint) *apiv1.ResumePoint {
 	for _, later := range attempts[i+1:] {
 		if later.StartTime != nil {
-			return cmp.Or(later.LocalResume, later.Resume)
+			kept, _ := checkpoint.Resumed(later)
+			return kept
 		}
 	}
 	return upcoming

@@ -44,8 +44,11 @@ func NodeChange(c *apiv1.NodeChange) string {
 	return fmt.Sprintf("%s; replaced by %s, and its group restarted after %v", c.Message, c.Replacement, stopped.Round(time.Second))
 }
 
-// Warnings returns what slows an attempt, or did when it ended.
+// Warnings returns what is wrong with an attempt, or was when it ended.
 func Warnings(attempt *apiv1.Attempt) (warnings []string) {
+	for _, w := range attempt.Warnings {
+		warnings = append(warnings, w.Message)
+	}
 	if attempt.UnusedCheckpointStep != nil {
 		warnings = append(warnings, resumecheck.DescribeUnused(attempt.GetUnusedCheckpointStep()))
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/cmd/internal/config"
 	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
@@ -214,6 +215,9 @@ func advise(ctx context.Context, c *client.Client, job *apiv1.Job) []string {
 
 // resumedFrom is the step from which an attempt went on.
 func resumedFrom(at *apiv1.Attempt) string {
+	if _, isAsNamed := checkpoint.Resumed(at); !isAsNamed {
+		return fmt.Sprintf("before step %d", at.FirstTrainingStep)
+	}
 	if at.LocalResume != nil {
 		return fmt.Sprintf("local step %d", at.LocalResume.Step)
 	}

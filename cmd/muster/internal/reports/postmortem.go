@@ -176,7 +176,8 @@ func (q *inquest) attempts(only uint32) ([]*failure, error) {
 	found := []*failure{}
 	for i, at := range q.detail.Attempts {
 		isEventful := jobreport.Failed(at) || len(at.Membership.GetChanges()) > 0 || at.Observations.GetGpusIdleSince() != nil ||
-			len(q.groupFailures(at)) > 0 || q.job.Status.Intervention.GetAttempt() == at.Number || at.Restart != nil || q.outlivedFailedStep(at)
+			len(q.groupFailures(at)) > 0 || q.job.Status.Intervention.GetAttempt() == at.Number || at.Restart != nil || q.outlivedFailedStep(at) ||
+			len(at.Warnings) > 0 || at.LackedCheckpoint
 		if at.Number == only || (only == 0 && isEventful) {
 			found = append(found, q.examine(i))
 		}
@@ -276,6 +277,9 @@ func (q *inquest) firstTask(at *apiv1.Attempt) *deadTask {
 
 // next says what follows on an attempt. from says where a restart begins.
 func (q *inquest) next(at, next *apiv1.Attempt, from string) string {
+	if _, isAsNamed := checkpoint.Resumed(next); !isAsNamed {
+		from = fmt.Sprintf("where the program chose: the first step that was seen is %d", next.FirstTrainingStep)
+	}
 	switch job := q.job; {
 	case next != nil && next.StartTime != nil:
 		return fmt.Sprintf("attempt %d started at %s, %s", next.Number, describe.Timestamp(next.StartTime), from)

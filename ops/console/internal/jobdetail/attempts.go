@@ -56,9 +56,9 @@ func (v *view) nodeChanges() g.Node {
 	return ui.Section("Node changes", h.ID("node-changes"), ui.Table(columns("Attempt", "Time", "Change"), rows[:min(len(rows), maxAttempts)]))
 }
 
-// warnings are what slows the running attempt.
+// warnings are what slows the running attempt, and what was observed of the last one.
 func (v *view) warnings() g.Node {
-	if last := v.lastAttempt(); last != nil && last.EndTime == nil {
+	if last := v.lastAttempt(); last != nil && (last.EndTime == nil || len(last.Warnings) > 0) {
 		return g.Map(jobreport.Warnings(last), func(text string) g.Node { return ui.Notice(ui.Warning, g.Text(sentence(text))) })
 	}
 	return nil
@@ -83,7 +83,9 @@ func (v *view) latestFaultyNode() *apiv1.Node {
 func (v *view) attemptRow(i int, faultyNode *apiv1.Node) g.Node {
 	attempt := v.Attempts[i]
 	number, resumed := fmt.Sprint(attempt.Number), ui.None
-	if attempt.LocalResume != nil {
+	if _, isAsNamed := checkpoint.Resumed(attempt); !isAsNamed {
+		resumed = "before step " + ui.Number(attempt.FirstTrainingStep)
+	} else if attempt.LocalResume != nil {
 		resumed = "local step " + ui.Number(attempt.LocalResume.Step)
 	} else if attempt.Resume != nil {
 		resumed = "step " + ui.Number(attempt.Resume.Step)
