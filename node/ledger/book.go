@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/store"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -47,6 +48,11 @@ type book struct {
 	// found is the last scan, other jobs' checkpoints included. kept is what retention did not remove though the controllers named it.
 	found []*apiv1.Checkpoint
 	kept  map[string]bool // by path; true until a look finds a change
+	// settling has the paths of the last scan that only wait for late ranks. scanTook is how long that scan took.
+	settling map[string]bool
+	scanTook time.Duration
+	// samples has, by path, the checkpoints whose weights were sampled.
+	samples map[string]checkpoint.Found
 }
 
 // sight is a checkpoint as it was seen, and since when it has been so.
@@ -65,7 +71,8 @@ func (b *book) attempt() Attempt {
 func (b *book) tend(ctx context.Context) {
 	timer := time.NewTimer(b.attempt().interval())
 	defer timer.Stop()
-	for hasStarted := false; ; {
+	var started time.Time
+	for {
 		due := false
 		select {
 		case <-ctx.Done():
@@ -81,15 +88,15 @@ func (b *book) tend(ctx context.Context) {
 		case due && a.declared():
 			b.lookNow(ctx, a)
 		}
-		if a.Started && a.declared() && !hasStarted {
-			hasStarted = true
+		if a.Started && a.declared() && started.IsZero() {
+			started, due = time.Now(), due || a.rejectsNaN()
 			b.reportUnused(ctx, a)
 		}
 		if a.Started && a.declared() {
 			b.prune(ctx, b.attempt())
 		}
 		if due {
-			timer.Reset(a.interval())
+			timer.Reset(b.pauseBeforeScan(a, time.Since(started)))
 		}
 	}
 }
@@ -118,6 +125,7 @@ func (b *book) look(ctx, limited context.Context, a Attempt, last bool) error {
 	if b.retell.Swap(false) {
 		clear(b.known)
 	}
+	b.sampleWeights(limited, a, found)
 	return errors.Join(err, b.tell(ctx, a, b.changes(found, time.Now(), last)))
 }
 
@@ -129,7 +137,9 @@ func (b *book) scan(limited context.Context, a Attempt, writing bool) ([]*apiv1.
 		return nil, err
 	}
 	r.Writing, r.Memory, r.Settled = writing, &b.memory, b.listComplete()
+	began := time.Now()
 	found, err := b.k.cfg.Files.Scan(limited, r)
+	b.settling, b.scanTook = map[string]bool{}, time.Since(began)
 	found, outage := a.withoutOutages(limited, found)
 	err = errors.Join(err, outage)
 	var all []*apiv1.Checkpoint
@@ -138,6 +148,7 @@ func (b *book) scan(limited context.Context, a Attempt, writing bool) ([]*apiv1.
 		if found[i].OtherUser {
 			otherUsers[found[i].Path] = true
 		}
+		b.settling[found[i].Path] = found[i].Settling
 		entry := found[i].Entry()
 		if found[i].Unread {
 			entry.Verdict = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNSPECIFIED
@@ -173,6 +184,11 @@ func sameSight(a, b *apiv1.Checkpoint) bool {
 
 // tell puts checkpoints into the journal and remembers that.
 func (b *book) tell(ctx context.Context, a Attempt, changed []*apiv1.Checkpoint) error {
+	if !a.Started { // These are what a lost node has not reported.
+		limited, cancel := context.WithTimeout(ctx, checkTimeout/2)
+		defer cancel()
+		b.sampleWeights(limited, a, changed)
+	}
 	for _, c := range changed {
 		if err := b.k.report(ctx, a, c); err != nil {
 			return err
@@ -224,7 +240,7 @@ func (b *book) changes(found []*apiv1.Checkpoint, now time.Time, last bool) []*a
 		}
 		settled := last || now.Sub(s.since) >= quietAfter
 		isPart := c.GetVerdict() == unknown && completeSteps[c.GetStep()] // without it, its step would seem to lack a part
-		if c.GetVerdict() == complete || k.GetVerdict() == complete || settled || isPart {
+		if c.GetVerdict() == complete || k.GetVerdict() == complete || settled || isPart || c.GetWeights() == diverged {
 			changed = append(changed, c)
 		}
 	}

@@ -1,0 +1,116 @@
+package ledger
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/checkpoint/store"
+	"github.com/muster-hpc/muster/ops/clustertime"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+const (
+	// weightsLevel is the feature level from which controllers accept what a sample of the weights has shown.
+	weightsLevel = 11
+	// manifestResolution is how long after a save another one can have the same manifest, whose times are whole seconds.
+	manifestResolution = time.Second
+
+	// These say how often a job that saves quickly is scanned: scansPerSave times between two saves, but with pauses of at least
+	// leastPause, and of pauseFactor times what a scan takes.
+	scansPerSave = 3
+	leastPause   = 2 * time.Second
+	pauseFactor  = 5
+
+	diverged = apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_NAN
+)
+
+// inspector is a Files that can look at one checkpoint.
+type inspector interface {
+	inspect(ctx context.Context, r store.Request, path string) ([]checkpoint.Found, error)
+}
+
+func (Disk) inspect(ctx context.Context, r store.Request, path string) ([]checkpoint.Found, error) {
+	return store.Inspect(ctx, r, path)
+}
+
+// rejectsNaN reports whether the controllers end the attempt when it saves NaN weights.
+func (a Attempt) rejectsNaN() bool {
+	isAutoResumed := a.Order.GetJob().GetSpec().GetRecovery().GetAutoResume()
+	return isAutoResumed && !a.options().GetAcceptNan() && a.Order.GetFeatureLevel() >= weightsLevel
+}
+
+// sampleWeights sets the weights of the entries that have not been reported as they are, newest first, until ctx ends.
+//
+// A checkpoint that has diverged gets its verdict without the usual wait for late ranks. A program that keeps only its last few saves
+// would delete the sound ones meanwhile.
+func (b *book) sampleWeights(ctx context.Context, a Attempt, entries []*apiv1.Checkpoint) {
+	if a.Order.GetFeatureLevel() < weightsLevel {
+		return
+	}
+	if b.samples == nil {
+		b.samples = map[string]checkpoint.Found{}
+	}
+	maps.DeleteFunc(b.samples, func(path string, _ checkpoint.Found) bool { return b.before[path].hash == "" })
+	wanted, _ := splitNewest(slices.DeleteFunc(slices.Clone(entries), func(c *apiv1.Checkpoint) bool { return !b.needsSample(a, c) }))
+	for _, c := range slices.Backward(wanted) {
+		sample := b.sampleOnce(ctx, a, c)
+		c.Weights = sample.Weights
+		if c.Weights == diverged && b.settling[c.GetPath()] {
+			c.Verdict, c.Reason = sample.Verdict, sample.Reason
+		}
+	}
+}
+
+func (b *book) needsSample(a Attempt, c *apiv1.Checkpoint) bool {
+	known := b.known[c.GetPath()]
+	if known.GetVerdict() == c.GetVerdict() && known.GetManifestHash() == c.GetManifestHash() {
+		return false
+	}
+	return c.GetVerdict() == complete || c.GetVerdict() == unknown || b.settling[c.GetPath()] && a.rejectsNaN()
+}
+
+// sampleOnce returns the zero value if the files cannot be read, or have changed since the scan.
+func (b *book) sampleOnce(ctx context.Context, a Attempt, c *apiv1.Checkpoint) checkpoint.Found {
+	isSameSave := func(f checkpoint.Found) bool { return f.Path == c.GetPath() && f.Manifest == c.GetManifestHash() }
+	if sample := b.samples[c.GetPath()]; isSameSave(sample) {
+		return sample
+	}
+	files, canInspect := b.k.cfg.Files.(inspector)
+	r, err := a.request()
+	if !canInspect || err != nil || ctx.Err() != nil {
+		return checkpoint.Found{}
+	}
+	r.Format, r.Since, r.SamplesWeights = c.GetFormat(), time.Time{}, true
+	isFinal := clustertime.Now().Sub(c.GetModifyTime().AsTime()).Abs() >= manifestResolution
+	found, err := files.inspect(ctx, r, c.GetPath())
+	at := slices.IndexFunc(found, isSameSave)
+	if at < 0 {
+		b.k.cfg.Log.Info("a checkpoint's weights were not sampled, because it has changed or cannot be read",
+			"job", a.job(), "path", c.GetPath(), "err", err)
+		return checkpoint.Found{}
+	}
+	if isFinal {
+		b.samples[c.GetPath()] = found[at]
+	}
+	return found[at]
+}
+
+// pauseBeforeScan is the interval, or less if the job saves so quickly that it could delete its last sound checkpoint within one.
+// ran is how long the attempt has run: until it has saved twice, that is all there is to go by.
+func (b *book) pauseBeforeScan(a Attempt, ran time.Duration) time.Duration {
+	if !a.Started || !a.rejectsNaN() || a.options().GetScanIntervalS() > 0 {
+		return a.interval()
+	}
+	betweenSaves := ran
+	saves := slices.SortedFunc(slices.Values(b.found), func(x, y *apiv1.Checkpoint) int {
+		return y.GetModifyTime().AsTime().Compare(x.GetModifyTime().AsTime())
+	})
+	if before := slices.IndexFunc(saves, func(c *apiv1.Checkpoint) bool { return c.GetStep() != saves[0].GetStep() }); before > 0 {
+		last := saves[0].GetModifyTime().AsTime()
+		betweenSaves = min(ran, max(last.Sub(saves[before].GetModifyTime().AsTime()), clustertime.Now().Sub(last)))
+	}
+	return min(a.interval(), max(betweenSaves/scansPerSave, leastPause, pauseFactor*b.scanTook))
+}
