@@ -26,12 +26,16 @@ func (m *Machine) noteWeights(e *apiv1.Checkpoint) {
 		return
 	}
 	ledger.MarkSound(m.tx(), a)
-	if !ledger.HasDiverged(e) || !ledger.IsSavedBy(a, e) || a.DivergedStep != nil {
+	isOwn := ledger.IsSavedBy(a, e)
+	mayBeOwn := isOwn || e.Origin == apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_UNCERTAIN && !e.Excluded
+	if !ledger.HasDiverged(e) || !mayBeOwn || a.DivergedStep != nil {
 		return
 	}
 	message := describeDivergence(e)
-	a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.DivergedStep = new(e.Step) })
-	if !ledger.RejectsNaN(m.s.Job(a.JobId)) {
+	if isOwn {
+		a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.DivergedStep = new(e.Step) })
+	}
+	if !isOwn || !ledger.RejectsNaN(m.s.Job(a.JobId)) {
 		m.warn(a, apiv1.AttemptWarning_KIND_DIVERGED_WEIGHTS, fmt.Sprintf("%s; see muster checkpoint list %d", message, a.JobId))
 		return
 	}
