@@ -108,6 +108,21 @@ func TestAProgramThatPicksItsCheckpointFindsTheChosenOne(t *testing.T) {
 			t.Errorf("after pruning the earlier save:\n%s", list)
 		}
 	})
+	t.Run("the copy in place of last.ckpt does not cost its step", func(t *testing.T) {
+		p := startPicker(t, c, "last")
+		d := &disk{t: t}
+		for i, name := range []string{"step=10.ckpt", "last.ckpt"} {
+			d.check(os.WriteFile(p.out+"/"+name, d.torchArchive(uint64(10+10*i), "optimizer_states"), 0o644))
+			time.Sleep(time.Second) // Manifests tell times apart by the second.
+		}
+		for _, next := range [][2]string{{"--now", "20"}, {"--from-step=10", "10"}, {"--now", "10"}, {"--from-step=20", "20"}} {
+			p.muster("restart", next[0])
+			p.finds("last.ckpt step=10.ckpt from " + next[1] + ".")
+			if got := p.Must(p.Dir, "muster", "checkpoint", "verify", p.out+"/last.ckpt"); !strings.Contains(got, next[1]+"  complete") {
+				t.Fatalf("after %s, last.ckpt is\n%s", next[0], got)
+			}
+		}
+	})
 	t.Run("switched off", func(t *testing.T) {
 		p := startPicker(t, c, "off", "--checkpoint-aside=0")
 		p.save(10, 20).check(os.Remove(p.out + "/checkpoint-20/trainer_state.json"))

@@ -15,6 +15,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/resumecheck"
 )
 
 // looksBefore reports whether there may be checkpoints that the controllers do not know: the first node of the attempt before may have been
@@ -162,6 +163,8 @@ func (b *book) catchUp(ctx context.Context, a Attempt) error {
 	if err != nil {
 		return err
 	}
+	ledger := b.attempt().Order.GetLedger().GetCheckpoints()
+	found = slices.DeleteFunc(found, func(c *apiv1.Checkpoint) bool { return resumecheck.IsStandIn(c, ledger) })
 	if err := b.tellBetter(ctx, a, found); err != nil || !a.setsAside() {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/recovery"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/resumecheck"
 )
 
 // No entry or command has the fields of this file below level.SetAside, so nothing here needs to compare the level.
@@ -21,7 +22,8 @@ func RecordMove(tx txn.Tx, job uint32, seen *logv1.CheckpointSeen) bool {
 	e, entries := seen.Checkpoint, tx.State.Ledger(job)
 	at := recovery.Find(entries, e.Path)
 	if !seen.Moved {
-		return e.Pruned && at >= 0 && entries[at].AsidePath != "" // A scan misses the files, but they are not gone.
+		isMissed := e.Pruned && at >= 0 && entries[at].AsidePath != "" // The files are not gone.
+		return isMissed || resumecheck.IsStandIn(e, entries)
 	}
 	isWellFormed := len(e.AsidePath) <= bounds.MaxPathBytes && len(e.AsideMessage) <= bounds.MaxNameBytes
 	if at >= 0 && entries[at].ManifestHash == e.ManifestHash && isWellFormed {

@@ -36,7 +36,8 @@ func BringBack(job Job) ([]*apiv1.Checkpoint, error) {
 		return nil, err
 	}
 	for _, s := range all {
-		s.isReturning = s.AsidePath != "" && (s.Restored || s.isUsable() && !s.isPresent)
+		isFree := !s.isPresent || s.hasStandIn
+		s.isReturning = s.AsidePath != "" && (s.Restored || s.isUsable() && isFree)
 		if s.AsidePath == "" && s.isUsable() {
 			s.AsideMessage = ""
 		}
@@ -58,7 +59,7 @@ func SetAside(job Job) ([]*apiv1.Checkpoint, error) {
 		return nil, err
 	}
 	for _, s := range all {
-		if s.isPresent && all.misleads(s) && err == nil {
+		if s.isPresent && !s.hasStandIn && all.misleads(s) && err == nil {
 			err = job.hide(all, s)
 		}
 	}
@@ -110,11 +111,12 @@ func (job Job) locate() (saves, error) {
 			}
 			s.AsidePath = ""
 		}
-		if mayBeAside := !s.isPresent || !s.isUsable(); s.AsidePath == "" && mayBeAside && !s.Restored {
+		if s.AsidePath == "" && !s.Restored {
 			s.AsidePath, _ = s.shelf.find(s.Path, s.ManifestHash)
 		}
 		all = append(all, s)
 	}
+	all.findStandIns()
 	return all, nil
 }
 
@@ -203,6 +205,9 @@ func hasLargeFile(dir string) (has bool) {
 }
 
 func (s *save) bringBack() error {
+	if err := s.hideStandIn(); err != nil {
+		return err
+	}
 	if rest, _ := s.shelf.find(s.root, restOfStep); rest != "" && !exists(s.root) {
 		if err := takeBack(rest, s.root); err != nil {
 			return err

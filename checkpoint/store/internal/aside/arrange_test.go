@@ -47,6 +47,7 @@ var examples = []example{
 	{"link that lags", torchSave, "step1@1 step2@2", "latest>step1", "latest>step2 step1=1 step2=2"},
 	{"last as a link", lightning, "step=1.ckpt@1 step=2.ckpt@2,skipped", "last.ckpt>step=2.ckpt", "last.ckpt>step=1.ckpt step=1.ckpt=1"},
 	{"last as a copy", lightning, "step=1.ckpt@1 last-v1.ckpt@2,partial", "", "last-v1.ckpt=1 step=1.ckpt=1"},
+	{"skipped last", lightning, "step=1.ckpt@1 last.ckpt@2,skipped", "", "last.ckpt=1 step=1.ckpt=1"},
 	{"copy of the right part", torchSave, "gen_1.pt@1 disc_2.pt@2 gen_last.pt@3,partial", "", "disc_2.pt=2 gen_1.pt=1 gen_last.pt=1"},
 	{"stale HPC save", lightning, "hpc_ckpt_1.ckpt@1 version_0/step=2.ckpt@2", "",
 		"hpc_ckpt_1.ckpt=1 hpc_ckpt_2.ckpt>version_0/step=2.ckpt version_0/step=2.ckpt=2"},
@@ -223,6 +224,20 @@ func TestUndoingRestoresTheDirectoryAfterACrashAtAnyPoint(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestTheCopyInPlaceOfLastFollowsEachRollback(t *testing.T) {
+	job := example{format: lightning, saves: "a.ckpt@1 b.ckpt@2 last.ckpt@3"}.build(t)
+	wants := []string{"", "a.ckpt=1 last.ckpt=1", "a.ckpt=1 b.ckpt=2 last.ckpt=2", "a.ckpt=1 b.ckpt=2 last.ckpt=3"}
+	for _, step := range []uint64{2, 1, 3, 2, 0, 2, 3, 2} {
+		for _, c := range job.Ledger {
+			c.Abandoned = c.Step > step
+		}
+		restart(t, job, 0)
+		if got, contents := look(t, job); got != wants[step] || contents["=2"] != 2 {
+			t.Fatalf("at step %d the program sees %s, of %v", step, got, contents)
+		}
 	}
 }
 

@@ -1,7 +1,9 @@
 package aside
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -30,7 +32,7 @@ var (
 func (all saves) replaceLastCopy(s *save) error {
 	name := filepath.Base(s.Path)
 	meansNewest := pointerName.MatchString(name) && filepath.Base(s.series) == name // It has no step.
-	if s.AsidePath == "" || s.isPresent || !s.isOwn() || !meansNewest {
+	if s.AsidePath == "" || s.isPresent && !s.hasStandIn || !s.isOwn() || !meansNewest {
 		return nil
 	}
 	source := all.best(func(other *save) bool {
@@ -38,12 +40,55 @@ func (all saves) replaceLastCopy(s *save) error {
 		holdsSame := s.Format == lightning || slices.Equal(tellingWords(other.Path), tellingWords(s.Path))
 		return isBeside && other.Format == s.Format && holdsSame
 	})
-	if source == nil {
+	if s.hasStandIn && source != nil && stampOf(source.Path) == stampOf(s.Path) {
 		return nil
 	}
-	deadline := time.Now().Add(copyLimit)
+	if err := s.hideStandIn(); err != nil || source == nil {
+		return err
+	}
 	s.AsideMessage = "a copy of " + filepath.Base(source.Path) + " took its place"
+	if earlier, _ := s.shelf.find(s.Path, stampOf(source.Path)); earlier != "" {
+		return takeBack(earlier, s.Path)
+	}
+	deadline := time.Now().Add(copyLimit)
 	return s.shelf.install(s.Path, func(temporary string) error { return copyTree(source.Path, temporary, deadline) })
+}
+
+// findStandIns marks the saves that are set aside and have a copy of another save at their path. The ledger does not enter such a copy,
+// so that the save can return.
+func (all saves) findStandIns() {
+	for _, s := range all {
+		if !s.isPresent || s.AsidePath == "" {
+			continue
+		}
+		stamp := stampOf(s.Path)
+		s.hasStandIn = stamp != stampOf(s.AsidePath) && slices.ContainsFunc(all, func(source *save) bool {
+			isBeside := source != s && filepath.Dir(source.Path) == filepath.Dir(s.Path)
+			return isBeside && stampOf(cmp.Or(source.AsidePath, source.Path)) == stamp
+		})
+	}
+}
+
+// hideStandIn frees the save's path. The copy is kept for the next time: a job may skip a checkpoint and return to it many times.
+func (s *save) hideStandIn() error {
+	if !s.hasStandIn {
+		return nil
+	}
+	s.AsideMessage = ""
+	_, err := s.shelf.put(s.Path, stampOf(s.Path), s.Format)
+	return err
+}
+
+// stampOf returns the total size and the latest time of the files at a path, which a copy shares with its source.
+func stampOf(path string) string {
+	var size, latest int64
+	_ = filepath.Walk(path, func(_ string, info fs.FileInfo, err error) error {
+		if err == nil && info.Mode().IsRegular() {
+			size, latest = size+info.Size(), max(latest, info.ModTime().UnixNano())
+		}
+		return nil
+	})
+	return fmt.Sprint(size, latest)
 }
 
 // tellingWords returns the words of a name that tell models, trainings and parts apart.

@@ -28,6 +28,8 @@ type save struct {
 	shelf        shelf
 	// isPresent is set while something is at its path, and isReturning while it is about to be brought back.
 	isPresent, isReturning bool
+	// hasStandIn is set if what is present is a copy of another save.
+	hasStandIn bool
 }
 
 // directory is where the steps of its series lie.
