@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/incidents"
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/resumes"
 	"github.com/muster-hpc/muster/fsm/internal/totals"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
@@ -270,6 +271,9 @@ func resumesFromProgress(v *View, a *apiv1.Attempt) bool {
 	}
 	last, resume := lastStartedBefore(v, a), cmp.Or(a.LocalResume, a.Resume)
 	if skipped := v.Job(a.JobId).Status.Streak.GetSkippedStep(); last == nil || resume == nil || skipped > 0 && resume.Step <= skipped {
+		return false
+	}
+	if v.Level() >= level.VerifiedResumes && a.LocalResume == nil && resumes.RepeatsStep(v, last, resume) {
 		return false
 	}
 	return showsProgress(v, a) || resume.Attempt == last.Number && resume.Step > cmp.Or(last.LocalResume, last.Resume).GetStep()

@@ -365,3 +365,26 @@ func TestWhatIsNoOutageIsHeldSoon(t *testing.T) {
 		})
 	}
 }
+
+func TestSavingTheSameStepAgainIsNeitherProgressNorAnOutage(t *testing.T) {
+	for name, c := range map[string]struct {
+		steps  []uint64
+		isHeld bool
+	}{
+		"the same step":     {[]uint64{20, 20, 20, 20, 20, 20}, true},
+		"two steps in turn": {[]uint64{20, 10, 20, 10, 20, 10}, true},
+		"further steps":     {[]uint64{10, 20, 30, 40, 50, 60}, false},
+	} {
+		s := startScript(t, level.Max)
+		for _, step := range c.steps {
+			s.overwrite(step)
+			if s.exitScript(1); s.status(s.job).Held != 0 {
+				break
+			}
+			s.begin()
+		}
+		if status := s.status(s.job); (status.Held != 0) != c.isHeld {
+			t.Errorf("with %s the job is %s", name, text(status))
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/repair"
+	"github.com/muster-hpc/muster/fsm/internal/resumes"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -66,12 +67,18 @@ func progressOfAttempt(v *state.View, job *apiv1.Job, a *apiv1.Attempt) Progress
 	switch {
 	case a.StartTime == nil:
 		return NoProgress
-	case checkpoint.Advanced(ledger, a.Number):
+	case checkpoint.Advanced(ledger, a.Number) && !hasOnlySavedAgain(v, a):
 		return Saved
 	case maySaveUnseen && ranS(v, a) >= int64(v.Settings().ProgressAfterS):
 		return RanLong
 	}
 	return NoProgress
+}
+
+// hasOnlySavedAgain is for an attempt that has saved the job's best checkpoint. It is judged once it has ended.
+func hasOnlySavedAgain(v *state.View, a *apiv1.Attempt) bool {
+	best := checkpoint.Candidates(v.Ledger(a.JobId), nil)[0]
+	return v.Level() >= level.VerifiedResumes && a.EndTime != nil && resumes.RepeatsStep(v, a, checkpoint.Point(best))
 }
 
 // diagnosesOfAttempts returns those of a job's attempts before one, oldest first.

@@ -54,10 +54,10 @@ func (c *Case) describeStart(v *state.View, job *apiv1.Job, a *apiv1.Attempt) {
 	})
 	reportsSteps := slices.ContainsFunc(earlier, hasReportedNewStep)
 	c.HasTrained = reportsSteps || slices.ContainsFunc(earlier, func(other *apiv1.Attempt) bool {
-		return hasSavedNewStep(v, other) || progressOfAttempt(v, job, other) != NoProgress
+		return other.HasSaved || hasSavedNewStep(v, other) || progressOfAttempt(v, job, other) != NoProgress
 	})
 
-	hasTrainedNow := c.Progress != NoProgress || hasReportedNewStep(a) || hasSavedNewStep(v, a)
+	hasTrainedNow := c.Progress != NoProgress || hasReportedNewStep(a) || a.HasSaved || hasSavedNewStep(v, a)
 	// Only the time tells for a program that reports no steps. That of a hang is mostly the wait for its timeout.
 	mayHaveTrainedUnseen := !reportsSteps && c.Symptom != hang && c.RanS >= int64(c.Settings.ProgressAfterS)
 	// Bad output is a loss that is not a number, unless the job's own pattern may have matched an error of its start.
