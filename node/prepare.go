@@ -406,7 +406,8 @@ func (a *Agent) plan(s *step, src source, who account, l *binding.Layout, in env
 		NoticeFile: a.records.noticeFile(order.GetJob().GetId(), order.GetFence().GetAttempt()),
 		Order:      order, Step: order.GetSteps()[0], Commands: a.cfg.Commands, OutputsFile: in.OutputsFile, OutputValues: in.OutputValues,
 		Bindings: l.Bindings, GPUs: a.cfg.Spec.GetGpus(), Reachable: a.binder.Reachable(gpus), GPUFailed: a.cfg.SharesGPUs || a.health.hasFailedGPU(),
-		LocalDir: a.localDirOf(order), Trace: traceOfStep(order).Launch, User: taskdefaults.Apply(in.User, a.cfg.TaskDefaults),
+		LocalDir: a.localDirOf(order), Trace: traceOfStep(order).Launch,
+		User: taskdefaults.Apply(taskdefaults.Apply(in.User, a.cfg.TaskDefaults), recoveryVariables(order, a.Settings())),
 	})
 	a.mu.Lock()
 	defer a.mu.Unlock()

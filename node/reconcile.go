@@ -406,7 +406,8 @@ func (r *reconciler) signals(order *nodev1.DesiredAttempt, s LocalStep, action A
 		return
 	}
 	for _, signal := range order.GetSignals() {
-		if signal.GetOrdinal() > s.SignalsDelivered && meant(signal, s.ID) {
+		isMeant := meant(signal, s.ID) || s.ID == environ.BatchStep && isForScriptsPrograms(signal, order.GetJob().GetSpec())
+		if signal.GetOrdinal() > s.SignalsDelivered && isMeant {
 			action.Kind, action.Signal = ActionSignal, signal
 			r.do(action)
 		}

@@ -287,7 +287,8 @@ func (a *Agent) giveNotice(at *attempt, order *nodev1.DesiredAttempt) {
 		a.records.write("cannot deliver a job's termination notice", job.GetId(), func() error {
 			return notice.Write(path, job.GetOwner().GetUid(), job.GetOwner().GetGid(), n)
 		})
-		lead := time.Duration(job.GetSpec().GetWarnSignal().GetLeadS()) * time.Second
+		// Without any lead, the signal would race with the SIGTERM that ends the job.
+		lead := time.Duration(max(job.GetSpec().GetWarnSignal().GetLeadS(), 1)) * time.Second
 		isOfLimit := order.GetNotice() == nil // The supervisors send that signal anyway.
 		if !isOfLimit && !notice.ReplacesOwnSignal(n, job.GetSpec().GetWarnSignal()) {
 			at.signalAt = a.boot() + max(0, time.Until(clustertime.ToLocal(notice.End(n)))-lead)
@@ -305,11 +306,11 @@ func (a *Agent) giveNotice(at *attempt, order *nodev1.DesiredAttempt) {
 // noticeWarning is the signal because of a notice, as a warning of the supervisor; nil if there is none for the step. a.mu is held.
 func (a *Agent) noticeWarning(s *step) *supervisorv1.Warning {
 	at, w := a.attempts[s.key], s.record.GetOrder().GetJob().GetSpec().GetWarnSignal()
-	if at == nil || at.signalAt == 0 || s.startNS == 0 || w == nil || w.GetBatchOnly() != (s.id == environ.BatchStep) {
+	if at == nil || at.signalAt == 0 || s.startNS == 0 || w == nil || !s.getsJobsSignal() {
 		return nil
 	}
 	after := max(at.signalAt-time.Duration(s.startNS)-s.halt.stood, time.Millisecond)
-	return &supervisorv1.Warning{Number: noticesWarning, Signal: w.GetSignal(), AfterMs: uint64(after / time.Millisecond), Tree: !w.GetBatchOnly()}
+	return s.newWarning(noticesWarning, w, after)
 }
 
 // unprepared reports that the node can't take part in an attempt, for a reason that is not a step's.

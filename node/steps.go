@@ -408,7 +408,7 @@ func (a *Agent) deliver(ctx context.Context, handle *run.Handle, s *step, signal
 		if text := signal.GetNotification(); text != "" {
 			_, err = handle.Notify(ctx, signal.GetOrdinal(), text)
 		} else {
-			_, err = handle.Signal(ctx, signal.GetOrdinal(), signal.GetSignal(), !signal.GetBatchOnly())
+			_, err = handle.Deliver(ctx, s.newSignal(signal))
 		}
 		if !a.told(s, "signal", err) && !refused(err) {
 			a.mu.Lock()

@@ -109,12 +109,13 @@ func (a *Agent) timing(s *step) (limit time.Duration, warnings []*supervisorv1.W
 	// The job is warned once. A step that it begins afterwards is there to save what is left.
 	later := s.startNS == 0 && at != nil && at.record.GetStartBootNs() != 0
 	warn := func(number uint32, w *apiv1.WarnSignal, of time.Duration) {
-		if w == nil || of == 0 || w.GetBatchOnly() != batch && number == jobsWarning {
+		if w == nil || of == 0 || number == jobsWarning && !s.getsJobsSignal() {
 			return
 		}
 		after := max(of-time.Duration(w.GetLeadS())*time.Second, time.Millisecond)
-		warnings = append(warnings, &supervisorv1.Warning{Number: number, Signal: w.GetSignal(), AfterMs: uint64(after / time.Millisecond), Tree: !w.GetBatchOnly(),
-			Passed: later && number == jobsWarning && after == time.Millisecond})
+		warning := s.newWarning(number, w, after)
+		warning.Passed = later && number == jobsWarning && after == time.Millisecond
+		warnings = append(warnings, warning)
 	}
 	limit = job
 	if own := spec.GetTimeLimitS(); own != 0 && own != environ.Unlimited {

@@ -45,21 +45,34 @@ func Grace(n *apiv1.Notice, job *apiv1.JobSpec, step *apiv1.Step, batch bool, no
 	grace.Preempted = isPreemption(n)
 	grace.IsOwnEnd = n.Cause == apiv1.NoticeCause_NOTICE_CAUSE_RESTART || n.Cause == apiv1.NoticeCause_NOTICE_CAUSE_TIME_LIMIT
 	if !batch {
-		grace.Signal = graceSignal(n, job.GetWarnSignal())
+		chooseSignal(grace, n, job.GetWarnSignal())
+	} else if job.GetRecovery().GetAutoResume() && !job.GetWarnSignal().GetBatchOnly() {
+		chooseSignal(grace, n, job.GetWarnSignal())
+		grace.SignalsScript = grace.Signal != supervisorv1.GraceSignal_GRACE_SIGNAL_UNSPECIFIED || grace.OwnSignal != 0
+		grace.Signal = supervisorv1.GraceSignal_GRACE_SIGNAL_UNSPECIFIED
 	}
 	return grace
 }
 
-// graceSignal says whether a step gets SIGTERM. A job that is told in another way (its own --signal, the early notice of a drain) may be saving
-// already, and must not die of a signal that it does not handle.
-func graceSignal(n *apiv1.Notice, own *apiv1.WarnSignal) supervisorv1.GraceSignal {
+// scriptsHeadStartS is how long after the signal of a batch script its steps get SIGTERM, perhaps on other nodes.
+const scriptsHeadStartS = 2
+
+// chooseSignal says whether and when a step gets SIGTERM. A job that is told in another way (its own --signal, the early
+// notice of a drain) may be saving already, and must not die of a signal that it does not handle. A handler is no proof
+// that SIGTERM is harmless either: Lightning saves on SIGUSR1, and stops without a save on SIGTERM.
+func chooseSignal(grace *supervisorv1.Grace, n *apiv1.Notice, own *apiv1.WarnSignal) {
 	switch {
 	case isPreemption(n) && (own == nil || termsSteps(own)):
-		return supervisorv1.GraceSignal_GRACE_SIGNAL_ALWAYS
-	case termsSteps(own):
-		return supervisorv1.GraceSignal_GRACE_SIGNAL_UNSPECIFIED // The job has chosen when it gets SIGTERM.
+		grace.Signal = supervisorv1.GraceSignal_GRACE_SIGNAL_ALWAYS
+	case termsSteps(own): // The job has chosen when it gets SIGTERM.
+	case own == nil || own.Signal == uint32(syscall.SIGTERM):
+		grace.Signal = supervisorv1.GraceSignal_GRACE_SIGNAL_IF_HANDLED
 	default:
-		return supervisorv1.GraceSignal_GRACE_SIGNAL_IF_HANDLED
+		grace.OwnSignal = own.Signal
+	}
+	if own.GetBatchOnly() {
+		untilOwnS := n.GraceS - min(own.LeadS, n.GraceS)
+		grace.SignalDelayMs = uint64(untilOwnS+scriptsHeadStartS) * 1000
 	}
 }
 

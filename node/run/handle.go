@@ -135,11 +135,15 @@ func (h *Handle) Notify(ctx context.Context, ordinal uint32, text string) (*supe
 	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Signal{Signal: &supervisorv1.Signal{Ordinal: ordinal, Notification: text}}})
 }
 
-// Signal delivers a signal once: an ordinal at or below the last delivered is ignored. tree: to all processes of the
-// step on this node instead of each task's first one.
+// Signal delivers a signal once: an ordinal at or below the last delivered is ignored. tree: to the programs behind each
+// task's first process too, or to all processes of a task in which no program handles it.
 func (h *Handle) Signal(ctx context.Context, ordinal, signal uint32, tree bool) (*supervisorv1.StepState, error) {
-	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Signal{
-		Signal: &supervisorv1.Signal{Ordinal: ordinal, Signal: signal, Tree: tree}}})
+	return h.Deliver(ctx, &supervisorv1.Signal{Ordinal: ordinal, Signal: signal, Tree: tree})
+}
+
+// Deliver is Signal with all options of the protocol.
+func (h *Handle) Deliver(ctx context.Context, signal *supervisorv1.Signal) (*supervisorv1.StepState, error) {
+	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Signal{Signal: signal}})
 }
 
 // Terminate ends the step: TERM, KILL after the grace (rounded up to milliseconds; 0: KILL at once). Repeated with a

@@ -3,7 +3,6 @@ package supervise
 import (
 	"bytes"
 	"os"
-	"slices"
 	"strconv"
 
 	"golang.org/x/sys/unix"
@@ -25,6 +24,10 @@ type gracePeriod struct {
 	begunID int64
 	// signalled is set once the tasks got SIGTERM for a grace period.
 	signalled bool
+	// signalledAll is set if that signal was not only for the programs that handle it.
+	signalledAll bool
+	// signalAt is when the tasks may get SIGTERM for the grace period that has begun; 0 once that is decided.
+	signalAt bootTime
 	// savingUntil is until when processes may be saving, so that the supervisor kills none of its own accord; 0 if none may be.
 	savingUntil bootTime
 	// mpiFailure ends the step when that time is over; nil if there was none.
@@ -50,8 +53,11 @@ func (s *supervisor) announceGrace(order *supervisorv1.Grace) {
 func (s *supervisor) graceAt() bootTime {
 	g := &s.period
 	running := s.executed() && !s.ending && s.suspension.since == 0
-	if g.order == nil || g.begun() || !running {
+	switch {
+	case g.order == nil || !running:
 		return g.savingUntil
+	case g.begun():
+		return sooner(g.signalAt, g.savingUntil)
 	}
 	return sooner(g.begin, g.savingUntil)
 }
@@ -69,27 +75,67 @@ func (s *supervisor) tickGrace(t bootTime) {
 	if s.over() || !s.graceAt().reached(t) {
 		return
 	}
-	// The order to end the step arrives a little after the grace period, and brings its own time between TERM and KILL.
-	g.begunID, g.savingUntil = g.order.GetId(), max(g.end, t).add(s.grace()+s.times.Drain)
-	if !s.wantsGraceSignal() {
+	if !g.begun() {
+		// The order to end the step arrives a little after the grace period, and brings its own time between TERM and KILL.
+		g.begunID, g.savingUntil = g.order.GetId(), max(g.end, t).add(s.grace()+s.times.Drain)
+		g.signalAt = t.add(milliseconds(g.order.GetSignalDelayMs()))
+	}
+	if g.signalAt.reached(t) {
+		g.signalAt = 0
+		s.signalGrace()
+	}
+}
+
+// signalGrace sends the SIGTERM of the grace period, if the tasks are to get one.
+func (s *supervisor) signalGrace() {
+	trees := s.inspectTasks()
+	r, isWanted := s.reachOfGrace(trees)
+	if !isWanted {
 		return
 	}
 	s.log.Info("the grace period starts: SIGTERM")
-	g.signalled, s.changed = true, true
-	s.terminateTree()
+	s.period.signalled, s.period.signalledAll, s.changed = true, r == toTask, true
+	s.deliver(unix.SIGTERM, r, trees)
+	s.tree.signal(s.groups(), unix.SIGCONT)
 }
 
-// wantsGraceSignal reports whether the tasks get SIGTERM for the grace period that begins.
-func (s *supervisor) wantsGraceSignal() bool {
-	running := s.groups()
-	switch s.period.order.GetSignal() {
-	case supervisorv1.GraceSignal_GRACE_SIGNAL_ALWAYS:
-		return true
-	case supervisorv1.GraceSignal_GRACE_SIGNAL_IF_HANDLED:
-		return len(running) > 0 && !slices.ContainsFunc(running, func(pid int) bool { return !handles(pid, unix.SIGTERM) })
-	default:
-		return false
+// reachOfGrace returns which processes get SIGTERM for the grace period, and whether any do.
+func (s *supervisor) reachOfGrace(trees taskTrees) (reach, bool) {
+	order, programs := s.period.order, toPrograms
+	own := unix.Signal(order.GetOwnSignal())
+	switch {
+	case order.GetSignal() == supervisorv1.GraceSignal_GRACE_SIGNAL_ALWAYS:
+		return toTask, true
+	case order.GetSignalsScript():
+		programs = toScriptPrograms
+	case order.GetSignal() != supervisorv1.GraceSignal_GRACE_SIGNAL_IF_HANDLED && own == 0:
+		return programs, false
 	}
+	r := toTask
+	for _, t := range s.tasks {
+		hasProgramFor := func(sig unix.Signal) bool { return len(programs.choose(trees[t], sig).Programs) > 0 }
+		switch {
+		case t.pid == 0 || t.exit != nil:
+		case own != 0 && (trees == nil || hasProgramFor(own) || handles(t.pid, own)):
+			return r, false
+		case !order.GetSignalsScript() && handles(t.pid, unix.SIGTERM):
+		case hasProgramFor(unix.SIGTERM):
+			r = programs
+		default:
+			return r, false
+		}
+	}
+	return r, len(s.groups()) > 0
+}
+
+// terminateAtEnd sends the SIGTERM that ends the step. A healthy program that has had no SIGTERM yet may still save.
+func (s *supervisor) terminateAtEnd() {
+	if !s.leftovers.letSave || s.period.signalled {
+		s.terminateTree()
+		return
+	}
+	s.deliver(unix.SIGTERM, toEndingTask, s.inspectTasks())
+	s.tree.signal(s.groups(), unix.SIGCONT)
 }
 
 // terminateTree asks every process to end, and continues stopped ones so that they can.

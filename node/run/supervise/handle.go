@@ -191,8 +191,9 @@ func (s *supervisor) settleStages(stages []*staged) {
 
 // signal delivers a signal once.
 func (s *supervisor) signal(q *supervisorv1.Signal) (refusal string) {
-	if q.GetSignal() == 0 && q.GetNotification() == "" || q.GetSignal() > 64 {
-		return fmt.Sprintf("INVALID: there is no signal %d", q.GetSignal())
+	number := max(q.GetSignal(), q.GetScriptSignal())
+	if number == 0 && q.GetNotification() == "" || number > 64 {
+		return fmt.Sprintf("INVALID: there is no signal %d", number)
 	}
 	if q.GetOrdinal() <= s.signals {
 		return ""
@@ -201,9 +202,12 @@ func (s *supervisor) signal(q *supervisorv1.Signal) (refusal string) {
 	if !s.executed() || s.over() {
 		return ""
 	}
-	if q.GetSignal() != 0 {
-		s.deliver(unix.Signal(q.GetSignal()), q.GetTree())
-	} else if s.tasks[0].plan.GetRank() == 0 {
+	switch {
+	case number != 0 && q.GetSparesNone():
+		s.tree.signal(s.groups(), unix.Signal(number))
+	case number != 0:
+		s.deliverOrdered(q.GetSignal(), q.GetScriptSignal(), q.GetTree())
+	case s.tasks[0].plan.GetRank() == 0:
 		s.print(0, s.voice()+notation.Printable(q.GetNotification()))
 	}
 	return ""

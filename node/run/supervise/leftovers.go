@@ -41,7 +41,8 @@ func (s *supervisor) awaitLeftovers() {
 // terminateLeftovers sends SIGTERM once, so that a daemon does not hold the nodes for the whole grace period. It waits while an srun is left:
 // that would end its step, which may still be saving.
 func (s *supervisor) terminateLeftovers() {
-	if s.leftovers.terminated || s.period.signalled || slices.ContainsFunc(s.tree.members(), isSrun) {
+	isSaving := slices.ContainsFunc(s.tasks, func(t *task) bool { return t.save != nil })
+	if s.leftovers.terminated || s.period.signalledAll || isSaving || slices.ContainsFunc(s.tree.members(), isSrun) {
 		return
 	}
 	s.leftovers.terminated = true

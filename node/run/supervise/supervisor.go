@@ -101,6 +101,7 @@ type supervisor struct {
 	killPause   time.Duration
 	period      gracePeriod
 	leftovers   leftovers
+	savesAt     bootTime           // of the next look at the saves of the tasks
 	writeAgain  bootTime           // the result is written again
 	empty       bool               // no process is left
 	abandoned   []cgroup.Process   // processes that outlive the step
@@ -241,7 +242,7 @@ func (s *supervisor) next() bootTime {
 		t = sooner(t, s.deadline)
 	}
 	t = sooner(sooner(t, s.limitAt()), sooner(s.warnAt(), sooner(s.asideAt(), s.witnessAt())))
-	t = sooner(t, s.graceAt())
+	t = sooner(t, sooner(s.graceAt(), s.savesAt))
 	if s.killed == 0 { // These lead to the first KILL only.
 		t = sooner(t, sooner(s.killAt, s.leftovers.killAt))
 	}
@@ -277,6 +278,9 @@ func (s *supervisor) tick(now bootTime) {
 		s.stopAll(now)
 	}
 	s.tickWitness(now)
+	if s.tickSaves(now); s.over() {
+		return
+	}
 	if s.tickGrace(now); s.over() {
 		return
 	}
@@ -334,7 +338,7 @@ func (s *supervisor) end(grace time.Duration, line string) {
 	if s.killed == 0 && s.killAt.reached(t) {
 		s.kill(t)
 	} else if first {
-		s.terminateTree()
+		s.terminateAtEnd()
 	}
 	s.resume()
 }
@@ -414,6 +418,10 @@ func (s *supervisor) reap() {
 			continue
 		}
 		s.tasks[i].reaped = true
+		if v := s.tasks[i].save; v.outlivesWrapper(pid, status) {
+			v.endTask = func() { s.ended(i, exitOf(status), used) }
+			continue
+		}
 		s.ended(i, exitOf(status), used)
 	}
 	s.judge()

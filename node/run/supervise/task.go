@@ -41,6 +41,8 @@ type task struct {
 	aside            *program
 	// container is where it runs; nil for the node itself.
 	container *container
+	// save is set while its programs may be saving because of a signal.
+	save *save
 }
 
 func (t *task) end(exit *apiv1.TaskExit) {

@@ -84,11 +84,15 @@ func scanParents() func(pid int) []int {
 // signal sends a signal once to every process. groups are process groups that exist for certain (their leaders are not
 // reaped); the kernel reaches all of a group's members, also those being born. Others are signalled one by one, unless their group is spared.
 func (t tree) signal(groups []int, sig unix.Signal, spared ...int) {
+	signalProcesses(t.members(), groups, sig, spared)
+}
+
+// signalProcesses is tree.signal for some of the processes.
+func signalProcesses(others, groups []int, sig unix.Signal, spared []int) {
 	reached := make(map[int]bool, len(groups))
 	for _, group := range spared {
 		reached[group] = true
 	}
-	others := t.members()
 	for _, group := range groups {
 		if err := unix.Kill(-group, sig); err == nil {
 			reached[group] = true
@@ -120,6 +124,7 @@ func reap() (pid int, status unix.WaitStatus, used *unix.Rusage, empty bool, err
 	for {
 		pid, err = unix.Wait4(-1, &status, unix.WNOHANG|unix.WALL, used)
 		switch {
+		case err == nil && pid != 0 && status.Stopped(): // a thread that the supervisor has paused
 		case err == nil:
 			return pid, status, used, false, nil
 		case errors.Is(err, unix.ECHILD):

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
-	"golang.org/x/sys/unix"
 )
 
 // warning is a signal before the time limit.
@@ -61,9 +60,7 @@ func (s *supervisor) tickWarnings(now bootTime) {
 		}
 		w.sent, s.changed = true, true
 		s.log.Info("the signal before the time limit", "signal", w.GetSignal(), "limit", s.limit)
-		if w.GetSignal() > 0 && w.GetSignal() <= 64 {
-			s.deliver(unix.Signal(w.GetSignal()), w.GetTree())
-		}
+		s.deliverOrdered(w.GetSignal(), w.GetScriptSignal(), w.GetTree())
 	}
 }
 
@@ -76,17 +73,4 @@ func (s *supervisor) warned() []uint32 {
 		}
 	}
 	return numbers
-}
-
-// deliver signals the tasks: all their processes, or the first of each.
-func (s *supervisor) deliver(sig unix.Signal, tree bool) {
-	if tree {
-		s.tree.signal(s.groups(), sig)
-		return
-	}
-	for _, pid := range s.groups() {
-		if err := unix.Kill(pid, sig); err != nil {
-			s.log.Warn("delivering a signal", "pid", pid, "signal", int(sig), "error", err)
-		}
-	}
 }
