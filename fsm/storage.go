@@ -9,6 +9,8 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/incidents"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
@@ -46,7 +48,7 @@ func mergePaths(older, newer []string) []string {
 
 // noteStorageFault records the outage that a job has run into.
 func (m *Machine) noteStorageFault(job uint32, fault *apiv1.StorageFault) {
-	kept := &apiv1.StorageFault{Message: fault.Message}
+	kept := &apiv1.StorageFault{Message: fault.Message, NeededBytes: fault.NeededBytes}
 	if validCode(fault.Code) {
 		kept.Code = fault.Code
 	}
@@ -82,11 +84,24 @@ func (m *Machine) requeueForStorage(a *apiv1.Attempt, node uint32, fault *apiv1.
 	if fault == nil || !recovers || a.State != attemptRunning || NoticeOf(a) != nil {
 		return
 	}
-	m.noteStorageFault(a.JobId, fault)
-	m.finishAttempt(a, ending{
+	e := ending{
 		class: classRequeued, fault: node, storage: true,
 		sentence: fmt.Sprintf("node %s: %s", m.s.Node(node).Spec.Name, fault.Message),
-	})
+	}
+	if isShortage(fault) {
+		pauseS, isBelieved := m.pauseForSpace(a, fault)
+		if !isBelieved {
+			return
+		}
+		e.fault, e.notBefore = 0, &timestamppb.Timestamp{Seconds: m.now().Seconds + pauseS}
+	}
+	m.noteStorageFault(a.JobId, fault)
+	m.finishAttempt(a, e)
+	if m.s.Level() >= level.OutlastedOutages {
+		ended := m.s.Attempt(a.JobId, a.Number)
+		m.changeAttempt(ended, func(a *apiv1.Attempt) { a.StorageFault = &apiv1.StorageFault{NeededBytes: fault.NeededBytes} })
+		incidents.RecordStorageFault(m.tx(), ended, fault)
+	}
 }
 
 // waitForStorage sets when a job is tried again after an outage. It uses up no tries and is never held.
@@ -96,7 +111,7 @@ func (m *Machine) waitForStorage(s *apiv1.JobStatus, e ending) {
 	if s.StorageFailures <= shortStorageTries {
 		delay = min(int64(1)<<(s.StorageFailures-1), shortStorageDelayS)
 	}
-	s.NotBefore = &timestamppb.Timestamp{Seconds: m.now().Seconds + delay, Nanos: m.now().Nanos}
+	s.NotBefore = &timestamppb.Timestamp{Seconds: max(m.now().Seconds+delay, e.notBefore.GetSeconds()), Nanos: m.now().Nanos}
 	s.Sentence = e.sentence + "; the job waits and is retried automatically"
 	if e.class != classLaunch {
 		s.Ahead = true // as after any other failure of a node

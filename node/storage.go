@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -78,6 +79,9 @@ func (a *Agent) checkAttemptStorage(ctx context.Context, order *nodev1.DesiredAt
 	if err := survey.CheckAll(ctx, a.paths.jobDirs(order)...); err != nil {
 		return err
 	}
+	if err := a.checkAwaitedSpace(ctx, order, request); err != nil {
+		return err
+	}
 	a.recordStorage(order, survey.Found())
 	return nil
 }
@@ -133,6 +137,9 @@ func (a *Agent) checkStepStorage(ctx context.Context, order *nodev1.DesiredAttem
 		return err
 	}
 	if attemptPrepares {
+		if err := a.checkAwaitedSpace(ctx, order, request); err != nil {
+			return err
+		}
 		a.recordStorage(order, survey.Found())
 	}
 	return nil
@@ -181,6 +188,7 @@ func (a *Agent) checkCheckpointStorage(ctx context.Context, order *nodev1.Desire
 		return err
 	}
 	request.Directory, request.Need = dir, need
+	request.IsPrivate = !slices.Contains(a.paths.checkpointDirs(order), dir)
 	_, err = a.health.storage.Check(ctx, request)
 	return err
 }
@@ -194,16 +202,16 @@ func faultToReport(order *nodev1.DesiredAttempt, err error) *apiv1.StorageFault 
 	return fault.Report
 }
 
-// attributeToStorage marks the report of a failed step if an outage explains the failure. a.mu is not held.
+// attributeToStorage marks the report of a failed step if an outage or a lack of space explains the failure. a.mu is not held.
 func (a *Agent) attributeToStorage(ctx context.Context, s *step, report *logv1.TaskReport) {
 	a.mu.Lock()
-	order, cause := s.record.GetOrder(), s.prepareErr
+	order, cause, lastSave := s.record.GetOrder(), s.prepareErr, a.lastSaveOf(s.key)
 	a.mu.Unlock()
 	failed, ended := report.GetPrepareFailed(), report.GetStepEnded()
 	taskFailed := ended.GetFirstFailure() != nil && !ended.GetTimeLimit() && !ended.GetDeadline()
 	worthChecking := failed != nil || (taskFailed && order.GetJob().GetSpec().GetAutomaticRecovery())
 	if cause == nil && worthChecking {
-		cause = a.recheckStorage(ctx, order)
+		cause = a.recheckStorage(ctx, order, lastSave, report)
 	}
 	var fault *storage.Fault
 	switch {
@@ -216,12 +224,20 @@ func (a *Agent) attributeToStorage(ctx context.Context, s *step, report *logv1.T
 }
 
 // recheckStorage checks the directories of a step that has failed. The job itself may have removed them, so none is required.
-func (a *Agent) recheckStorage(ctx context.Context, order *nodev1.DesiredAttempt) error {
+func (a *Agent) recheckStorage(ctx context.Context, order *nodev1.DesiredAttempt, lastSave *apiv1.Checkpoint, report *logv1.TaskReport) error {
 	request, err := a.storageRequest(order)
 	if err != nil {
 		return err
 	}
 	src := sourceOf(order, order.GetSteps()[0])
 	dirs := slices.Concat([]string{src.workDir}, a.paths.checkpointDirs(order), a.paths.fileDirs(order, src))
-	return a.health.storage.NewSurvey(request).CheckAll(ctx, dirs...)
+	if err := a.health.storage.NewSurvey(request).CheckAll(ctx, dirs...); err != nil {
+		return err
+	}
+	if lastSave != nil { // A job that commits its checkpoints need not declare their directory.
+		if err := a.checkCheckpointStorage(ctx, order, filepath.Dir(lastSave.Path), storage.Reachable); err != nil {
+			return err
+		}
+	}
+	return a.explainBySpace(ctx, order, request, lastSave, report)
 }

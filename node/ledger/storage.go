@@ -3,13 +3,12 @@ package ledger
 import (
 	"context"
 	"errors"
-	"fmt"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/store"
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
 	"github.com/muster-hpc/muster/node/internal/storage"
 )
@@ -73,5 +72,7 @@ func asFault(err error) error {
 	if fault, ok := errors.AsType[*storage.Fault](err); ok {
 		return fault
 	}
-	return &storage.Fault{Report: &apiv1.StorageFault{Message: storage.Printable(fmt.Sprint("the job's checkpoints cannot be read on this node: ", err))}}
+	// All users see the fault, but the paths of checkpoints are private. The error may be a child process's text.
+	parts := slices.DeleteFunc(strings.Split(err.Error(), ": "), func(part string) bool { return strings.Contains(part, "/") })
+	return storage.NewFault(strings.Join(slices.Insert(parts, 0, "the job's checkpoints cannot be read on this node"), ": "))
 }

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -40,6 +41,21 @@ type Request struct {
 	Submitted, Seen []string
 	// Timeout is how long a file system may take to answer.
 	Timeout time.Duration
+	// IsPrivate keeps the directory out of faults and conditions, which all users see. It is set for the path of a checkpoint.
+	IsPrivate bool
+}
+
+// publicDirectory is the directory, or empty if it is private.
+func (r Request) publicDirectory() string {
+	if r.IsPrivate {
+		return ""
+	}
+	return r.Directory
+}
+
+// describeDirectory names the directory in a message.
+func (r Request) describeDirectory() string {
+	return cmp.Or(r.publicDirectory(), "the directory of a checkpoint (see muster checkpoint list)")
 }
 
 // Fault is the error for an outage.
@@ -61,8 +77,8 @@ func (m *Monitor) Check(ctx context.Context, r Request) (mounts.Location, error)
 		_, still, err := m.check(ctx, r)
 		return still == nil && err == nil
 	})
-	message := Printable(fmt.Sprintf("cannot reach %s: %s", r.Directory, found.reason))
-	return location, &Fault{Report: &apiv1.StorageFault{Code: code, Directory: r.Directory, Message: message}, IsSilence: found.isSilence}
+	message := Printable(fmt.Sprintf("cannot reach %s: %s", r.describeDirectory(), found.reason))
+	return location, &Fault{Report: &apiv1.StorageFault{Code: code, Directory: r.publicDirectory(), Message: message}, IsSilence: found.isSilence}
 }
 
 // outage is what is wrong with one subject: a mount point, a directory or a user.
@@ -129,7 +145,7 @@ func (m *Monitor) judge(r Request, l mounts.Location) *outage {
 	deleted := onSeenMount && l.Unmounted(r.Seen) == ""
 	if r.Need == Present && l.Absent() && !deleted {
 		return &outage{subject: r.Directory, reason: fmt.Sprintf(
-			"an earlier attempt used %s, which is missing; if it was removed on purpose, create it again", r.Directory)}
+			"an earlier attempt used %s, which is missing; if it was removed on purpose, create it again", r.describeDirectory())}
 	}
 	return nil
 }
