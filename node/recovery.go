@@ -235,6 +235,9 @@ func (a *Agent) Heartbeat(uid uint32, req *nodev1.HeartbeatRequest) (*apiv1.Noti
 		}
 		p := a.heartbeats(at, order)
 		a.progress.Tend(p)
+		if order.GetFeatureLevel() >= trainingStepsLevel {
+			a.progress.HearTraining(p.Name, req.GetStep())
+		}
 		a.progress.Hear(p.Name, req.Rank, req.GetStep())
 		at.meter.NoteBusy(a.boot(), req.GetRank(), req.GetBusyUs())
 		n, _ := notice.InForce(order, clustertime.Now())
