@@ -1,17 +1,25 @@
 package replay
 
 import (
+	"errors"
 	"flag"
+	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/muster-hpc/muster/fsm/level"
 )
 
 // The size of the test.
 var (
-	seeds    = flag.Int("seeds", 1, "runs at each feature level")
-	levels   = flag.String("levels", "10", "feature levels to compare, such as 9,10")
-	jobNodes = flag.Int("nodes", 256, "nodes of the job")
+	seeds     = flag.Int("seeds", 1, "runs at each feature level")
+	levels    = flag.String("levels", fmt.Sprint(level.Max), "feature levels to compare, such as 10,11")
+	firstSeed = flag.Int("first-seed", 1, "seed of the first run")
+	isTraced  = flag.Bool("trace", false, "log each attempt with its faulty nodes, and the diagnosis before it")
+	isStrict  = flag.Bool("strict", false, "fail a run that needs a person too often, or drains sound nodes; the default if no flag is given")
+	jobNodes  = flag.Int("nodes", 256, "nodes of the job")
 )
 
 // The cluster and the training.
@@ -49,6 +57,48 @@ var (
 	bootTime             = flag.Duration("boot", 10*time.Minute, "that a node takes to boot")
 )
 
+// What misleads a diagnosis. The bugs and outages come on top of the published counts, and none of these has a published source.
+var (
+	misleadingPercent = flag.Int("misleading", 25, "percent of a faulty node's crashes that show first on the node of the next rank")
+	otherBugs         = flag.Int("other-bugs", 27, "bugs of another user, who submits each twice with --auto-resume")
+	storageOutages    = flag.Int("storage-outages", 6, "outages of the checkpoints' storage: half a lost mount, half a full one")
+	serviceOutages    = flag.Int("service-outages", 6, "outages of a service, in which the training crashes half-way through each start")
+	shortestOutage    = flag.Duration("shortest-outage", 5*time.Minute, "lower bound of an outage's length, which is uniformly distributed")
+	longestOutage     = flag.Duration("longest-outage", 90*time.Minute, "its upper bound")
+)
+
+// givenFlags returns those of this file that the command line sets.
+func givenFlags() (given []*flag.Flag) {
+	flag.Visit(func(f *flag.Flag) {
+		if !strings.HasPrefix(f.Name, "test.") {
+			given = append(given, f)
+		}
+	})
+	return given
+}
+
+// checkFlags refuses assumptions that contradict themselves.
+func checkFlags() error {
+	for _, f := range givenFlags() {
+		if strings.HasPrefix(f.Value.String(), "-") {
+			return fmt.Errorf("-%s must not be negative", f.Name)
+		}
+	}
+	switch {
+	case min(*seeds, *jobNodes, *rackSize) == 0 || *saveEvery < time.Second:
+		return errors.New("-seeds, -nodes and -rack must be at least 1, and -save-every 1s")
+	case *livePercent+*crashPercent+*hangPercent > 100 || *resetPercent+*rebootPercent > 100:
+		return errors.New("-live, -crash and -hang may add up to 100 at most, and so may -reset-cures and -reboot-cures")
+	case max(*hangFoundPercent, *stackFoundPercent, *thoroughFoundPercent, *misleadingPercent) > 100:
+		return errors.New("-hang-found, -stack-found, -thorough-found and -misleading may be 100 at most")
+	case *lastingBugs > softwareFaults:
+		return fmt.Errorf("-bugs may be %d at most, the published count of software faults", softwareFaults)
+	case *shortestOutage > *longestOutage:
+		return errors.New("-shortest-outage must not exceed -longest-outage")
+	}
+	return nil
+}
+
 // The counts are from "The Llama 3 Herd of Models", arXiv 2407.21783, table 5.
 const (
 	runLength = 54 * 24 * time.Hour
@@ -66,6 +116,8 @@ const (
 const (
 	hangTimeout      = 10 * time.Minute
 	managementOutage = 5 * time.Minute
+	// soon is when a fault or a bug shows that a program cannot get past.
+	soon = 10 * time.Second
 )
 
 // fault is a kind of interruption.
@@ -89,6 +141,10 @@ const (
 	planned      fault = "a planned interruption"
 	rackLoss     fault = "the loss of a rack"
 	networkDown  fault = "an outage of the management network"
+	lostStorage  fault = "a lost mount"
+	fullStorage  fault = "full storage"
+	serviceDown  fault = "an outage of a service"
+	otherBug     fault = "a bug in another job"
 )
 
 // isFoundByCheck reports whether the failure check of a node with the fault fails.
@@ -97,13 +153,16 @@ func (f fault) isFoundByCheck() bool { return f == liveCheck || f == foundCrash 
 type interruption struct {
 	at    time.Duration
 	fault fault
+	// lasts matters only for an outage of storage or a service.
+	lasts time.Duration
 }
 
-// drawInterruptions spreads them over the run at random. The two levels get the same ones for a seed.
+// drawInterruptions spreads them over the run at random. All levels get the same ones for a seed.
 func drawInterruptions(rng *rand.Rand) (all []interruption) {
+	between := func(low, high time.Duration) time.Duration { return low + time.Duration(rng.Int64N(int64(high-low)+1)) }
 	add := func(f fault, count int) int {
 		for range count {
-			all = append(all, interruption{time.Duration(rng.Int64N(int64(runLength - 24*time.Hour))), f})
+			all = append(all, interruption{at: between(0, runLength-24*time.Hour), fault: f, lasts: between(*shortestOutage, *longestOutage)})
 		}
 		return count
 	}
@@ -118,6 +177,9 @@ func drawInterruptions(rng *rand.Rand) (all []interruption) {
 	add(planned, plannedStops)
 	add(rackLoss, 1)
 	add(networkDown, 1)
+	add(lostStorage, *storageOutages-add(fullStorage, *storageOutages/2))
+	add(serviceDown, *serviceOutages)
+	add(otherBug, *otherBugs)
 	slices.SortStableFunc(all, func(a, b interruption) int { return int(a.at - b.at) })
 	return all
 }

@@ -42,7 +42,7 @@ type node struct {
 	spec          *apiv1.NodeSpec
 	number, epoch uint32
 	instance      *apiv1.Instance
-	boots         int
+	powerCycles   int
 	sequence      uint64
 	fault         fault
 	nature
@@ -66,16 +66,40 @@ func (w *world) startNodes() {
 			CanReboot: new(true), OtherAddresses: []string{fmt.Sprintf("10.1.%d.%d", i/250, i%250+1)},
 		}}
 		w.fleet.nodes, w.fleet.byName[name] = append(w.fleet.nodes, n), n
-		w.boot(n, noFault)
+		w.boot(n)
 	}
 }
 
+// powerCycle switches a node off, and calls boot later. Muster and the staff may both do that, and the later one interrupts the boot of
+// the earlier. Like a real agent, the node retries until it reaches the leader, and until the leader has missed its former agent.
+func (w *world) powerCycle(n *node, takes time.Duration, boot func()) {
+	n.isOff = true
+	n.powerCycles++
+	cycle := n.powerCycles
+	var finish func()
+	finish = func() {
+		_, _, refusal := w.leader.Join(w.view, n.joinRequest(), w.now())
+		switch {
+		case n.powerCycles != cycle:
+		case w.fleet.isCutOff, refusal.GetReason() == "NODE_NAME_TAKEN":
+			w.after(deadline, finish)
+		default:
+			boot()
+		}
+	}
+	w.after(takes, finish)
+}
+
+func (n *node) joinRequest() *nodev1.JoinRequest {
+	return &nodev1.JoinRequest{Spec: n.spec, Instance: &apiv1.Instance{BootId: fmt.Sprint(n.spec.Name, "-", n.powerCycles), Nonce: "1"}}
+}
+
 // boot joins a node with a new boot id.
-func (w *world) boot(n *node, left fault) {
-	n.boots++
-	n.instance = &apiv1.Instance{BootId: fmt.Sprint(n.spec.Name, "-", n.boots), Nonce: "1"}
-	n.fault, n.sequence, n.actual, n.isBeingTested, n.isOff = left, 0, nil, false, false
-	join, _, refusal := w.leader.Join(w.view, &nodev1.JoinRequest{Spec: n.spec, Instance: n.instance}, w.now())
+func (w *world) boot(n *node) {
+	request := n.joinRequest()
+	n.instance = request.Instance
+	n.sequence, n.actual, n.isBeingTested, n.isOff = 0, nil, false, false
+	join, _, refusal := w.leader.Join(w.view, request, w.now())
 	if refusal != nil {
 		w.t.Fatalf("after %v: %v", w.elapsed, refusal)
 	}
@@ -183,14 +207,25 @@ func (w *world) followNodes(before *fsm.View) {
 			})
 		}
 		isOut, wasOut := record.Drain || record.State != apiv1.NodeState_NODE_STATE_UP, before.Node(n.number).GetDrain()
-		if isOut && !wasOut && !n.isInRepair && n.fault == noFault && record.Repair.GetFault() != "node/SUSPECT" {
-			w.outcome.soundDrained++
+		if isOut && !wasOut && !n.isInRepair && n.fault == noFault {
+			w.countSoundDrain(record)
 		}
 		w.followRepair(n, record)
 		isLeftToMuster := record.Repair != nil && record.Repair.State != apiv1.NodeRepair_STATE_NEEDS_PERSON
 		if isOut && !isLeftToMuster && !n.isInRepair {
 			w.sendToRepair(n)
 		}
+	}
+}
+
+func (w *world) countSoundDrain(record *apiv1.Node) {
+	switch {
+	case w.isSuspectOfBuggyJob(record):
+		w.outcome.soundSuspectedByOthers++
+	case record.Repair.GetFault() == suspectFault:
+		w.outcome.soundSuspected++
+	default:
+		w.outcome.soundDrained++
 	}
 }
 
@@ -231,17 +266,20 @@ func (w *world) send(n *node, command *logv1.Command) {
 func (w *world) sendToRepair(n *node) {
 	n.isInRepair = true
 	w.outcome.repairedByStaff++
+	if n.fault == noFault {
+		w.outcome.soundToStaff++
+	}
 	names := []string{n.spec.Name}
 	w.updateNodes(&apiv1.UpdateNodesRequest{Names: names, Reason: "repair", Change: &apiv1.UpdateNodesRequest_Drain{Drain: true}})
 	var finish func()
 	finish = func() {
-		if w.fleet.isCutOff || len(w.view.Node(n.number).Owners) > 0 {
+		if record := w.view.Node(n.number); len(record.Owners) > 0 || record.Reboot != nil {
 			w.after(time.Hour, finish)
 			return
 		}
-		n.isOff, n.hasFailedThorough = true, false
-		w.after(deadline, func() {
-			w.boot(n, noFault)
+		w.powerCycle(n, deadline, func() {
+			n.fault, n.hasFailedThorough = noFault, false
+			w.boot(n)
 			if w.repairsItself() {
 				record := &logv1.AdministerNodes_RecordRepair{RecordRepair: &apiv1.RecordRepairRequest{Names: names, Reason: "repaired"}}
 				w.propose(root, &logv1.Command{Op: &logv1.Command_AdministerNodes{AdministerNodes: &logv1.AdministerNodes{Request: record}}}, nil)

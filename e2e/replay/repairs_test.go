@@ -8,7 +8,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
-const thoroughName = "thorough"
+const thoroughName, suspectFault = "thorough", "node/SUSPECT"
 
 // nature is what a node's fault yields to. It is drawn when the fault begins.
 type nature struct {
@@ -41,7 +41,7 @@ func (w *world) settings() *apiv1.Settings {
 	})
 	s.Repairs = []*apiv1.RepairRule{
 		{
-			Faults:  []string{checkName, thoroughName, "node/SUSPECT"},
+			Faults:  []string{checkName, thoroughName, suspectFault},
 			Actions: []*apiv1.RepairAction{{Kind: apiv1.RepairAction_KIND_GPU_RESET}, {Kind: apiv1.RepairAction_KIND_REBOOT}},
 		},
 		{
@@ -86,9 +86,6 @@ func (w *world) followRepair(n *node, record *apiv1.Node) {
 		})
 	case phase != apiv1.NodeRepair_STATE_ACTING:
 	case kind == apiv1.RepairAction_KIND_GPU_RESET:
-		if n.fault == noFault {
-			w.outcome.soundAvoided++
-		}
 		inPhase(time.Minute, func() {
 			if n.isCuredByReset && n.fault != deadNode {
 				n.fault = noFault
@@ -96,8 +93,7 @@ func (w *world) followRepair(n *node, record *apiv1.Node) {
 			w.reportHealth(n, false, result)
 		})
 	default:
-		n.isOff = true
-		w.after(*bootTime, func() { w.bootAfterRepair(n) })
+		w.powerCycle(n, *bootTime, func() { w.bootAfterRepair(n) })
 		if kind == apiv1.RepairAction_KIND_CONTROLLER_PROGRAM {
 			review := &logv1.ReviewRepair{Node: n.number, Result: result}
 			inPhase(time.Minute, func() {
@@ -108,13 +104,11 @@ func (w *world) followRepair(n *node, record *apiv1.Node) {
 }
 
 func (w *world) bootAfterRepair(n *node) {
-	switch {
-	case w.fleet.isCutOff:
-		w.after(time.Minute, func() { w.bootAfterRepair(n) })
-	case n.isCuredByBoot:
-		w.boot(n, noFault)
-	case n.fault != deadNode:
-		w.boot(n, n.fault)
+	if n.isCuredByBoot {
+		n.fault = noFault
+	}
+	if n.fault != deadNode {
+		w.boot(n)
 	}
 }
 

@@ -2,9 +2,9 @@ package replay
 
 import (
 	"fmt"
-	"maps"
 	"math/rand/v2"
-	"slices"
+	"os"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"testing"
@@ -17,31 +17,26 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
-// outcome is what one run has cost.
-type outcome struct {
-	// stops counts the times that the job needed a person, by the fault that caused them.
-	stops map[fault]int
-	// soundDrained are nodes without a fault that Muster took out of service, and soundAvoided those that it tested on a suspicion.
-	soundDrained, soundAvoided int
-	// repaired counts the nodes that returned by themselves.
-	repaired, repairedByStaff int
-	injected                  int
-	useful                    float64
+// TestMain lets garbage pile up, which saves a quarter of the time.
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(800)
+	os.Exit(m.Run())
 }
 
 func TestLlama3NeedsAPersonOnlyForItsLastingBugs(t *testing.T) {
 	if unexpectedInterruptions != 419 {
 		t.Fatalf("the counts add up to %d", unexpectedInterruptions)
 	}
+	fatal.On(t, checkFlags())
 	for word := range strings.SplitSeq(*levels, ",") {
 		at, err := strconv.ParseUint(word, 10, 32)
 		fatal.On(t, err)
 		outcomes := make([]outcome, *seeds)
 		t.Run("level "+word, func(t *testing.T) {
 			for i := range outcomes {
-				t.Run(fmt.Sprint("seed ", i+1), func(t *testing.T) {
+				t.Run(fmt.Sprint("seed ", *firstSeed+i), func(t *testing.T) {
 					t.Parallel()
-					if outcomes[i] = replay(t, uint64(i+1), uint32(at)); at >= level.AutoResume {
+					if outcomes[i] = replay(t, uint64(*firstSeed+i), uint32(at)); *isStrict || len(givenFlags()) == 0 {
 						outcomes[i].check(t)
 					}
 				})
@@ -49,42 +44,6 @@ func TestLlama3NeedsAPersonOnlyForItsLastingBugs(t *testing.T) {
 		})
 		t.Logf("level %d, %d nodes, mean of %d seeds: %s", at, *jobNodes, *seeds, summarize(outcomes))
 	}
-}
-
-func (o outcome) check(t *testing.T) {
-	for cause, count := range o.stops {
-		if cause != lastingBug {
-			t.Errorf("%d stops because of %s", count, cause)
-		}
-	}
-	if o.stops[lastingBug] != *lastingBugs {
-		t.Errorf("%d lasting bugs led to %d stops", *lastingBugs, o.stops[lastingBug])
-	}
-	if o.repaired == 0 && *resetPercent+*rebootPercent > 0 {
-		t.Error("no node returned through a repair")
-	}
-	if o.soundDrained > 0 {
-		t.Errorf("%d sound nodes were drained", o.soundDrained)
-	}
-}
-
-func summarize(outcomes []outcome) string {
-	count, stops := float64(len(outcomes)), map[fault]float64{}
-	var drained, avoided, useful, total, repaired, byStaff float64
-	for _, o := range outcomes {
-		drained, avoided, useful = drained+float64(o.soundDrained), avoided+float64(o.soundAvoided), useful+o.useful
-		repaired, byStaff = repaired+float64(o.repaired), byStaff+float64(o.repairedByStaff)
-		for cause, n := range o.stops {
-			stops[cause] += float64(n)
-			total += float64(n)
-		}
-	}
-	text := fmt.Sprintf("useful time %.1f %%, sound nodes drained %.2f and tested as suspects %.2f, nodes repaired by Muster %.1f and by the staff %.1f, stops %.2f",
-		100*useful/count, drained/count, avoided/count, repaired/count, byStaff/count, total/count)
-	for _, cause := range slices.Sorted(maps.Keys(stops)) {
-		text += fmt.Sprintf("\n%8.2f %s", stops[cause]/count, cause)
-	}
-	return text
 }
 
 func replay(t *testing.T, seed uint64, level uint32) outcome {
@@ -96,10 +55,11 @@ func replay(t *testing.T, seed uint64, level uint32) outcome {
 	}
 	interruptions := drawInterruptions(rand.New(rand.NewPCG(seed, 0)))
 	for _, i := range interruptions {
-		w.after(i.at, func() { w.interrupt(i.fault) })
+		w.after(i.at, func() { w.interrupt(i) })
 	}
+	w.outcome.missed = len(interruptions)
 	w.runUntil(runLength)
-	for w.outcome.injected < len(interruptions) && w.elapsed < 2*runLength {
+	for w.outcome.missed > 0 && w.elapsed < 2*runLength {
 		w.runUntil(w.elapsed + time.Hour)
 	}
 	w.runUntil(w.elapsed + 6*time.Hour) // The last interruption has its consequences.
@@ -108,25 +68,27 @@ func replay(t *testing.T, seed uint64, level uint32) outcome {
 		w.commit()
 	}
 	fatal.On(t, fsm.CheckInvariants(w.view))
-	if w.outcome.injected != len(interruptions) {
-		t.Errorf("only %d of %d interruptions met a running training", w.outcome.injected, len(interruptions))
+	for _, n := range w.fleet.nodes[1:] {
+		if n.fault != noFault && !w.view.Node(n.number).Drain {
+			w.outcome.faultyInService++
+		}
 	}
 	w.outcome.useful = float64(w.training.reached) / w.elapsed.Seconds()
 	return w.outcome
 }
 
 // interrupt is put off until the job trains, because the published counts are of interruptions of the training.
-func (w *world) interrupt(f fault) {
-	r := w.training.run
+func (w *world) interrupt(i interruption) {
+	r, f := w.training.run, i.fault
 	var victim *node
 	if r != nil {
 		victim = w.anyOf(r)
 	}
 	if r == nil || !r.isTraining || w.fleet.isCutOff || victim.fault != noFault || f == lastingBug && w.training.bugAt != 0 {
-		w.after(time.Duration(w.rng.ExpFloat64()*float64(runLength/unexpectedInterruptions)), func() { w.interrupt(f) })
+		w.after(time.Duration(w.rng.ExpFloat64()*float64(runLength/unexpectedInterruptions)), func() { w.interrupt(i) })
 		return
 	}
-	w.outcome.injected++
+	w.outcome.missed--
 	w.syncNodes()
 	switch f {
 	case deadNode:
@@ -158,13 +120,17 @@ func (w *world) interrupt(f fault) {
 		w.crash(r, victim)
 	case lastingBug:
 		w.crash(r, victim)
-		w.training.bugAt = r.step
+		w.training.bugAt = max(1, r.step)
 	case planned:
 		w.stall(r)
 		w.save(r)
 		w.updateJob(&apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Requeue{Requeue: true}})
 	case networkDown:
 		w.cutManagementNetwork()
+	case lostStorage, fullStorage, serviceDown:
+		w.beginOutage(r, i)
+	case otherBug:
+		w.submitBuggyJob(2)
 	}
 }
 
@@ -176,7 +142,13 @@ func (w *world) updateJob(request *apiv1.UpdateJobRequest) {
 // watchForStop calls a person if the job is held, has ended, or has not restarted for an hour.
 func (w *world) watchForStop() {
 	status := w.view.Job(w.training.job).GetStatus()
-	isStuck := w.training.run == nil && w.elapsed-w.training.lastEnd >= time.Hour
+	kind := status.GetIntervention().GetKind()
+	warns := kind == apiv1.Intervention_KIND_FULL_STORAGE || kind == apiv1.Intervention_KIND_FAILING_STARTS
+	if warns && !w.training.hasWarned {
+		w.outcome.warnings++
+	}
+	w.training.hasWarned = warns
+	isStuck := w.training.run == nil && w.elapsed-max(w.training.lastEnd, w.outage.end) >= time.Hour
 	if status == nil || w.training.isStopped || status.Held == 0 && !fsm.Ended(status.State) && !isStuck {
 		return
 	}
@@ -193,7 +165,7 @@ func (w *world) watchForStop() {
 	if w.level >= level.Interventions && status.Intervention == nil {
 		w.t.Errorf("after %v the job waits for a person and does not say so: %v", w.elapsed, status)
 	}
-	w.after(*responseTime, func() {
+	w.after(max(*responseTime, w.outage.end-w.elapsed), func() {
 		w.training.isStopped, w.training.bugAt, w.training.lastEnd = false, 0, w.elapsed
 		for _, n := range culprits {
 			if !n.isInRepair {
@@ -209,8 +181,23 @@ func (w *world) watchForStop() {
 	})
 }
 
+func (w *world) trace(r *run) {
+	var faults []string
+	for _, n := range r.nodes {
+		if n.fault != noFault {
+			faults = append(faults, n.spec.Name+": "+string(n.fault))
+		}
+	}
+	before := w.view.Attempt(w.training.job, r.attempt.Number-1).GetDiagnosis()
+	w.t.Logf("%s; %s", before.GetCauseMessage(), before.GetActionMessage())
+	w.t.Logf("after %v attempt %d starts from step %d with the faults %q", w.elapsed.Round(time.Minute), r.attempt.Number, r.step, faults)
+}
+
 // findCause returns the worst fault of the last attempt, and its faulty nodes.
 func (w *world) findCause() (cause fault, culprits []*node) {
+	if w.outage.kind != noFault {
+		return w.outage.kind, nil
+	}
 	present := map[fault]bool{lastingBug: w.training.bugAt != 0}
 	for _, n := range w.nodesOf(w.attempt()) {
 		if n.fault != noFault {

@@ -3,6 +3,7 @@ package replay
 import (
 	"crypto/sha256"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -32,6 +33,8 @@ type training struct {
 	bugAt uint64
 	// isStopped is set while the job waits for a person.
 	isStopped bool
+	// hasWarned is set while it has told a person, and is still retried.
+	hasWarned bool
 	// crashed is the node whose task has ended by itself in the last run; it runs its failure checks at every level.
 	crashed *node
 }
@@ -50,33 +53,41 @@ type run struct {
 	isTraining bool
 	step       uint64
 	since      time.Duration
+	// savedStep is that of the last checkpoint that it has saved or loaded.
+	savedStep uint64
 }
 
-// submit gives the job the best options of the feature level.
 func (w *world) submit() {
+	w.submitScript(owner, *jobNodes, *spares, func(id uint32) { w.training.job, w.training.lastEnd = id, w.elapsed })
+}
+
+// submitScript gives a job the best options of the feature level.
+func (w *world) submitScript(user *apiv1.Principal, nodes, spares int, then func(id uint32)) {
 	script := []byte("#!/bin/sh\nsrun -K train\n")
 	blob := &logv1.BlobContent{Sha256: fmt.Sprintf("%x", sha256.Sum256(script)), Data: script}
-	policy := &apiv1.RecoveryPolicy{Spares: uint32(*spares), AutoResume: new(true)}
+	policy := &apiv1.RecoveryPolicy{Spares: uint32(spares), AutoResume: new(true)}
 	if w.level < level.AutoResume {
 		policy.AutoResume, policy.Hang = nil, &apiv1.HangDetection{TimeoutS: uint32(hangTimeout / time.Second)}
 		policy.Rules = []*apiv1.RecoveryRule{{Failure: apiv1.FailureClass_FAILURE_CLASS_USER_CODE, Action: apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE}}
 	}
 	spec := &apiv1.JobSpec{
 		Name: "train", Kind: apiv1.JobKind_JOB_KIND_BATCH, WorkDir: "/", ScriptBlob: blob.Sha256, Requeue: true, AutomaticRecovery: true,
-		Recovery: policy, Resources: &apiv1.ResourceRequest{NodesMin: uint32(*jobNodes), NodesMax: uint32(*jobNodes), Exclusive: true},
+		Recovery: policy, Resources: &apiv1.ResourceRequest{NodesMin: uint32(nodes), NodesMax: uint32(nodes), Exclusive: true},
 	}
 	submit := &logv1.SubmitJobs{Specs: []*apiv1.JobSpec{spec}, Blobs: []*logv1.BlobContent{blob}}
-	w.propose(owner, &logv1.Command{Op: &logv1.Command_SubmitJobs{SubmitJobs: submit}}, func(result *logv1.Result) {
+	w.propose(user, &logv1.Command{Op: &logv1.Command_SubmitJobs{SubmitJobs: submit}}, func(result *logv1.Result) {
 		if len(result.Submitted) != 1 || result.Submitted[0].JobId == 0 {
 			w.t.Fatalf("the job was refused: %v", result)
 		}
-		w.training.job, w.training.lastEnd = result.Submitted[0].JobId, w.elapsed
+		then(result.Submitted[0].JobId)
 	})
 }
 
-// attempt returns the job's latest; nil before the first.
-func (w *world) attempt() *apiv1.Attempt {
-	return w.view.Attempt(w.training.job, w.view.Job(w.training.job).GetStatus().GetAttempt())
+func (w *world) attempt() *apiv1.Attempt { return w.attemptOf(w.training.job) }
+
+// attemptOf returns a job's latest; nil before the first.
+func (w *world) attemptOf(job uint32) *apiv1.Attempt {
+	return w.view.Attempt(job, w.view.Job(job).GetStatus().GetAttempt())
 }
 
 func (w *world) nodesOf(a *apiv1.Attempt) (nodes []*node) {
@@ -103,10 +114,17 @@ func (w *world) followJob() {
 	}
 	isNewState := now.attempt != before.attempt || now.attemptState != before.attemptState
 	switch {
+	case a.State == apiv1.AttemptState_ATTEMPT_STATE_PREPARING && w.storageFault() != nil:
+		w.refuseToPrepare(a)
 	case a.State == apiv1.AttemptState_ATTEMPT_STATE_PREPARING:
 		w.prepare(a, fsm.BatchStep)
 	case a.State == apiv1.AttemptState_ATTEMPT_STATE_ENDING && isNewState:
-		w.cleanUp(a)
+		var grace time.Duration
+		if r := w.training.run; r != nil {
+			w.endTasks(r)
+			grace = killGrace
+		}
+		w.cleanUp(a, grace, w.training.crashed)
 	case a.State != apiv1.AttemptState_ATTEMPT_STATE_RUNNING:
 	case now.stepState == apiv1.StepState_STEP_STATE_UNSPECIFIED:
 		w.createStep(a)
@@ -154,11 +172,19 @@ func (w *world) during(r *run, d time.Duration, do func()) {
 }
 
 func (w *world) startTasks(a *apiv1.Attempt) {
-	r := &run{attempt: a, nodes: w.nodesOf(a), step: a.Resume.GetStep()}
+	r := &run{attempt: a, nodes: w.nodesOf(a), step: a.Resume.GetStep(), savedStep: a.Resume.GetStep()}
 	w.training.run, w.training.reached, w.training.crashed = r, r.step, nil
+	if *isTraced {
+		w.trace(r)
+	}
+	if needsService := *startUp / 2; w.elapsed+needsService < w.outage.end {
+		w.during(r, needsService, func() { w.failOfOutage(r) })
+		return
+	}
 	w.during(r, *startUp, func() {
+		w.outage.kind = noFault
 		r.isTraining, r.since = true, w.elapsed
-		w.reportProgress(r, r.step+1)
+		w.reportFirstSteps(r)
 		for _, n := range r.nodes {
 			w.sufferFrom(r, n)
 		}
@@ -172,7 +198,6 @@ func (w *world) anyOf(r *run) *node { return r.nodes[w.rng.IntN(len(r.nodes))] }
 
 // sufferFrom lets a node's fault, if it has one, stop the training.
 func (w *world) sufferFrom(r *run, n *node) {
-	const soon = 10 * time.Second
 	switch n.fault {
 	case foundCrash, liveCheck:
 		w.during(r, soon, func() { w.crash(r, n) })
@@ -192,21 +217,36 @@ func (w *world) stall(r *run) {
 	if !r.isTraining {
 		return
 	}
-	trained, period := w.elapsed-r.since, *saveEvery+*saveStall
-	for left := trained / period; left > 0; left-- {
-		if r.step += uint64(*saveEvery / time.Second); left <= 2 { // The older checkpoints of a quiet time make no difference.
-			w.save(r)
-		}
-	}
-	r.step += uint64(min(trained%period, *saveEvery) / time.Second)
+	w.catchUp(r)
+	r.step += uint64(min(w.elapsed-r.since, *saveEvery) / time.Second)
 	r.isTraining, w.training.reached = false, r.step
 }
 
-func (w *world) reportProgress(r *run, step uint64) {
-	w.reportTask(r.nodes[0], r.attempt, &logv1.TaskReport{Event: &logv1.TaskReport_Progressed{Progressed: &logv1.Progressed{Step: step}}})
+// catchUp commits the checkpoints that a run, which may be nil, has saved in skipped time.
+func (w *world) catchUp(r *run) {
+	if r == nil || !r.isTraining {
+		return
+	}
+	period := *saveEvery + *saveStall
+	for left := (w.elapsed - r.since) / period; left > 0; left-- {
+		r.step, r.since = r.step+uint64(*saveEvery/time.Second), r.since+period
+		if left <= 2 { // The older checkpoints of a quiet time make no difference.
+			w.save(r)
+		}
+	}
+}
+
+func (w *world) reportFirstSteps(r *run) {
+	progress := &logv1.Progressed{Step: r.step + 2}
+	if w.level >= level.TrainingSteps {
+		progress.HasTrained, progress.FirstSteps = true, []uint64{r.step + 1, r.step + 2}
+	}
+	w.reportTask(r.nodes[0], r.attempt, &logv1.TaskReport{Event: &logv1.TaskReport_Progressed{Progressed: progress}})
 }
 
 func (w *world) save(r *run) {
+	w.checkResumeAfterOutage(r)
+	r.savedStep = r.step
 	saved := &apiv1.Checkpoint{
 		JobId: r.attempt.JobId, Fence: r.attempt.Fence, Step: r.step, Path: fmt.Sprint("/ckpt/", r.step), ManifestHash: fmt.Sprintf("%064x", w.index),
 		SaveMs: uint64(saveStall.Milliseconds()), ModifyTime: timestamppb.New(w.now()),
@@ -219,25 +259,35 @@ func (w *world) endTasks(r *run) {
 	w.training.run, w.training.lastEnd = nil, w.elapsed
 }
 
-// crash lets the task of one node fail. The supervisors end the others.
+// crash lets the task of one node fail while it trains. If the node is faulty, its neighbour's collective may fail before that.
 func (w *world) crash(r *run, first *node) {
 	if !r.isTraining {
 		return
 	}
+	if first.fault != noFault && w.rng.IntN(100) < *misleadingPercent {
+		first = r.nodes[(slices.Index(r.nodes, first)+1)%len(r.nodes)]
+	}
+	w.failTasks(r, first)
+}
+
+// failTasks lets the task of one node fail. The supervisors end the others.
+func (w *world) failTasks(r *run, first *node) {
 	w.endTasks(r)
 	w.training.crashed = first
-	for rank, n := range r.nodes {
-		if n == first {
-			w.reportStepEnd(n, r.attempt, &logv1.StepEnded{
-				Exits:        []*apiv1.TaskExit{{FirstRank: uint32(rank), Count: 1, Code: 1}},
-				FirstFailure: &apiv1.FailedTask{Rank: uint32(rank), Code: 1, Time: timestamppb.New(w.now())},
-			})
-		}
-	}
+	failure := w.failureOf(0, slices.Index(r.nodes, first))
+	failure.StorageFault = w.storageFault()
+	w.reportStepEnd(first, r.attempt, failure)
 	for rank, n := range r.nodes {
 		if n != first {
 			w.reportStepEnd(n, r.attempt, &logv1.StepEnded{Exits: killed(rank)})
 		}
+	}
+}
+
+func (w *world) failureOf(step uint32, rank int) *logv1.StepEnded {
+	return &logv1.StepEnded{
+		StepId: step, Exits: []*apiv1.TaskExit{{FirstRank: uint32(rank), Count: 1, Code: 1}},
+		FirstFailure: &apiv1.FailedTask{Rank: uint32(rank), Code: 1, Time: timestamppb.New(w.now())},
 	}
 }
 
@@ -268,15 +318,10 @@ func (w *world) selfFence(r *run) {
 }
 
 // cleanUp has the nodes confirm their cleanup, after their failure checks where the agent would run them.
-func (w *world) cleanUp(a *apiv1.Attempt) {
-	var grace time.Duration
-	if r := w.training.run; r != nil {
-		w.endTasks(r)
-		grace = killGrace
-	}
+func (w *world) cleanUp(a *apiv1.Attempt, grace time.Duration, crashed *node) {
 	var checking, others []*node
 	for _, n := range w.nodesOf(a) {
-		if n.actual = nil; a.Diagnosis.GetDeadline() != nil || n == w.training.crashed {
+		if n.actual = nil; a.Diagnosis.GetDeadline() != nil || n == crashed && a.StartTime != nil {
 			checking = append(checking, n)
 		} else {
 			others = append(others, n)

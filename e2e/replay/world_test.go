@@ -32,7 +32,7 @@ var (
 	owner      = &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Name: "lab", Uid: 1000, Gid: 1000}
 )
 
-// world is a cluster with one job, in virtual time.
+// world is a cluster with one training, in virtual time.
 type world struct {
 	t       *testing.T
 	rng     *rand.Rand
@@ -47,9 +47,11 @@ type world struct {
 	index    uint64
 	proposed []proposal
 
-	fleet    fleet
-	training training
-	outcome  outcome
+	fleet     fleet
+	training  training
+	outage    sharedOutage
+	buggyJobs []*buggyJob
+	outcome   outcome
 }
 
 type event struct {
@@ -70,7 +72,7 @@ func newWorld(t *testing.T, seed uint64, level uint32) *world {
 		t: t, rng: rand.New(rand.NewPCG(seed, 1)), level: level, machine: fsm.New(),
 		leader: control.NewManual(controller.Name, 1, epoch, control.Faults{}), outcome: outcome{stops: map[fault]int{}},
 	}
-	w.propose(controller, &logv1.Command{Level: level, Op: &logv1.Command_Bootstrap{Bootstrap: &logv1.Bootstrap{
+	w.propose(controller, &logv1.Command{Op: &logv1.Command_Bootstrap{Bootstrap: &logv1.Bootstrap{
 		Incarnation: 1, ClusterId: "replay", Configuration: &apiv1.Configuration{
 			ClusterName: "replay", Partitions: []*apiv1.Partition{{Name: "main", Nodes: "ALL", IsDefault: true}},
 			Settings: w.settings(),
@@ -89,17 +91,33 @@ func (w *world) after(d time.Duration, do func()) {
 	w.agenda = slices.Insert(w.agenda, i, e)
 }
 
-// runUntil skips the time in which nothing happens.
+// nextJobTimer returns when the first pause of a job ends, or its review is due, if that is before limit.
+func (w *world) nextJobTimer(limit time.Duration) time.Duration {
+	for job := range w.view.ActiveJobs() {
+		for _, timer := range []*timestamppb.Timestamp{job.Status.NotBefore, job.Status.ReviewTime} {
+			if at := timer.AsTime().Sub(epoch) + time.Millisecond; at > w.elapsed {
+				limit = min(limit, at)
+			}
+		}
+	}
+	return limit
+}
+
+// runUntil skips the time in which nothing happens. The state machine takes each such gap in the log for an outage of the controllers,
+// so a cluster of more than 256 nodes always has its longer leases.
 func (w *world) runUntil(end time.Duration) {
 	for w.elapsed < end {
-		next := end
+		next := w.nextJobTimer(end)
 		if tick := w.tick(); tick > 0 {
-			next = min(end, w.elapsed+tick)
+			next = min(next, w.elapsed+tick)
 		}
 		if len(w.agenda) > 0 {
 			next = min(next, w.agenda[0].at)
 		}
 		w.elapsed = next
+		if awaitsProgress := w.view.Job(w.training.job).GetStatus().GetReviewTime() != nil; awaitsProgress {
+			w.catchUp(w.training.run)
+		}
 		for len(w.agenda) > 0 && w.agenda[0].at <= w.elapsed {
 			e := w.agenda[0]
 			w.agenda = w.agenda[1:]
@@ -170,6 +188,7 @@ func (w *world) commit() {
 		if w.view = w.machine.Publish(); before != nil {
 			w.followNodes(before)
 			w.followJob()
+			w.followBuggyJobs()
 		}
 	}
 }
@@ -177,10 +196,7 @@ func (w *world) commit() {
 func (w *world) apply(entry []proposal) {
 	batch, stamp := &logv1.Batch{}, timestamppb.New(w.now())
 	for _, p := range entry {
-		if p.command.GetBootstrap() == nil {
-			p.command.Level = fsm.LevelOf(p.command)
-		}
-		p.command.ProposedAt = stamp
+		p.command.Level, p.command.ProposedAt = w.level, stamp
 		batch.Commands = append(batch.Commands, p.command)
 	}
 	encoded, err := proto.Marshal(batch)
