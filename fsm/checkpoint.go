@@ -83,6 +83,7 @@ func (m *Machine) enterCheckpoint(a *apiv1.Attempt, writer *apiv1.Fence, e *apiv
 		m.gotFurther(m.s.Attempt(a.JobId, writer.Attempt))
 		m.noteSave(m.s.Attempt(a.JobId, writer.Attempt), e)
 	}
+	m.noteWeights(e)
 }
 
 // checkpointSeen takes in what the agent of a node found. What comes when the node has accounted for the attempt is history.

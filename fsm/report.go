@@ -54,6 +54,7 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 			refusal = m.hung(n.Number, line, event.Hung)
 		case *logv1.TaskReport_Progressed:
 			m.noteTraining(m.attemptFrom(n.Number, line), event.Progressed)
+			m.noteFiniteLoss(m.attemptFrom(n.Number, line), event.Progressed.GetFiniteLoss())
 			m.progressed(n.Number, line, event.Progressed)
 		case *logv1.TaskReport_HangInspected:
 			m.takeHangInspection(n, line, event.HangInspected)

@@ -137,6 +137,11 @@ func (o *jobObserver) startFollower(ctx context.Context, name string, order *nod
 				o.progress.HearTraining(name, step)
 			}
 		},
+		FiniteLoss: func(loss *apiv1.FiniteLoss) {
+			if order.GetFeatureLevel() >= trainingStepsLevel {
+				o.progress.HearFiniteLoss(name, loss)
+			}
+		},
 		Failed: func(ctx context.Context, bad *apiv1.BadOutput) {
 			o.report(ctx, &logv1.TaskReport{JobId: job.GetId(), Fence: order.GetFence(), Event: &logv1.TaskReport_BadOutput{BadOutput: bad}})
 		},

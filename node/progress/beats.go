@@ -152,7 +152,7 @@ func (b *beats) due(now time.Duration, r Rules) (*logv1.Progressed, *logv1.Hung)
 		b.quiet, b.hung = 0, false
 	}
 	var progressed *logv1.Progressed
-	if b.untold && (b.toldAt == 0 || now-b.toldAt >= tellEvery) {
+	if b.untold && (b.toldAt == 0 || now-b.toldAt >= tellEvery || b.training.hurry(now)) {
 		b.untold, b.toldAt = false, max(now, 1)
 		progressed = &logv1.Progressed{Step: b.memory.Step, LossMicros: b.lossMicros}
 		b.training.tell(progressed)

@@ -44,6 +44,8 @@ type Config struct {
 	Failed     func(context.Context, *apiv1.BadOutput)
 	// Trained is called by Run for each line of a training step. It may be nil.
 	Trained func(step uint64)
+	// FiniteLoss is called by Run after Trained, if the line's loss shows that the training has not diverged. It may be nil.
+	FiniteLoss func(*apiv1.FiniteLoss)
 }
 
 // Follower reads the output of one attempt. Its methods are safe for concurrent use.
@@ -80,7 +82,7 @@ func New(cfg Config) (*Follower, error) {
 	if s == nil {
 		return nil, err
 	}
-	s.trained = cfg.Trained
+	s.trained, s.losses.report = cfg.Trained, cfg.FiniteLoss
 	f := &Follower{cfg: cfg, scanner: s, offsets: map[string]int64{}, due: wake.NewSignal(), asked: make(chan question), done: make(chan struct{})}
 	return f, nil
 }

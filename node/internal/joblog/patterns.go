@@ -81,6 +81,7 @@ type scanner struct {
 	trustsAnyOutput bool
 	// trained is Config.Trained.
 	trained func(step uint64)
+	losses  finiteLosses
 
 	hasMatched          bool
 	step, announcedStep uint64
@@ -132,13 +133,13 @@ func (s *scanner) scan(line []byte, now time.Time) (isSign bool, bad *apiv1.BadO
 			continue
 		}
 		if match := p.expression.FindSubmatch(line); match != nil {
-			return s.take(p, match, now)
+			return s.take(p, line, match, now)
 		}
 	}
 	return s.hasMatched && s.trustsAnyOutput, nil
 }
 
-func (s *scanner) take(p pattern, match [][]byte, now time.Time) (isSign bool, bad *apiv1.BadOutput) {
+func (s *scanner) take(p pattern, line []byte, match [][]byte, now time.Time) (isSign bool, bad *apiv1.BadOutput) {
 	group := func(name string) string {
 		if i := p.expression.SubexpIndex(name); i >= 0 {
 			return strings.ReplaceAll(string(match[i]), ",", "")
@@ -169,6 +170,7 @@ func (s *scanner) take(p pattern, match [][]byte, now time.Time) (isSign bool, b
 	if err == nil {
 		const maxLoss = 1e12 // Its millionths fit into 64 bits.
 		s.lossMicros = new(int64(math.Round(max(-maxLoss, min(loss, maxLoss)) * 1e6)))
+		s.losses.take(line, s.step, loss, now)
 	}
 	if expectsLoss := p.role == announcesStep || p.expression.SubexpIndex("loss") >= 0; err == nil || !expectsLoss {
 		s.good.GoodStep, s.good.GoodTime = s.step, timestamppb.New(now)

@@ -58,7 +58,7 @@ func Change(spec *apiv1.JobSpec, given func(name string) []string) error {
 		r.checkpoint.Directories = nil
 	}
 	if len(given("checkpoint-accept")) > 0 {
-		r.checkpoint.AcceptOlder, r.checkpoint.AcceptUnknown = false, false
+		r.checkpoint.AcceptOlder, r.checkpoint.AcceptUnknown, r.checkpoint.AcceptNan = false, false, false
 	}
 	if len(given("spares")) > 0 {
 		r.policy.Spares, r.policy.SparePercent = 0, 0
@@ -129,7 +129,8 @@ func (r *reader) check(mode Mode, given func(name string) []string) error {
 	}
 	if len(r.checkpoint.Directories) == 0 {
 		for _, name := range []string{"checkpoint-format", "checkpoint-keep", "checkpoint-accept", "checkpoint-aside"} {
-			if len(given(name)) > 0 {
+			isForCommits := name == "checkpoint-accept" && !r.checkpoint.AcceptOlder && !r.checkpoint.AcceptUnknown
+			if len(given(name)) > 0 && !isForCommits {
 				return fmt.Errorf("--%s needs --checkpoint-dir: checkpoints are detected only in those directories", name)
 			}
 		}
@@ -304,8 +305,10 @@ func (r *reader) accept(text string) error {
 			r.checkpoint.AcceptOlder = true
 		case "unknown":
 			r.checkpoint.AcceptUnknown = true
+		case "nan":
+			r.checkpoint.AcceptNan = true
 		default:
-			return fmt.Errorf("%q is not a kind of checkpoint: use older, unknown or both", word)
+			return fmt.Errorf("%q is not a kind of checkpoint: use older, unknown, nan or several of them", word)
 		}
 	}
 	return nil
