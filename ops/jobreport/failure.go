@@ -12,7 +12,7 @@ import (
 func Failed(attempt *apiv1.Attempt) bool {
 	switch attempt.Failure {
 	case apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED, apiv1.FailureClass_FAILURE_CLASS_CANCELLED, apiv1.FailureClass_FAILURE_CLASS_REQUEUED:
-		return false
+		return attempt.StorageFault != nil
 	}
 	return true
 }

@@ -16,6 +16,9 @@ func Outcome(attempt *apiv1.Attempt) string {
 	if isRestartedOnRequest(attempt) {
 		return "restart"
 	}
+	if attempt.StorageFault != nil {
+		return "storage"
+	}
 	cause := attempt.Notice.GetCause()
 	isOwnRestart := cause == apiv1.NoticeCause_NOTICE_CAUSE_RESIZE || cause == apiv1.NoticeCause_NOTICE_CAUSE_REPLACEMENT
 	if attempt.Failure == apiv1.FailureClass_FAILURE_CLASS_PREEMPTION && isOwnRestart {
