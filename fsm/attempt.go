@@ -173,6 +173,9 @@ func (m *Machine) endAttempt(c *logv1.EndAttempt) *logv1.Result {
 	}
 	storage := c.Failure == classLaunch && lacksStorage(a, c.FaultNode)
 	e := ending{class: c.Failure, storage: storage, sentence: c.Sentence, fault: c.FaultNode, failed: c.FaultTime}
+	if storage && isShortage(m.s.Job(a.JobId).Status.StorageFault) {
+		e.fault = 0 // The node has only found the storage full.
+	}
 	if c.Failure == classLaunch && !isUnprepared(a, c.FaultNode) && hadOutageSince(&m.s.View, a.PlaceTime) {
 		e.isOutage, e.fault = true, 0 // No node has reported a failure; the launch only took too long.
 	}
