@@ -197,6 +197,7 @@ func lookAfter(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.Attemp
 			d.Ledger = &logv1.Ledger{JobId: d.Job.Id, Checkpoints: view.Ledger(d.Job.Id)}
 		}
 	case nodev1.WorkState_WORK_STATE_RUNNING:
+		d.LastSave = lastSave(view, d.Job)
 		if d.Job.Spec.GetRecovery().GetHang() != nil {
 			d.Progress = attempt.Progress
 		}
