@@ -40,6 +40,7 @@ func (m *Machine) followIntervention(s *apiv1.JobStatus) {
 	if m.s.Level() < level.Interventions {
 		return
 	}
+	m.followFullStorage(s)
 	lacksNodes := s.State == jobPending && s.Restarts > 0 && s.Reason == apiv1.WaitReason_WAIT_REASON_REQ_NODE_NOT_AVAIL
 	isRetrying := s.Streak.GetPauses() > 0 && s.Held == 0 && s.EndTime == nil && !lacksNodes
 	if s.Intervention.GetKind() == interventionFailingStarts && !isRetrying {
