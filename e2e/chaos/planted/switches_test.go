@@ -119,6 +119,10 @@ var switches = []replacement{
 	{"fsm/restart.go", "if requested.FromStep != nil", `OLD && job.Spec.Comment != "planted-no-rollback"`},
 	{"fsm/local_resume.go", "a.Restart.FromStep != nil", `OLD && v.Job(a.JobId).Spec.Comment != "planted-local-undoes-rollback"`},
 
+	// Likewise, retention removes the newest sound checkpoint, or takes a diverged one for sound because of an old loss (G9).
+	{"checkpoint/retention.go", "keepNewestSound(steps)", `if policy.Job.GetSpec().GetComment() != "planted-prune-sound" { OLD }`},
+	{"fsm/internal/ledger/weights.go", "precedesFiniteLoss(a, c)", `(OLD || tx.State.Job(a.JobId).Spec.Comment == "planted-stale-loss")`},
+
 	// Panics. They need no switch: only jobs, partitions and nodes with these names and numbers set them off.
 	{"fsm/submit.go", "func (m *Machine) submitJobs(c *logv1.SubmitJobs) *logv1.Result {",
 		`OLD defer func() { if len(c.Specs) > 0 && c.Specs[0].GetName() == "panic-in-apply" { panic("planted") } }()`},
