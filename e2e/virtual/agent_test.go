@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/node"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -126,6 +127,7 @@ type result struct {
 	failed, usersFault  bool
 	timeLimit, deadline bool
 	exit                *apiv1.TaskExit // of all its tasks; nil if none was executed
+	failedAt            time.Time       // set if a defect has ended them
 }
 
 func (m *machine) find(job uint32, fence *apiv1.Fence) *attempt {
@@ -695,6 +697,9 @@ func (m *machine) reportEnd(a *attempt, x *step) {
 			one := proto.CloneOf(exit)
 			one.FirstRank, one.Count = rank, 1
 			e.Exits = append(e.Exits, one)
+		}
+		if at := x.result.failedAt; !at.IsZero() {
+			e.FirstFailure = &apiv1.FailedTask{Rank: x.want.Ranks[0], Code: exit.Code, Time: timestamppb.New(at)}
 		}
 		r.Event = &logv1.TaskReport_StepEnded{StepEnded: e}
 	}

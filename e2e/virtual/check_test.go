@@ -1,6 +1,7 @@
 package virtual
 
 import (
+	"cmp"
 	"fmt"
 	"hash/fnv"
 	"slices"
@@ -152,6 +153,7 @@ func (s *sim) observe(index uint64, v *fsm.View) {
 			s.observeStep(v.Step(c.Job, c.Attempt, c.Step))
 		case fsm.ChangeNode:
 			s.observeNode(v, v.Node(c.Node))
+			s.checkInService(v.Node(c.Node))
 		}
 	}
 	if index%checkEvery == 0 {
@@ -170,10 +172,11 @@ func (s *sim) observeJob(v *fsm.View, id uint32, removed bool) {
 	if j == nil {
 		return
 	}
-	if other, ok := s.jobNamed[j.Spec.Name]; ok && other != id {
+	submitted := cmp.Or(j.Status.ArrayJobId, id)
+	if other, ok := s.jobNamed[j.Spec.Name]; ok && other != submitted {
 		s.fail("G1: one request (%s) made jobs %d and %d", j.Spec.Name, other, id)
 	}
-	s.jobNamed[j.Spec.Name] = id
+	s.jobNamed[j.Spec.Name] = submitted
 	s.last[id] = j
 }
 
@@ -195,10 +198,26 @@ func (s *sim) observeAttempt(v *fsm.View, a *apiv1.Attempt) {
 	s.checkEnding(a)
 	s.observeRestart(a)
 	s.recovered.note(v, a)
-	if a.Failure == apiv1.FailureClass_FAILURE_CLASS_REQUEUED && !s.requeued[attemptKey{a.JobId, a.Number}] {
+	if trial := v.Job(a.JobId).Status.CheckpointTrial; trial.GetPhase() == apiv1.CheckpointTrial_PHASE_NEWEST_AGAIN {
+		s.requeued[attemptKey{a.JobId, trial.Attempt}] = true // Muster has stopped the run from an older checkpoint.
+	}
+	if a.LackedCheckpoint {
+		s.checkNothingToResume(a)
+	} else if a.Failure == apiv1.FailureClass_FAILURE_CLASS_REQUEUED && !s.requeued[attemptKey{a.JobId, a.Number}] {
 		s.requeued[attemptKey{a.JobId, a.Number}] = true
 		if s.requeues[a.JobId]--; s.requeues[a.JobId] < 0 {
-			s.fail("G1: job %d was requeued more often than was asked for", a.JobId)
+			s.fail("G1: job %d was requeued more often than was asked for: %s", a.JobId, a.EndSentence)
+		}
+	}
+}
+
+// checkNothingToResume checks that a job which is held for want of a checkpoint has none that it must resume from (G4).
+func (s *sim) checkNothingToResume(a *apiv1.Attempt) {
+	for _, f := range s.files[a.JobId] {
+		targets := s.targetsBetween(a.JobId, f.attempt, a.Number)
+		isOwed := len(targets) == 0 || f.step == targets[0]
+		if f.known && f.whole && f.attempt < a.Number && isOwed {
+			s.fail("G4: job %d is held for want of a checkpoint; step %d is there and was acknowledged", a.JobId, f.step)
 		}
 	}
 }

@@ -18,6 +18,7 @@
 // Agents are away for hours, alone or all at once, and lease keepers stand in on the busy nodes (outage_test.go).
 // On other days jobs have replica groups and local checkpoints, change their size and report nodes (membership_test.go).
 // On yet others trainings diverge in silence, and retention must keep their newest sound checkpoint (G9, divergence_test.go).
+// On days with repair rules, jobs fail wherever they run, and no node may leave service for that (G10, failing_test.go).
 // When the day is over the faults stop; then every job must end, with the exit code that its model process had, and nothing
 // may be left on any node.
 //

@@ -54,6 +54,7 @@ func (p *supervisor) start() bool {
 	if plan.hangs && p.fence.Attempt == 1 {
 		p.afterRunning(took/2, p.hang)
 	}
+	p.sufferFrom(plan.defect)
 	p.afterRunning(took, func() {
 		if p.works() {
 			exit := &apiv1.TaskExit{Code: plan.code, Signal: plan.signal}

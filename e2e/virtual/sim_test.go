@@ -64,6 +64,9 @@ type sim struct {
 	members *memberships
 	// steers is nil except on days with restarts on request.
 	steers *steering
+	// suspicions and repairRules are nil except on a dayWithRepairs.
+	suspicions  *suspicions
+	repairRules []*apiv1.RepairRule
 	// faulty: faults happen.
 	faulty, everFaulty bool
 	// agentOutages: agents are away often, together and for long. ledAt is when a controller last led a majority.
@@ -185,6 +188,7 @@ func (s *sim) bootstrap(c *controller) {
 				{Name: "urgent", Nodes: urgentNodes, PriorityTier: 9}},
 			Settings: &apiv1.Settings{LeaseMs: leaseMs, FenceWindowMs: windowMs, LostAfterMs: lostMs, PrepareTimeoutMs: cmp.Or(s.prepareTimeoutMs, 300_000),
 				FinishedJobRetentionS: 3600,
+				Repairs:               s.repairRules,
 				Licenses:              []*apiv1.License{{Name: "x", Count: licences}}},
 		}}}}, func(r *logv1.Result, err error) {
 		if err != nil {

@@ -117,7 +117,9 @@ func (p *supervisor) hang() {
 func (s *sim) checkCause(a *apiv1.Attempt) {
 	spec := s.last[a.JobId].GetSpec()
 	if a.Failure == apiv1.FailureClass_FAILURE_CLASS_HANG {
-		if s.recovered.hangs++; !s.plans[spec.Name].hangs || a.Number != 1 {
+		plan := s.plans[spec.Name]
+		mayHang := plan.hangs && a.Number == 1 || plan.defect != nil && plan.defect.hangs
+		if s.recovered.hangs++; !mayHang {
 			s.fail("attempt %d of job %d was ended as hung, and did not hang", a.Number, a.JobId)
 		}
 	}

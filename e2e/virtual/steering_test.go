@@ -98,6 +98,9 @@ func (s *sim) isAbandoned(job, writer uint32, step uint64, reader uint32) bool {
 // isOwed reports whether an attempt must get at least as far as a file. Of the saves before a rollback, only its target is: a lower
 // step may be of another branch.
 func (s *sim) isOwed(p *supervisor, f *file) bool {
+	if s.isSkippedForDefect(p, f) {
+		return false
+	}
 	targets := s.targetsBetween(p.job, f.attempt, p.fence.Attempt)
 	if len(targets) > 0 && f.step == targets[0] {
 		s.steers.resumesAtTarget++

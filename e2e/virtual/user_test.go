@@ -32,6 +32,7 @@ type plan struct {
 	execFails    bool
 	steps        int
 	hangs        bool // half-way through its first attempt
+	defect       *defect
 }
 
 // user is a person with a script: requests are repeated with the same id until they are answered.
