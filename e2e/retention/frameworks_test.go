@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/muster-hpc/muster/checkpoint"
@@ -16,17 +17,50 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-func TestRetentionReadsWhatTheRealFrameworksWrite(t *testing.T) {
+func runPython(t *testing.T, args ...string) string {
+	t.Helper()
 	python := filepath.Join(cmp.Or(os.Getenv("MUSTER_FRAMEWORKS"), "/opt/muster-frameworks"), "pytorch/bin/python")
 	if !exists(python) && os.Getenv("CI") != "true" {
 		t.Skipf("%s is missing: run .ci/install-frameworks", python)
 	}
-	root, home := t.TempDir(), t.TempDir()
-	save := exec.CommandContext(t.Context(), python, "-B", "testdata/save.py", root)
-	save.Env = []string{"PATH=/usr/bin:/bin", "HOME=" + home, "TMPDIR=" + home, "USER=test", "OMP_NUM_THREADS=1", "HF_HUB_OFFLINE=1", "CUDA_VISIBLE_DEVICES="}
-	if output, err := save.CombinedOutput(); err != nil {
+	home := t.TempDir()
+	program := exec.CommandContext(t.Context(), python, append([]string{"-B"}, args...)...)
+	program.Env = []string{"PATH=/usr/bin:/bin", "HOME=" + home, "TMPDIR=" + home, "USER=test", "OMP_NUM_THREADS=1", "HF_HUB_OFFLINE=1", "CUDA_VISIBLE_DEVICES="}
+	output, err := program.CombinedOutput()
+	if err != nil {
 		t.Fatalf("%v\n%s", err, output)
 	}
+	return string(output)
+}
+
+func TestTheRealFrameworksPickTheTargetOfARollback(t *testing.T) {
+	t.Parallel()
+	root, d := t.TempDir(), &disk{t: t}
+	runPython(t, "testdata/pick.py", "save", root)
+	for _, dir := range []string{"accelerate/checkpoints", "hpc", "copy", "link"} {
+		request := store.Request{Directories: []string{filepath.Join(root, dir)}, UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
+		found, err := store.Scan(t.Context(), request)
+		d.check(err)
+		var ledger []*apiv1.Checkpoint
+		for _, f := range found {
+			c := f.Entry()
+			c.Origin, c.Fence, c.Abandoned = apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_OWN, &apiv1.Fence{Attempt: 1}, c.Step > 2
+			ledger = append(ledger, c)
+		}
+		_, err = store.SetAside(t.Context(), request, ledger)
+		d.check(err)
+	}
+	output := runPython(t, "testdata/pick.py", "load", root)
+	for _, want := range []string{"accelerate=2", "hpc=2", "copy=2", "link=2"} {
+		if !strings.Contains(output, want) {
+			t.Errorf("want %s:\n%s", want, output)
+		}
+	}
+}
+
+func TestRetentionReadsWhatTheRealFrameworksWrite(t *testing.T) {
+	root := t.TempDir()
+	runPython(t, "testdata/save.py", root)
 	for _, c := range []struct{ directory, pattern, left, resume string }{
 		{"trainer", "checkpoint-*", "checkpoint-1 checkpoint-4", "checkpoint-4"},
 		{"lightning", "*", "epoch=0-step=1.ckpt epoch=3-step=4.ckpt last.ckpt", "last.ckpt"},
