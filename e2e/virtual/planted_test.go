@@ -93,6 +93,14 @@ func TestPlantedBugsOfRollbacksAreNoticed(t *testing.T) {
 	}
 }
 
+func TestPlantedBugsOfRetentionAreNoticed(t *testing.T) {
+	for _, comment := range []string{"planted-prune-sound", "planted-stale-loss"} {
+		if err := divergenceDay(1, bugs{comment: comment}).run(); err == nil || !strings.Contains(err.Error(), "G9") {
+			t.Errorf("%s: the day noticed %v", comment, err)
+		}
+	}
+}
+
 // TestPlantedBugsAreNoticedOverRaft plants bugs in the real duties of the leader.
 func TestPlantedBugsAreNoticedOverRaft(t *testing.T) {
 	for _, c := range []struct {

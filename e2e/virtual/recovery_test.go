@@ -35,8 +35,9 @@ type file struct {
 	whole, gone bool
 	// known: the user was told that it is in the ledger.
 	known bool
-	// modified is set only on days with rollbacks, which need it for a file that nobody has reported.
+	// modified is set only where it is needed: on days with rollbacks, and for jobs that diverge.
 	modified *timestamppb.Timestamp
+	soundness
 }
 
 // recovered counts what happened, so that a test can see that enough did.
@@ -154,7 +155,10 @@ func (p *supervisor) save(final bool) {
 		s.recovered.saves++
 		entry := &apiv1.Checkpoint{JobId: p.job, Fence: &apiv1.Fence{Attempt: p.fence.Attempt}, Path: path, Step: step, ManifestHash: hash,
 			Verdict: apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE}
-		if !final && s.chance(4000) {
+		if p.weigh(f); f.evidence != "" {
+			entry.Weights, entry.ModifyTime = f.weights, f.modified
+		}
+		if f.evidence == byLoss || !final && s.chance(4000) {
 			if p.m.up {
 				p.m.append(&logv1.TaskReport{JobId: p.job, Fence: p.fence, Event: &logv1.TaskReport_CheckpointSeen{
 					CheckpointSeen: &logv1.CheckpointSeen{Checkpoint: entry}}})
@@ -216,6 +220,7 @@ func (m *machine) attend() {
 		case nodev1.WorkState_WORK_STATE_RUNNING:
 			for _, c := range o.Prunable {
 				if f := m.s.fileAt(a.job, c.Path); f != nil && f.hash == c.ManifestHash && !f.gone {
+					m.s.checkRemoval(a, f)
 					f.gone, f.whole = true, false
 					m.append(&logv1.TaskReport{JobId: a.job, Fence: a.fence, Event: &logv1.TaskReport_CheckpointSeen{
 						CheckpointSeen: &logv1.CheckpointSeen{Checkpoint: &apiv1.Checkpoint{Path: c.Path, Pruned: true}}}})
@@ -252,7 +257,7 @@ func (m *machine) look(a *attempt, o *nodev1.DesiredAttempt) {
 			if f.whole && f.step >= highest && !slices.ContainsFunc(o.ResumeCandidates, func(c *apiv1.Checkpoint) bool { return c.ManifestHash == f.hash }) {
 				m.append(&logv1.TaskReport{JobId: a.job, Fence: a.fence, Event: &logv1.TaskReport_CheckpointSeen{
 					CheckpointSeen: &logv1.CheckpointSeen{Checkpoint: &apiv1.Checkpoint{Path: f.path, Step: f.step, ManifestHash: f.hash,
-						ModifyTime: f.modified, Verdict: apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE}}}})
+						ModifyTime: f.modified, Weights: f.weights, Verdict: apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE}}}})
 				m.changed()
 			}
 		}
