@@ -107,3 +107,19 @@ func TestATruncatedZstdFrameIsTorn(t *testing.T) {
 		}
 	}
 }
+
+type keyCollector struct {
+	sampleFiles
+	sizes map[string]int
+}
+
+func (k *keyCollector) Visit(key string, inline []byte, e Extent) {
+	k.sizes[key] = len(inline) + int(e.Length)
+}
+
+func TestTheKeysOfAnOCDBTTreeAreJoinedFromAllLevels(t *testing.T) {
+	got := &keyCollector{sizes: map[string]int{}}
+	if err := WalkOCDBT(read(t, "ocdbt/manifest.ocdbt"), got); err != nil || len(got.sizes) != 120 || got.sizes["layer2/7"] != 7 || got.sizes["layer1/39"] != 39 {
+		t.Errorf("%v: %v", err, got.sizes)
+	}
+}
