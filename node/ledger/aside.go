@@ -128,10 +128,14 @@ func (b *book) tellMoved(ctx context.Context, a Attempt, moved []*apiv1.Checkpoi
 // awaitLedger waits until the order's ledger agrees with reported entries in one field. It gives up only when the controllers have
 // had the reports for a while, because then they have refused one.
 func (b *book) awaitLedger(ctx context.Context, reported []*apiv1.Checkpoint, field func(*apiv1.Checkpoint) string) error {
+	if len(reported) == 0 {
+		return nil
+	}
 	isPending := func(c *apiv1.Checkpoint) bool { return !c.Pruned && field(b.attempt().recorded(c.Path)) != field(c) }
 	isUnsent := func(r *logv1.TaskReport) bool {
 		return r.GetJobId() == b.attempt().job() && r.GetCheckpointSeen() != nil
 	}
+	b.k.cfg.Changed() // The reports must not wait for the end of a long poll.
 	ticker := time.NewTicker(settleTimeout / 2)
 	defer ticker.Stop()
 	for wasSent := false; slices.ContainsFunc(reported, isPending); {

@@ -137,7 +137,7 @@ type Config struct {
 	Report func(ctx context.Context, report *logv1.TaskReport) (id uint64, ok bool)
 	// Unsent are the reports in the journal that the controllers have not acknowledged.
 	Unsent func() []*logv1.TaskReport
-	// Changed is called when Checked has something new. It must not block.
+	// Changed is called when Checked has something new, or a report is urgent. It must not block.
 	Changed func()
 	// Fault is called at named points, for tests that kill the agent there; may be nil.
 	Fault func(point string)

@@ -265,6 +265,7 @@ func splitNewest(found []*apiv1.Checkpoint) (newest, older []*apiv1.Checkpoint) 
 
 // settle waits until the controllers offer a checkpoint that was just told. Some never are: then what they offer is good enough.
 func (b *book) settle(ctx context.Context, best *apiv1.Checkpoint) error {
+	b.k.cfg.Changed() // The report must not wait for the end of a long poll.
 	timeout := time.After(settleTimeout)
 	for {
 		order := b.attempt().Order
