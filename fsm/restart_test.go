@@ -268,6 +268,11 @@ func TestNewCodeGetsTheCheckpointOnWhichTheOldKeptFailing(t *testing.T) {
 		}
 		want := uint64(300)
 		if hasSavedSince {
+			r.commitStep(job, 150) // The older checkpoint works, so the newest is tried once more.
+			r.endScript(job, 143)
+			r.startAgain(job)
+			r.endScript(job, 1)
+			r.startAgain(job)
 			want = r.commitStep(job, 200).Step
 		}
 		r.mustRestart(job, &apiv1.RestartRequest{ScriptBlob: r.uploadScript("#!/bin/sh\nfixed\n")})
