@@ -24,6 +24,9 @@ func (m *Machine) followRemedies(s *apiv1.JobStatus) {
 		closeSuspicions(s, hasSuspicion)
 		hasSuspects = false
 	}
+	if s.Completing { // The next attempt is reviewed from its start.
+		s.ReviewTime = nil
+	}
 	if hasSuspects || s.CheckpointTrial != nil || s.Intervention.GetKind() == interventionFailingStarts {
 		s.ReviewTime = cmp.Or(s.ReviewTime, m.now())
 	} else {

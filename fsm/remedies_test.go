@@ -14,7 +14,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
-// remedyRig plays the attempts of an --auto-resume job on a cluster of eight nodes that repairs suspects.
+// remedyRig plays the attempts of an --auto-resume job on a cluster that repairs suspects.
 type remedyRig struct {
 	repairRig
 	job  uint32
@@ -24,7 +24,7 @@ type remedyRig struct {
 func newRemedyRig(t *testing.T, clusterLevel uint32, size int, policy *apiv1.RecoveryPolicy) *remedyRig {
 	r := &remedyRig{repairRig: repairRig{newRig(t)}, size: size}
 	r.bootAt(clusterLevel)
-	for i := range 8 {
+	for i := range size + 7 {
 		r.bootNode(fmt.Sprint("n", i+1), "first")
 	}
 	r.configureSettings(&apiv1.Settings{Repairs: []*apiv1.RepairRule{
@@ -187,7 +187,7 @@ func TestOnlyProgressRightAfterItsReplacementConfirmsASuspect(t *testing.T) {
 }
 
 func TestAProgramThatTrainsAndCrashesOnEveryNodeChargesNone(t *testing.T) {
-	for size := 1; size <= 2; size++ {
+	for _, size := range []int{1, 2, 16} {
 		r := newRemedyRig(t, level.Max, size, &apiv1.RecoveryPolicy{})
 		for i := range uint64(8) {
 			r.launch()
@@ -196,6 +196,28 @@ func TestAProgramThatTrainsAndCrashesOnEveryNodeChargesNone(t *testing.T) {
 			r.crashScript()
 		}
 		r.wantCharged()
+	}
+}
+
+func TestOnlyInAWideJobASuspicionSurvivesAFailureAtAnotherRank(t *testing.T) {
+	for _, c := range []struct {
+		size, rank int
+		want       []string
+	}{{16, 3, []string{"n1"}}, {16, 0, nil}, {4, 3, nil}} {
+		r := newRemedyRig(t, level.Max, c.size, &apiv1.RecoveryPolicy{})
+		r.failStarts(2)
+		r.launch()
+		r.reportStep(1)
+		node, fence := r.nodes()[c.rank], r.attempt().Fence
+		request := &apiv1.ResourceRequest{NodesMin: 1, NodesMax: 1, Ntasks: 1, NodeList: []string{fmt.Sprint("n", node)}}
+		spec := &apiv1.StepSpec{Name: "train", Args: []string{"train"}, WorkDir: "/", Resources: request}
+		id := r.must(alice, &logv1.CreateStep{JobId: r.job, Spec: spec}).StepId
+		r.must(member, &logv1.StartStep{JobId: r.job, StepId: id, Fence: fence, Prepared: []*apiv1.PreparedNode{{Node: node}}})
+		r.report(node, r.job, fence, &logv1.StepEnded{StepId: id, Exits: exits(0, 1, 1, 0), FirstFailure: &apiv1.FailedTask{Code: 1}})
+		r.crashScript()
+		r.launch()
+		r.trainTo(100)
+		r.wantCharged(c.want...)
 	}
 }
 

@@ -35,7 +35,7 @@ func (m *Machine) avoidSuspects(a *apiv1.Attempt, group *apiv1.Step, c diagnosis
 		} else {
 			suspect.Position = uint32(slices.Index(records.NodesOf(a.Placement), n.Number) + 1)
 			if diagnosis.MayBeConfirmed(c, d, suspect, earlier) {
-				suspect.Suspicion = newSuspicion(a, group, c)
+				suspect.Suspicion = newSuspicion(a, group, c, suspect)
 			}
 		}
 		m.changeJob(m.s.Job(a.JobId), func(s *apiv1.JobStatus) {
@@ -45,8 +45,8 @@ func (m *Machine) avoidSuspects(a *apiv1.Attempt, group *apiv1.Step, c diagnosis
 	}
 }
 
-func newSuspicion(a *apiv1.Attempt, group *apiv1.Step, c diagnosis.Case) *apiv1.Suspicion {
-	s := &apiv1.Suspicion{Attempt: a.Number, Time: c.Now, LeastRunS: diagnosis.LeastRunS(c)}
+func newSuspicion(a *apiv1.Attempt, group *apiv1.Step, c diagnosis.Case, suspect *apiv1.AvoidedNode) *apiv1.Suspicion {
+	s := &apiv1.Suspicion{Attempt: a.Number, Time: c.Now, LeastRunS: diagnosis.LeastRunS(c, suspect)}
 	if group != nil {
 		s.Step = new(group.Id)
 	}

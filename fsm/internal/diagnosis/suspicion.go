@@ -17,6 +17,9 @@ const (
 	maxRestartWaitS = 600
 	// hungGroupRunS is twice the time in which a replica group that hangs again at its start is found.
 	hungGroupRunS = 3600
+	// wideJobNodes is the size from which a node seldom fails first twice by chance. Such a job also has unrelated
+	// failures too often for a long run without any.
+	wideJobNodes = 16
 )
 
 // Verdict is what a job's run says about a suspicion.
@@ -35,7 +38,7 @@ const (
 // earlier are the nodes that the job avoids already, oldest first.
 func MayBeConfirmed(c Case, d *apiv1.Diagnosis, suspect *apiv1.AvoidedNode, earlier []*apiv1.AvoidedNode) bool {
 	hasTriedOtherRemedies := d.Streak.FirstPauseTime != nil || d.Streak.SkippedStep > 0
-	failsToStartElsewhere := c.FailedAtStart && len(c.Suspects) > 0
+	failsToStartElsewhere := c.FailedAtStart && len(c.Suspects) > 0 && !(c.Symptom == hang && c.WasSuspect[suspect.Node])
 	// A job's only node always fails first, which says nothing while the job trains there.
 	trainsOnOnlyNode := c.Nodes == 1 && !c.IsGroup && c.Progress != NoProgress
 	// Thorough checks have just passed, and took long enough for an outage to end.
@@ -50,13 +53,17 @@ func MayBeConfirmed(c Case, d *apiv1.Diagnosis, suspect *apiv1.AvoidedNode, earl
 }
 
 // LeastRunS returns how long a job must run without its suspect, so that a bug of its own would have shown again.
-func LeastRunS(c Case) uint32 {
+func LeastRunS(c Case, suspect *apiv1.AvoidedNode) uint32 {
+	// The first rank has work of its own, and so bugs of its own.
+	standsOut := c.Nodes >= wideJobNodes && suspect.Position > 1 && c.PriorRanS > 0
 	leastS := 2 * c.RanS
 	switch {
 	case c.Symptom == hang && c.IsGroup:
 		leastS = min(leastS, hungGroupRunS)
 	case c.Symptom == hang && c.Progress == Saved:
 		leastS = 0 // The node stood out from its peers, and the time until a first hang says nothing about the next.
+	case c.Progress != NoProgress && standsOut:
+		leastS = 3 * min(c.RanS, c.PriorRanS) // The node may have been sound for most of the longer run.
 	case c.Progress != NoProgress:
 		leastS = 3 * (c.RanS + c.PriorRanS) // It made progress with the node too, and may crash now and then anywhere.
 	}
@@ -80,10 +87,27 @@ func JudgeSuspect(v *state.View, a *apiv1.Attempt, suspect *apiv1.AvoidedNode) V
 	}
 	// After any other end, the job has failed without the node too, or has met an outage, or may run other code next.
 	wasOnlyInterrupted := a.Failure == preemption || a.Failure == timeLimit || a.Failure == hardware && a.FaultNode != ""
-	if verdict == Undecided && !records.IsLive(a) && !wasOnlyInterrupted {
+	if verdict == Undecided && !records.IsLive(a) && !wasOnlyInterrupted && !hasUnrelatedFailure(v, a, suspect) {
 		return Dropped
 	}
 	return verdict
+}
+
+// hasUnrelatedFailure reports whether a wide attempt has failed first at another rank than the suspect's, and not as
+// in an outage.
+func hasUnrelatedFailure(v *state.View, a *apiv1.Attempt, suspect *apiv1.AvoidedNode) bool {
+	nodes := records.NodesOf(a.Placement)
+	mayBeOutage := a.Failure != hang && !hasReportedNewStep(a) && !a.HasSaved
+	if len(nodes) < wideJobNodes || !isProgramFailure(a.Failure) || mayBeOutage || a.Action == hold {
+		return false
+	}
+	var positions []int
+	for _, e := range a.Diagnosis.GetEvidence() {
+		if e.Kind == apiv1.Evidence_KIND_FAILED_FIRST || e.Kind == apiv1.Evidence_KIND_STALLED_FIRST {
+			positions = append(positions, slices.Index(nodes, v.NodeByName(e.Node).GetNumber())+1)
+		}
+	}
+	return len(positions) > 0 && !slices.Contains(positions, int(suspect.Position))
 }
 
 func judgeByAttempt(v *state.View, a *apiv1.Attempt, s *apiv1.Suspicion, n *apiv1.Node) Verdict {

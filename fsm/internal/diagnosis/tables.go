@@ -349,8 +349,20 @@ func (q *inquiry) replaceSuspect() {
 		fallthrough
 	default:
 		q.streak().ReplacedSuspects += count
+		q.excuseReplacement()
 	}
 	q.ActionMessage = fmt.Sprintf("node %s %s, so another node takes its place", foldNames(q.BlamedNodes), how)
+}
+
+// excuseReplacement gives a wide job that trains between its failures a try back. A bad node's crash often shows first
+// on a neighbour, so finding the node takes more tries. The limit on replacements bounds them.
+func (q *inquiry) excuseReplacement() {
+	stillTrains := q.HasTrained && !q.FailedAtStart // Never below feature level 11.
+	hasOwnLimit := q.Spec.GetRecovery().GetStalledTries() > 0
+	if s := q.streak(); stillTrains && !hasOwnLimit && q.Nodes >= wideJobNodes && s.Stalled > 0 {
+		s.Stalled--
+		s.Excused++
+	}
 }
 
 func (q *inquiry) cannotResume() bool {

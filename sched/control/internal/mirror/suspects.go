@@ -75,7 +75,7 @@ func avoidSuspects(v *fsm.View, j *apiv1.Job, job *sched.Job, needed int) {
 	var names []string
 	for _, avoided := range j.Status.AvoidedNodes {
 		n := v.NodeByName(avoided.Node)
-		if isInService(n) && n.Resumes == avoided.Resumes && !isLastResort(j, job.Keep, n) {
+		if isInService(n) && n.Resumes == avoided.Resumes && !isLastResort(v, j, job.Keep, n) {
 			names = append(names, avoided.Node)
 		}
 	}
@@ -107,8 +107,9 @@ func isInService(n *apiv1.Node) bool {
 }
 
 // isLastResort reports whether a restarting job may get a suspect back if no other node is free. It may while it makes progress there.
-func isLastResort(j *apiv1.Job, keep *sched.Keep, n *apiv1.Node) bool {
-	if keep == nil || j.Status.StalledRestarts > 0 {
+func isLastResort(v *fsm.View, j *apiv1.Job, keep *sched.Keep, n *apiv1.Node) bool {
+	hasExcusedFailures := v.Level() >= level.ConfirmedSuspects && j.Status.Streak.GetExcused() > 0
+	if keep == nil || j.Status.StalledRestarts > 0 || hasExcusedFailures {
 		return false
 	}
 	return slices.ContainsFunc(keep.Groups, func(g sched.Group) bool { return slices.Contains(g.Nodes, sched.NodeID(n.Number)) })
