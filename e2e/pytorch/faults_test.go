@@ -14,7 +14,7 @@ import (
 )
 
 // trainWithFault runs testdata/faulty.py on four of five nodes to its end, and returns its output and postmortem.
-func trainWithFault(t *testing.T, fault, path, restart string) (output, report string) {
+func trainWithFault(t *testing.T, fault, path string, options ...string) (output, report string) {
 	program := filepath.Join(examples(t), "train.py")
 	if fault == "sleep" { // It mostly waits.
 		t.Parallel()
@@ -23,8 +23,9 @@ func trainWithFault(t *testing.T, fault, path, restart string) (output, report s
 	fatal.On(t, err)
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "5")
 	script := fmt.Sprintf("PATH=%s:$PATH srun %s %s %s %s --steps 200 --save-every 10 --pace 0.1", path, python, wrapper, fault, program)
-	id := c.Must(c.Dir, "sbatch", restart, "--parsable", "-N4", "--checkpoint-dir=checkpoints", "-o", "out",
+	options = append(options, "--parsable", "-N4", "--checkpoint-dir=checkpoints", "-o", "out",
 		`--progress-pattern=^step (?P<step>\d+) loss (?P<loss>\S+)`, "--wrap", script)
+	id := c.Must(c.Dir, "sbatch", options...)
 	c.WaitState(cluster.Slack(3*time.Minute), id, "COMPLETED")
 	text, err := os.ReadFile(filepath.Join(c.Dir, "out"))
 	fatal.On(t, err)
@@ -56,7 +57,7 @@ func TestPySpyShowsTheLineAtWhichOneRankSleeps(t *testing.T) {
 }
 
 func TestATrainingThatPrintsNaNResumesFromBeforeIt(t *testing.T) {
-	output, report := trainWithFault(t, "nan", "/bin", "--auto-resume")
+	output, report := trainWithFault(t, "nan", "/bin", "--auto-resume", "--checkpoint-accept=nan") // The log alone must show it.
 	// The checkpoint of step 70 is too close to the NaN of step 75, and those from 80 on have it.
 	wantAll(t, output, "step 80 loss nan", "resumed at step 60")
 	wantAll(t, report, "its loss is not a number; the last good step was 70")

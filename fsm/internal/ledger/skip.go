@@ -42,7 +42,7 @@ func SkipAfterBadOutput(tx txn.Tx, a *apiv1.Attempt) {
 	}
 	job, entries := tx.State.Job(a.JobId), tx.State.Ledger(a.JobId)
 	isInDoubt := func(c *apiv1.Checkpoint) bool { return MayBeSpoiled(a, checkpoint.Point(c)) }
-	spared := findSpared(a, checkpoint.Candidates(entries, job.Spec.Checkpoint), isInDoubt)
+	spared := findSpared(job, a, checkpoint.Candidates(entries, job.Spec.Checkpoint), isInDoubt)
 	setSkipped(tx, job, "it may hold the failure that followed: "+a.BadOutput.Message, func(c *apiv1.Checkpoint) bool {
 		hasBetterReason := c.Skipped && HasDiverged(c)
 		return isInDoubt(c) && !hasBetterReason && (spared == nil || !isSavedNoLater(c, spared))
@@ -50,7 +50,7 @@ func SkipAfterBadOutput(tx txn.Tx, a *apiv1.Attempt) {
 }
 
 // findSpared returns the candidate up to which finite weights outweigh the doubt; nil if there is none.
-func findSpared(a *apiv1.Attempt, candidates []*apiv1.Checkpoint, isInDoubt func(*apiv1.Checkpoint) bool) *apiv1.Checkpoint {
+func findSpared(job *apiv1.Job, a *apiv1.Attempt, candidates []*apiv1.Checkpoint, isInDoubt func(*apiv1.Checkpoint) bool) *apiv1.Checkpoint {
 	var finite []*apiv1.Checkpoint
 	hasOther := false
 	for _, c := range candidates {
@@ -67,7 +67,7 @@ func findSpared(a *apiv1.Attempt, candidates []*apiv1.Checkpoint, isInDoubt func
 	switch {
 	case len(finite) == 0:
 		return nil
-	case a.DivergedStep != nil: // This failure shows in the weights, so the newest finite ones are from before it.
+	case a.DivergedStep != nil && RejectsNaN(job): // This failure shows in the weights, so the newest finite ones are from before it.
 		return finite[0]
 	case !hasOther && hasTrained: // The oldest is the job's best chance, and its last.
 		return finite[len(finite)-1]
