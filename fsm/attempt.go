@@ -271,7 +271,7 @@ func finalOutcome(e ending) (apiv1.JobState, apiv1.WaitReason) {
 // finishAttempt ends a live attempt: every way an attempt can end goes through here. Its nodes confirm the cleanup later.
 func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	e = m.doubtSuccess(a, m.doubtEnding(a, e))
-	e = doubtWeights(&m.s.View, a, e)
+	a, e = m.doubtWeights(a, e)
 	e = m.weighInfrastructureFaults(a, e)
 	if e.class == classPreemption && a.Notice.GetCause() == causeRestart {
 		e.class, e.sentence, e.isRestart = classRequeued, a.Restart.GetMessage(), true

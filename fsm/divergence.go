@@ -57,16 +57,17 @@ func (m *Machine) noteWeights(e *apiv1.Checkpoint) {
 
 // doubtWeights turns an attempt's success into a failure if the job's last save has diverged and is still in the program's sight.
 // The program has then probably loaded it, and found nothing left to do.
-func doubtWeights(v *View, a *apiv1.Attempt, e ending) ending {
+func (m *Machine) doubtWeights(a *apiv1.Attempt, e ending) (*apiv1.Attempt, ending) {
 	isSuccess := e.class == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED
 	if !isSuccess || a.FiniteLoss != nil || a.HasSaved {
-		return e
+		return a, e
 	}
-	if last := ledger.FindLastIfDiverged(v.Ledger(a.JobId)); last != nil {
+	if last := ledger.FindLastIfDiverged(m.s.Ledger(a.JobId)); last != nil {
 		e.class, e.exit = classUserCode, exit{code: 1}
 		e.sentence = describeDivergence(last) + ", and the job has ended without another save; remove that one with muster checkpoint prune"
+		a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.BadOutput = &apiv1.BadOutput{Message: e.sentence} })
 	}
-	return e
+	return a, e
 }
 
 func describeDivergence(c *apiv1.Checkpoint) string {

@@ -61,7 +61,7 @@ func (c *Case) describeStart(v *state.View, job *apiv1.Job, a *apiv1.Attempt) {
 	// Only the time tells for a program that reports no steps. That of a hang is mostly the wait for its timeout.
 	mayHaveTrainedUnseen := !reportsSteps && c.Symptom != hang && c.RanS >= int64(c.Settings.ProgressAfterS)
 	// Bad output is a loss that is not a number, unless the job's own pattern may have matched an error of its start.
-	mayBeStartError := job.Spec.Recovery.GetHang().GetFailurePattern() != "" && a.BadOutput.GetGoodStep() == 0
+	mayBeStartError := job.Spec.Recovery.GetHang().GetFailurePattern() != "" && a.BadOutput.GetGoodStep() == 0 && a.DivergedStep == nil
 	c.HasDiverged = a.BadOutput != nil && !mayBeStartError
 	c.FailedAtStart = !hasTrainedNow && !mayHaveTrainedUnseen && !c.HasDiverged
 }
