@@ -117,3 +117,35 @@ func TestAJobTakesItsIdleSuspectBackWhenNoOtherNodeComesFree(t *testing.T) {
 		})
 	}
 }
+
+// picker loads the newest checkpoint that it finds. It fails from step 200: always if $1 is "unloadable", and otherwise
+// in an outage, which ends just as step 100 is tried.
+const picker = `#!/bin/bash -e
+mkdir -p $1
+if [ $MUSTER_ATTEMPT = 1 ]; then
+	for step in 100 200; do
+		sleep 1
+		printf '\x40\0\0\0\0\0\0\0%-64s\0\0\0\0' '{"w":{"dtype":"F32","shape":[1],"data_offsets":[0,4]}}' > $1/step-$step.safetensors
+	done
+	exit 1
+fi
+step=$(ls $1 | grep -o '^step-[0-9]*' | tail -1 | cut -d- -f2)
+echo -n "$step " >> $1.starts
+if [ $step = 100 ] && [ $1 = outage ]; then touch outage.over; fi
+[ $step = 100 ] || [ -e $1.over ]
+muster heartbeat --step $((step + 1))
+until [ -e done.$SLURM_JOB_ID ]; do sleep 0.1; done
+`
+
+func TestTheNewestCheckpointIsGivenUpOnlyIfItFailsAfterAnOlderOneWorked(t *testing.T) {
+	s := startSite(t, 4)
+	script := s.Script("picker", picker)
+	for cause, lastStarts := range map[string]string{"outage": "200 100 200 ", "unloadable": "200 100 200 100 "} {
+		id := s.submit("srun "+script+" "+cause, "--auto-resume", "--checkpoint-dir="+cause)
+		s.await(id, s.file(cause+".starts"), lastStarts)
+		s.finish(id)
+		if starts := s.read(cause + ".starts"); !strings.HasSuffix(starts, lastStarts) {
+			t.Errorf("%s: the program loaded the steps %s", cause, starts)
+		}
+	}
+}
