@@ -17,7 +17,7 @@ var (
 	seeds     = flag.Int("seeds", 1, "runs at each feature level")
 	levels    = flag.String("levels", fmt.Sprint(level.Max), "feature levels to compare, such as 10,11")
 	firstSeed = flag.Int("first-seed", 1, "seed of the first run")
-	isTraced  = flag.Bool("trace", false, "log each attempt with its faulty nodes, and the diagnosis before it")
+	isTraced  = flag.Bool("attempts", false, "log each attempt with its faulty nodes, and the diagnosis before it")
 	isStrict  = flag.Bool("strict", false, "fail a run that needs a person too often, or drains sound nodes; the default if no flag is given")
 	jobNodes  = flag.Int("nodes", 256, "nodes of the job")
 )
@@ -116,6 +116,8 @@ const (
 const (
 	hangTimeout      = 10 * time.Minute
 	managementOutage = 5 * time.Minute
+	// maxSpoiledRuns is when a person removes a faulty node from a job that saves between its failures, and so is never held.
+	maxSpoiledRuns = 30
 	// soon is when a fault or a bug shows that a program cannot get past.
 	soon = 10 * time.Second
 )

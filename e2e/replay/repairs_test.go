@@ -14,6 +14,8 @@ const thoroughName, suspectFault = "thorough", "node/SUSPECT"
 type nature struct {
 	isCuredByReset, isCuredByBoot bool
 	showsInStacks, failsThorough  bool
+	// spoiledRuns counts the runs that have begun to train with the fault.
+	spoiledRuns int
 }
 
 func (w *world) afflict(n *node, f fault) {

@@ -139,7 +139,7 @@ func (w *world) updateJob(request *apiv1.UpdateJobRequest) {
 	w.propose(owner, &logv1.Command{Op: &logv1.Command_UpdateJobs{UpdateJobs: &logv1.UpdateJobs{Request: request}}}, nil)
 }
 
-// watchForStop calls a person if the job is held, has ended, or has not restarted for an hour.
+// watchForStop calls a person if the job is held, has ended, or has not restarted for an hour beyond its checks.
 func (w *world) watchForStop() {
 	status := w.view.Job(w.training.job).GetStatus()
 	kind := status.GetIntervention().GetKind()
@@ -148,19 +148,15 @@ func (w *world) watchForStop() {
 		w.outcome.warnings++
 	}
 	w.training.hasWarned = warns
-	isStuck := w.training.run == nil && w.elapsed-max(w.training.lastEnd, w.outage.end) >= time.Hour
+	isStuck := w.training.run == nil && w.elapsed-max(w.training.lastEnd, w.outage.end) >= time.Hour+*checkTime+*thoroughTime
 	if status == nil || w.training.isStopped || status.Held == 0 && !fsm.Ended(status.State) && !isStuck {
 		return
 	}
 	w.training.isStopped = true
 	cause, culprits := w.findCause()
-	w.outcome.stops[cause]++
-	if w.level >= level.AutoResume && cause != lastingBug {
-		w.t.Logf("after %v the job stops because of %s: %s", w.elapsed.Round(time.Minute), cause, status.Sentence)
-		for number := max(status.Attempt, 8) - 7; number <= status.Attempt; number++ {
-			d := w.view.Attempt(w.training.job, number).GetDiagnosis()
-			w.t.Logf("attempt %d: %s; %s", number, d.GetCauseMessage(), d.GetActionMessage())
-		}
+	if isNewStop := status.Attempt != w.training.stoppedAfter; isNewStop {
+		w.training.stoppedAfter = status.Attempt
+		w.countStop(status, cause)
 	}
 	if w.level >= level.Interventions && status.Intervention == nil {
 		w.t.Errorf("after %v the job waits for a person and does not say so: %v", w.elapsed, status)
@@ -179,6 +175,17 @@ func (w *world) watchForStop() {
 			w.updateJob(&apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Requeue{Requeue: true}})
 		}
 	})
+}
+
+func (w *world) countStop(status *apiv1.JobStatus, cause fault) {
+	w.outcome.stops[cause]++
+	if w.level >= level.AutoResume && cause != lastingBug {
+		w.t.Logf("after %v the job stops because of %s: %s", w.elapsed.Round(time.Minute), cause, status.Sentence)
+		for number := max(status.Attempt, 8) - 7; number <= status.Attempt; number++ {
+			d := w.view.Attempt(w.training.job, number).GetDiagnosis()
+			w.t.Logf("attempt %d: %s; %s", number, d.GetCauseMessage(), d.GetActionMessage())
+		}
+	}
 }
 
 func (w *world) trace(r *run) {

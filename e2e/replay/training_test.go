@@ -31,8 +31,9 @@ type training struct {
 	reached uint64
 	// bugAt is the step at which a lasting bug crashes the program; 0 if there is none.
 	bugAt uint64
-	// isStopped is set while the job waits for a person.
-	isStopped bool
+	// isStopped is set while the job waits for a person. stoppedAfter is the attempt before its last such wait.
+	isStopped    bool
+	stoppedAfter uint32
 	// hasWarned is set while it has told a person, and is still retried.
 	hasWarned bool
 	// crashed is the node whose task has ended by itself in the last run; it runs its failure checks at every level.
@@ -198,6 +199,10 @@ func (w *world) anyOf(r *run) *node { return r.nodes[w.rng.IntN(len(r.nodes))] }
 
 // sufferFrom lets a node's fault, if it has one, stop the training.
 func (w *world) sufferFrom(r *run, n *node) {
+	if n.spoiledRuns++; n.fault != noFault && n.spoiledRuns == maxSpoiledRuns && !n.isInRepair {
+		w.outcome.stops[n.fault]++
+		w.sendToRepair(n)
+	}
 	switch n.fault {
 	case foundCrash, liveCheck:
 		w.during(r, soon, func() { w.crash(r, n) })
