@@ -29,8 +29,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// configuration shortens two waits. Scans are more frequent than saves, as with a real training. The grace period still begins
-// before Lightning's signal is due.
+// configuration allows preemption. Lightning's signal is due 5 s after a notice instead of 30 s; all other times are the defaults.
 const configuration = `
 partitions:
   - {name: main, nodes: "n[2-%d]", default: true}
@@ -38,7 +37,6 @@ partitions:
 settings:
   preempt_mode: requeue
   preempt_grace_s: 95
-  checkpoint_scan_s: 5
 `
 
 // startCluster returns a cluster with the program's nodes, a replacement, and n1, whose agent serves the test's commands.
