@@ -103,7 +103,7 @@ TIMED_TESTS  := ^Test(EverydayCommands|AGangRunsAgainWithinSeconds|KillingTheLea
 HEAVY_SUITES := $(addprefix ./e2e/,pytorch containers examples clients outage)
 HEAVY_TESTS  := ^Test(ARunThatGetsANewScript|AnElasticTraining|TheOtherGroupsTrainOn|PySpyShows|ATrainingThat(LosesA|FailsBegins)
 HEAVY_TESTS  := $(HEAVY_TESTS)|PyTorchTrainsInAnImage|TrainingRecipesResume|TheRayRecipe|ALargeJobKeepsItsProcesses
-HEAVY_TESTS  := $(HEAVY_TESTS)|EveryProgramGetsPast|ATrainerThatRotates|TwoTrainersInOneScript)
+HEAVY_TESTS  := $(HEAVY_TESTS)|EveryProgramGetsPast|ATrainerThatRotates|TwoTrainersInOneScript|ANaNInTheLastSave)
 # Packages outside e2e with tests that need other programs.
 TAGGED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build integration' $(PKGS:/...=))))
 

@@ -70,7 +70,7 @@ func expectNextSaveLost(j *job, step int) {
 	j.await("the job is held", func() bool { return strings.Contains(j.state(), heldReason) })
 	why := j.must("muster", "why", j.id)
 	j.t.Logf("the program has overwritten its only sound checkpoint, so it cannot recover:\n%s", why)
-	if !strings.Contains(why, "checkpoint") || !strings.Contains(why, "muster release") {
+	if !strings.Contains(why, "none is left") || !strings.Contains(why, "muster release") {
 		j.t.Error("the hold lacks its reason or its remedy")
 	}
 	j.must("muster", "release", j.id)

@@ -40,3 +40,8 @@ func TestTrainerGetsPastMixedFailures(t *testing.T) {
 func TestLightningGetsPastMixedFailures(t *testing.T) {
 	trainThrough(t, lightning, lightning.command, preemption.at(11), nan.at(38), deadNode.at(55))
 }
+
+// The program saves once more and exits with 0, so there is hardly time for a scan.
+func TestANaNInTheLastSaveIsNoSuccess(t *testing.T) {
+	trainThrough(t, lightning, lightning.command, nan.at(lastStep))
+}
