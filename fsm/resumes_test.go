@@ -24,6 +24,12 @@ func TestAJobThatHasLostItsCheckpointIsHeldUntilItsRelease(t *testing.T) {
 			s.saveAs("/out/ckpt.pt", 0, apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL)
 			s.failAndBegin()
 		},
+		"none is left": func(s *scriptRun) {
+			s.saveAs("/out/step-10", 10, apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL)
+			s.tell(&logv1.CheckpointSeen{Checkpoint: &apiv1.Checkpoint{Path: "/out/step-10", Pruned: true}})
+			s.saveAs("/out/step-50", 50, apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL)
+			s.failAndBegin()
+		},
 		"to resume from step 10": func(s *scriptRun) {
 			s.save("/out", 10, 20, 30)
 			s.mustRestart(s.job, &apiv1.RestartRequest{FromStep: new(uint64(20))})

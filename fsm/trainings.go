@@ -54,7 +54,7 @@ func (m *Machine) warnOfFailedLastStep(a *apiv1.Attempt) *apiv1.Attempt {
 		return a
 	}
 	return m.warn(a, apiv1.AttemptWarning_KIND_FAILED_STEP, fmt.Sprintf("the script exited with 0, but its last step, "+
-		"%d.%d, failed; to fail the job in that case, begin the script with: set -eo pipefail", a.JobId, last.Id))
+		"%d.%d, failed; if that should fail the job, pass on the exit code of its srun", a.JobId, last.Id))
 }
 
 // noteTraining records training with the steps that run, and compares its first steps with the resume point.
@@ -110,7 +110,10 @@ func (m *Machine) holdIfCheckpointIsLost(starting *apiv1.Attempt) bool {
 		return false
 	}
 	a := m.changeAttempt(m.s.Attempt(starting.JobId, starting.Number), func(a *apiv1.Attempt) { a.LackedCheckpoint = true })
-	m.finishAttempt(a, ending{class: classRequeued, sentence: reason, hold: true})
-	m.changeJob(m.s.Job(a.JobId), m.noteHeldByMuster)
+	m.finishAttempt(a, ending{class: classRequeued, sentence: "the checkpoint to resume from was lost", hold: true})
+	m.changeJob(m.s.Job(a.JobId), func(s *apiv1.JobStatus) {
+		s.Sentence = reason
+		m.noteHeldByMuster(s)
+	})
 	return true
 }

@@ -66,6 +66,9 @@ srun sh -c 'echo "step: 1  loss: 2.5"; test $MUSTER_ATTEMPT = 2' | tee log`
 		"side steps":                {"srun false; srun ./train k 0; srun false || true", "-N1", "1 k [] []", "its last step"},
 		"a server that is killed":   {"srun --overlap sleep 600 & srun --overlap ./train k 0; kill $!; wait", "-N1", "1 k [] []", ""},
 		"a server that is left":     {"srun sleep 600 & ./train k 0", "-N1", "1 k [] []", ""},
+		"two trainings that differ in a variable": {`set -e; for x in a b; do test -e $x.done && continue
+OUT=$x srun bash -c 'if [ $OUT = a ]; then ./train a 0; else ./train b 1; fi'; touch $x.done; done`, "-N1",
+			"1 a [] []; 1 b [] []; 2 b [] [b/step-1]", ""},
 		"two trainings": {`set -e; srun ./train pre 1 "$@"; srun ./train sft 2 "$@"`, "--resume-args=--resume {path}",
 			"1 pre [] []; 2 pre [pre/step-1] [pre/step-1]; 2 sft [] []; " +
 				"3 pre [pre/step-2] [pre/step-2]; 3 sft [sft/step-2] [sft/step-2]", ""},

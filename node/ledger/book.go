@@ -126,7 +126,13 @@ func (b *book) look(ctx, limited context.Context, a Attempt, last bool) error {
 		clear(b.known)
 	}
 	b.sampleWeights(limited, a, found)
-	return errors.Join(err, b.tell(ctx, a, b.changes(found, time.Now(), last)))
+	changed := b.changes(found, time.Now(), last)
+	// A program may replace each save before it has settled. The controllers must know that it had one to lose.
+	first := slices.IndexFunc(found, func(c *apiv1.Checkpoint) bool { return b.settling[c.GetPath()] })
+	if first >= 0 && len(changed)+len(b.known) == 0 && a.Order.GetResume() == nil && a.rejectsNaN() {
+		changed = found[first : first+1]
+	}
+	return errors.Join(err, b.tell(ctx, a, changed))
 }
 
 // scan returns the job's checkpoints as entries of the ledger; the verdict of those that could not be read is unset. A directory that cannot be

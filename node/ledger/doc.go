@@ -8,7 +8,8 @@
 //     limit, never more.
 //   - A change is told once, also if the agent is killed: what was told is on disk, and what still waits in the journal counts as told.
 //   - The last look is over, or its time is, before Last returns; the agent reports an attempt as reaped after that only.
-//   - A checkpoint that is being written is not told before it is complete, or nobody will write it any more.
+//   - A checkpoint that is being written is not told before it is complete, or nobody will write it any more. The exception is
+//     the first save of an --auto-resume job.
 //   - Nothing is removed that is not below a declared directory, that has changed since the controllers decided, or that they did not name.
 //   - Checkpoints are set aside only by an order that has the ledger. The attempt is prepared only when the controllers know where they are.
 //   - Absence proves a removal only where other checkpoints are still seen: a file system that is not mounted has lost nothing.

@@ -75,7 +75,8 @@ func hadCheckpoints(v *state.View, a *apiv1.Attempt) bool {
 		return false
 	}
 	wasComplete := func(c *apiv1.Checkpoint) bool {
-		return c.Fence.GetAttempt() == a.Number && !c.Excluded && (!isPartial(c) || c.Step == 0)
+		wasOnlySettling := c.Pruned || c.Weights != apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_UNSPECIFIED
+		return c.Fence.GetAttempt() == a.Number && !c.Excluded && (!isPartial(c) || wasOnlySettling || c.Step == 0)
 	}
 	hadLocal := a.LocalResume != nil || a.LocalCheckpoint != nil
 	return a.Resume != nil || a.HasSaved || hadLocal || slices.ContainsFunc(v.Ledger(a.JobId), wasComplete)

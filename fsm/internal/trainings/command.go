@@ -46,9 +46,8 @@ const (
 	// sameButForNumbers allows for a date or a port, but the steps may also be two runs of a sweep.
 	sameButForNumbers
 	sameButForNumbersAndPlace
+	// sameCommand is raised by equal variables, and by less than one of those by the same place in the script.
 	sameCommand
-	// sameCommandAndPlace tells apart two trainings that differ only in their variables.
-	sameCommandAndPlace
 )
 
 func (s *step) likenessTo(other *step) likeness {
@@ -59,9 +58,9 @@ func (s *step) likenessTo(other *step) likeness {
 	})
 	switch {
 	case isSame && isAtSamePlace:
-		return sameCommandAndPlace
+		return sameCommand + 2*s.likenessOfVariables(other) + 1
 	case isSame:
-		return sameCommand
+		return sameCommand + 2*s.likenessOfVariables(other)
 	case isSimilar && isAtSamePlace:
 		return sameButForNumbersAndPlace
 	case isSimilar:
@@ -70,6 +69,34 @@ func (s *step) likenessTo(other *step) likeness {
 		return sameProgram
 	}
 	return unlike
+}
+
+// likenessOfVariables falls with each variable in which two steps differ. Some differ by chance, such as a port.
+func (s *step) likenessOfVariables(other *step) likeness {
+	const maxDifferences = 64
+	own, others := s.listVariables(), other.listVariables()
+	differences := len(own) + len(others)
+	for variable := range own { // A count does not depend on the order.
+		if others[variable] {
+			differences -= 2
+		}
+	}
+	return likeness(max(0, maxDifferences-differences))
+}
+
+// listVariables returns the set of the step's NAME=value, without those that describe its attempt.
+func (s *step) listVariables() map[string]bool {
+	const maxEnvironmentBytes = 32 << 10 // It bounds the work of Apply.
+	if s.variables == nil {
+		s.variables = map[string]bool{}
+		for pair := range strings.SplitSeq(string(s.environment[:min(len(s.environment), maxEnvironmentBytes)]), "\x00") {
+			prefix, _, _ := strings.Cut(pair, "_")
+			if !slices.Contains([]string{"SLURM", "SLURMD", "MUSTER", "MASTER", "CUDA", "GPU"}, prefix) {
+				s.variables[pair] = true
+			}
+		}
+	}
+	return s.variables
 }
 
 // bestLikeness returns the step's likeness to the most similar of some steps.

@@ -21,7 +21,7 @@ func GiveOwnCheckpoint(v *state.View, a *apiv1.Attempt, record *apiv1.Step) (nam
 		return false
 	}
 	job := v.Job(a.JobId)
-	if record.Resume = ownResumePoint(v, a, newStep(job, a, record)); record.Resume == nil {
+	if record.Resume = ownResumePoint(v, a, newStep(v, a, record)); record.Resume == nil {
 		return false
 	}
 	for _, part := range append([]*apiv1.StepSpec{record.Spec}, record.Spec.Parts...) {

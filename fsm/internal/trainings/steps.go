@@ -20,6 +20,9 @@ const maxSteps = 256
 type step struct {
 	*apiv1.Step
 	command command
+	// environment has NAME=value, each ended by a zero byte. variables is filled from it on demand.
+	environment []byte
+	variables   map[string]bool
 	// from and until are when its tasks ran, in nanoseconds.
 	from, until int64
 	// savesBeside counts the saves during that time, and saves are those that it is taken to have written.
@@ -28,8 +31,9 @@ type step struct {
 	hasTrained  bool
 }
 
-func newStep(job *apiv1.Job, a *apiv1.Attempt, record *apiv1.Step) *step {
-	s := &step{Step: record, command: commandOf(job, a, record), from: math.MaxInt64, until: math.MaxInt64}
+func newStep(v *state.View, a *apiv1.Attempt, record *apiv1.Step) *step {
+	s := &step{Step: record, from: math.MaxInt64, until: math.MaxInt64}
+	s.command, s.environment = commandOf(v.Job(a.JobId), a, record), v.Blob(record.Spec.EnvironmentBlob).GetData()
 	if record.StartTime != nil {
 		s.from = records.Nanos(record.StartTime)
 	}
@@ -50,7 +54,7 @@ func stepsOf(v *state.View, a *apiv1.Attempt) []*step {
 	})
 	var steps []*step
 	for _, record := range all[max(0, len(all)-maxSteps):] {
-		steps = append(steps, newStep(v.Job(a.JobId), a, record))
+		steps = append(steps, newStep(v, a, record))
 	}
 	attributeSaves(steps, savesOf(v, a))
 	for _, s := range steps {

@@ -245,7 +245,8 @@ func (r *restart) describeResult(ctx context.Context, api *client.Client, before
 		}
 	}
 	fmt.Fprintln(out, text)
-	if r.request.FromStep != nil && len(spec.Checkpoint.GetResumeArgs()) == 0 {
+	setsAside := len(spec.Checkpoint.GetDirectories()) > 0 && !spec.Checkpoint.LeaveInPlace
+	if r.request.FromStep != nil && len(spec.Checkpoint.GetResumeArgs()) == 0 && !setsAside {
 		fmt.Fprintln(r.app.ErrOut, "muster: note: the job has no --resume-args; its program must load $MUSTER_CHECKPOINT_PATH, not the newest checkpoint that it finds")
 	}
 }
