@@ -89,7 +89,7 @@ var rules = []rule{
 	{"proto/jobmemory", []string{"proto/muster/api"}},
 	{"proto/suspension", []string{"proto/muster/api"}},
 	{"proto/publication", []string{"proto/muster/api"}},
-	{"proto/resumecheck", []string{"proto/muster/log"}},
+	{"proto/resumecheck", []string{"proto/muster/api", "proto/muster/log"}},
 	{"proto/muster/api", []string{"proto/muster/api", "proto/internal/lazyproto"}},
 	{"proto/muster", []string{"proto/muster"}},
 	{"fsm/replica", []string{"proto", "fsm", "ops/atomicfile", "ops/clustertime"}},
@@ -129,7 +129,7 @@ var rules = []rule{
 	{"ops/oidcclient", nil},
 	// Pages get their data from the public API alone. fsm/reserve has the pure rule for recurring reservations.
 	{"ops/console/internal", []string{"proto", "ops/console/internal", "rpc/errdetail", "rpc/requestid", "checkpoint", "fsm/reserve", "ops/jobreport"}},
-	{"ops/jobreport", []string{"proto"}},
+	{"ops/jobreport", []string{"proto", "checkpoint"}},
 	{"ops/hostlayout", nil},
 	{"ops/nss", nil},
 	{"ops/mounts", nil},
