@@ -41,7 +41,11 @@ func OfAttempt(v *state.View, a *apiv1.Attempt, found *apiv1.Diagnosis) Case {
 		c.SavedStep = max(c.SavedStep, candidates[0].Step)
 	}
 	c.FailedToResume = resumed > 0 && resumed == c.SavedStep && a.Progress.GetStep() <= resumed
-	if i := slices.IndexFunc(candidates, func(e *apiv1.Checkpoint) bool { return e.Step < resumed && !e.WeightsOnly }); i >= 0 {
+	isOlder := func(e *apiv1.Checkpoint) bool {
+		savesOnlyWeights := v.Level() >= level.OutlastedOutages && candidates[0].WeightsOnly && a.LocalResume == nil
+		return e.Step < resumed && (!e.WeightsOnly || savesOnlyWeights)
+	}
+	if i := slices.IndexFunc(candidates, isOlder); i >= 0 {
 		c.Older = candidates[i]
 	}
 	if prior := v.Attempt(job.Id, a.Number-1); prior.GetStartTime() != nil {
