@@ -82,6 +82,7 @@ func rollBack(j *job, step int) {
 	target := lastSaveBefore(step) - saveInterval
 	args := []string{"restart", j.id, "--from-step", strconv.Itoa(target)}
 	if !j.program.keepsOneSave {
+		j.awaitScan(target)
 		j.must("muster", args...)
 		j.order(step, "slow down")
 		j.expectResumeFrom(target)

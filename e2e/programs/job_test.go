@@ -103,7 +103,7 @@ var atRest = regexp.MustCompile(`^(COMPLETED|FAILED|CANCELLED)|` + heldReason)
 // await waits for a condition. It gives up as soon as the job has ended or is held, or the program has started too often.
 func (j *job) await(what string, holds func() bool) {
 	j.t.Helper()
-	j.cluster.Eventually(patience, what, func() bool {
+	j.cluster.Eventually(patience+j.program.exitDelay, what, func() bool {
 		j.t.Helper()
 		state := j.state()
 		isMet := holds()
@@ -123,15 +123,23 @@ func (j *job) planStop(step int) { j.write(fmt.Sprint("stop-", step), "") }
 // order tells probe.py how to go on from a stop.
 func (j *job) order(step int, order string) { j.write(fmt.Sprint("order-", step), order) }
 
-// awaitStop waits for a planned stop, and for a scan of the last save, which in a real training would be minutes old by now.
 func (j *job) awaitStop(step int) {
 	j.t.Helper()
 	j.await(fmt.Sprint("the program stops at step ", step), func() bool {
 		_, err := os.Stat(filepath.Join(j.dir, fmt.Sprint("stop-", step)))
 		return os.IsNotExist(err)
 	})
-	listed := regexp.MustCompile(fmt.Sprintf(`(?m)^ *%d +complete`, lastSaveBefore(step)))
-	j.await("its last save is listed", func() bool { return listed.MatchString(j.must("muster", "checkpoint", "list", j.id)) })
+	// The failure must neither interrupt the last save, nor destroy the only one before any scan has seen it.
+	if j.program.savesInBackground || j.program.keepsOneSave {
+		j.awaitScan(lastSaveBefore(step))
+	}
+}
+
+// awaitScan waits until the save of a step is listed. In a real training it would be minutes old by now.
+func (j *job) awaitScan(step int) {
+	j.t.Helper()
+	listed := regexp.MustCompile(fmt.Sprintf(`(?m)^ *%d +complete`, step))
+	j.await("the save is listed", func() bool { return listed.MatchString(j.must("muster", "checkpoint", "list", j.id)) })
 }
 
 // awaitRestart waits until the program trains again, and returns the interrupted run and the new one.

@@ -5,6 +5,7 @@ package programs
 import (
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
 )
@@ -21,6 +22,10 @@ type program struct {
 	signal string
 	// keepsOneSave: each save destroys the one before, so nothing can take the program back.
 	keepsOneSave bool
+	// savesInBackground: a save may be unfinished some steps later.
+	savesInBackground bool
+	// exitDelay is how long a rank lives on after an exception.
+	exitDelay time.Duration
 	// inexactSave is the file that the program saves on a notice, if it cannot resume exactly from there. To resume from such a
 	// file by hand, a user copies it to resumePath.
 	inexactSave, resumePath string
@@ -44,7 +49,11 @@ var (
 		command: "srun torchrun --nnodes=2 --nproc-per-node=1 --rdzv-backend=c10d --rdzv-id=$SLURM_JOB_ID " +
 			"--rdzv-endpoint=$HEAD_NODE train_ddp.py",
 	}
-	jax  = &program{name: "jax", environment: "orbax", nodes: 2, command: "srun python train_jax.py"}
+	jax = &program{
+		name: "jax", environment: "orbax", nodes: 2, command: "srun python train_jax.py", savesInBackground: true,
+		// The rank waits at JAX's shutdown barrier, while the other waits for it in a collective.
+		exitDelay: 5 * time.Minute,
+	}
 	loop = &program{name: "loop", environment: "pytorch", nodes: 1, command: "srun python train_loop.py", keepsOneSave: true}
 
 	programs = []*program{trainer, lightning, ddp, jax, loop}
