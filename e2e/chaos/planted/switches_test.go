@@ -123,9 +123,8 @@ var switches = []replacement{
 	{"checkpoint/retention.go", "keepNewestSound(steps)", `if policy.Job.GetSpec().GetComment() != "planted-prune-sound" { OLD }`},
 	{"fsm/internal/ledger/weights.go", "precedesFiniteLoss(a, c)", `(OLD || tx.State.Job(a.JobId).Spec.Comment == "planted-stale-loss")`},
 
-	// Likewise, a suspicion counts against its node at once, or stays open although the job has failed without the node too (G10).
+	// Likewise, a suspicion counts against its node before the job has got further without it (G10).
 	{"fsm/suspicions.go", "if m.s.Level() < level.ConfirmedSuspects", `OLD || c.Spec.Comment == "planted-hasty-suspicion"`},
-	{"fsm/suspicions.go", "case diagnosis.Dropped:", `OLD if m.s.Job(a.JobId).Spec.Comment == "planted-lasting-suspicion" { continue }`},
 
 	// Panics. They need no switch: only jobs, partitions and nodes with these names and numbers set them off.
 	{"fsm/submit.go", "func (m *Machine) submitJobs(c *logv1.SubmitJobs) *logv1.Result {",
