@@ -3,6 +3,7 @@ package ledger
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -51,11 +52,15 @@ func TestACheckpointIsSampledOnceAndOnlyAtItsLevel(t *testing.T) {
 			files := tendDiverging(ctx, w, level)
 			w.saveSettling(10)
 			pass(15 * time.Second)
-			w.expect("")
+			settling := ""
+			if level >= weightsLevel { // A job's first save is reported before it has settled.
+				settling = "10@10?"
+			}
+			w.expect(settling)
 			w.save("/ckpt/10", 10, complete, "/ckpt/10")
 			pass(time.Hour)
-			w.expect("10@10")
-			isSound := checkpoint.IsSound(w.journal[0].GetCheckpointSeen().GetCheckpoint())
+			w.expect(strings.TrimSpace(settling + " 10@10"))
+			isSound := checkpoint.IsSound(w.journal[len(w.journal)-1].GetCheckpointSeen().GetCheckpoint())
 			if files.samples != want || isSound != (want > 0) || w.looks > 135 {
 				t.Errorf("level %d: %d samples in %d scans: %v", level, files.samples, w.looks, w.journal)
 			}
@@ -71,6 +76,6 @@ func TestADivergenceIsReportedBeforeAQuickProgramSavesAgain(t *testing.T) {
 			w.change(func() { delete(w.files, fmt.Sprint("/ckpt/", step-2)) })
 			pass(3 * time.Second)
 		}
-		w.expect("100@100")
+		w.expect("2@2? -2 100@100")
 	})
 }
