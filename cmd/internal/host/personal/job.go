@@ -69,6 +69,8 @@ func (c *coordinator) submit(ctx context.Context, spec *apiv1.JobSpec) error {
 	}
 	switch last := c.record.Job; {
 	case last == 0 || spec.Array != "":
+	case c.hasNeverSaved(ctx, last): // With --from-job the script would be held.
+		say("job %d has no recorded checkpoint, so the script starts from the beginning unless it finds its own", last)
 	case slices.Equal(spec.Args, c.record.Args):
 		say("continuing from the checkpoints of job %d; to start afresh, use another --dir", last)
 		args = append(args, fmt.Sprintf("--from-job=%d", last))
@@ -90,6 +92,15 @@ func (c *coordinator) submit(ctx context.Context, spec *apiv1.JobSpec) error {
 	c.record.Job, c.record.Args = uint32(id), spec.Args
 	say("the script is job %d", id)
 	return c.dir.writeRecord(c.record)
+}
+
+// hasNeverSaved reports whether a job is known to have saved nothing, or only a part of its first numbered checkpoint.
+func (c *coordinator) hasNeverSaved(ctx context.Context, job uint32) bool {
+	ledger, err := c.api.Checkpoints().ListCheckpoints(ctx, &apiv1.ListCheckpointsRequest{JobId: job})
+	mayHaveBeenComplete := func(entry *apiv1.Checkpoint) bool {
+		return entry.Verdict != apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL || entry.Pruned || entry.Step == 0
+	}
+	return err == nil && !slices.ContainsFunc(ledger.Checkpoints, mayHaveBeenComplete)
 }
 
 // cancelJob leaves a job alone that has ended.
