@@ -79,7 +79,11 @@ func TestPlantedBugsOfSlotsAndLocalCheckpointsAreNoticed(t *testing.T) {
 }
 
 func TestPlantedBugsOfRollbacksAreNoticed(t *testing.T) {
-	for comment, violation := range map[string]string{"planted-no-rollback": "which was rolled back", "planted-local-undoes-rollback": "local sets"} {
+	for comment, violation := range map[string]string{
+		// A start from another step than the rollback's is held, so the bug shows as a hold without a cause.
+		"planted-no-rollback":           "is held for want of a checkpoint",
+		"planted-local-undoes-rollback": "local sets",
+	} {
 		t.Run(comment, func(t *testing.T) {
 			t.Parallel()
 			var err error
