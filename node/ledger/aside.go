@@ -12,6 +12,8 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/store"
 	"github.com/muster-hpc/muster/node/internal/storage"
+	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -83,6 +85,20 @@ func (b *book) setAside(ctx context.Context, a Attempt, check *logv1.ResumeCheck
 		c.Torn = c.Torn || slices.Contains(check.GetTorn(), c.Path)
 	}
 	return b.move(ctx, a, mover.setAside, ledger)
+}
+
+// outlastRejectedSaves waits until the second is over in which a checkpoint that the job must not load was saved. A quick
+// program could otherwise save that step again with the same manifest, and the new save would be taken for the old one.
+func (a Attempt) outlastRejectedSaves(ctx context.Context) {
+	var wait time.Duration
+	for _, c := range a.Order.GetLedger().GetCheckpoints() {
+		if isRejected := c.Skipped || c.Abandoned || c.Torn; isRejected {
+			wait = max(wait, manifestResolution-clustertime.Now().Sub(c.GetModifyTime().AsTime()))
+		}
+	}
+	if wait > 0 {
+		wake.Sleep(ctx, min(wait, manifestResolution)) // The file server's clock may be ahead.
+	}
 }
 
 // move has files moved, and returns when the ledger says where they are. Its error is a storage fault, for which the job waits.

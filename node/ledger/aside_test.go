@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/muster-hpc/muster/checkpoint/store"
 	"github.com/muster-hpc/muster/node/internal/storage"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -85,6 +87,35 @@ func TestNothingIsSetAsideWithoutAnOrderOrDuringAnOutage(t *testing.T) {
 			synctest.Wait()
 			if _, ready, err := k.Checked(a); !ready || (err != nil) != (name == "outage") || len(w.moved) > 0 || w.told() != "" {
 				t.Errorf("%s: ready %t, %v; moved %v; told %q", name, ready, err, w.moved, w.told())
+			}
+		})
+	}
+}
+
+func TestARestartBeginsAfterTheSecondOfARejectedSave(t *testing.T) {
+	for _, c := range []struct {
+		name      string
+		age       time.Duration
+		isSkipped bool
+		waits     bool
+	}{
+		{"just skipped", 0, true, true},
+		{"saved by a clock that is ahead", -time.Hour, true, true},
+		{"skipped earlier", time.Second, true, false},
+		{"sound", 0, false, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			k := newWorld(t).keeper()
+			t.Cleanup(k.Wait)
+			saved := timestamppb.New(time.Now().Add(-c.age))
+			a := restartWith(&apiv1.Checkpoint{Path: "/ckpt/a", Verdict: complete, Skipped: c.isSkipped, ModifyTime: saved})
+			k.Tend(t.Context(), a)
+			for _, wantReady := range []bool{!c.waits, true} {
+				synctest.Wait()
+				if _, isReady, err := k.Checked(a); isReady != wantReady || err != nil {
+					t.Errorf("%s: ready is %t instead of %t: %v", c.name, isReady, wantReady, err)
+				}
+				time.Sleep(manifestResolution)
 			}
 		})
 	}

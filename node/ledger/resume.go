@@ -37,6 +37,7 @@ func (b *book) prepare(ctx context.Context) {
 	}
 	if failed == nil && ctx.Err() == nil {
 		failed = b.setAside(ctx, a, check)
+		a.outlastRejectedSaves(ctx)
 	}
 	if ctx.Err() != nil {
 		return
