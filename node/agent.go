@@ -21,6 +21,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/flock"
 	"github.com/muster-hpc/muster/node/internal/gpuusage"
 	"github.com/muster-hpc/muster/node/internal/handover"
+	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/internal/imagecache"
 	"github.com/muster-hpc/muster/node/internal/imageholds"
 	"github.com/muster-hpc/muster/node/internal/lease"
@@ -176,6 +177,7 @@ type Agent struct {
 	progress    *progress.Watch
 	observed    *jobObserver
 	localSets   *localsets.Manager
+	hooks       hook.List
 
 	// images and imageHolds are nil if the node runs no containers. attachingHelper is held while a fetch gets its cgroup.
 	images          *imagecache.Cache

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/internal/joblog"
 	"github.com/muster-hpc/muster/node/internal/stacks"
 	"github.com/muster-hpc/muster/node/progress"
@@ -133,12 +134,12 @@ func (o *jobObserver) startFollower(ctx context.Context, name string, order *nod
 		User:       func() (rights.User, error) { return o.userOf(job.GetOwner()) },
 		Progressed: func(step uint64, lossMicros *int64) { o.progress.HearOutput(name, step, lossMicros) },
 		Trained: func(step uint64) {
-			if order.GetFeatureLevel() >= trainingStepsLevel {
+			if order.GetFeatureLevel() >= hook.TrainingStepsLevel {
 				o.progress.HearTraining(name, step)
 			}
 		},
 		FiniteLoss: func(loss *apiv1.FiniteLoss) {
-			if order.GetFeatureLevel() >= trainingStepsLevel {
+			if order.GetFeatureLevel() >= hook.TrainingStepsLevel {
 				o.progress.HearFiniteLoss(name, loss)
 			}
 		},
@@ -179,4 +180,43 @@ func (o *jobObserver) finish(ctx context.Context, name string) {
 		stop()
 	}
 	delete(o.attempts, name)
+}
+
+func (a *Agent) watchHook() hook.Hook {
+	return hook.Hook{
+		Ordered: func(ctx context.Context, event hook.Attempt) {
+			at, order := a.attempts[keyOf(event.Job, event.Fence)], event.Order
+			a.observed.inspectHang(ctx, event.Name, order, event.Settings.GetStackProgram())
+			hang := order.GetJob().GetSpec().GetRecovery().GetHang()
+			if order.GetNodeIndex() != 0 || hang == nil || !event.IsStarted {
+				return
+			}
+			a.progress.Tend(a.heartbeats(at, order))
+			progressFile := hang.GetFile()
+			if progressFile != "" {
+				progressFile = a.paths.jobPath(order, progressFile)
+			}
+			a.observed.followOutput(ctx, at, order, progressFile)
+		},
+		StepPrepared: a.observed.beforeStart,
+		StepEnded: func(s hook.Step) {
+			if !s.IsScript() {
+				a.progress.StepOver(s.Attempt.Name)
+			}
+		},
+		BeforeStepReport: func(ctx context.Context, s hook.Step) {
+			if s.IsScript() && !s.HasFailed { // Its last line may show a failure.
+				a.observed.afterScript(ctx, s.Attempt.Order)
+			}
+			if !s.IsJudged() {
+				return
+			}
+			if follower := a.observed.followerOf(ctx, s.Attempt.Order); follower != nil {
+				follower.CatchUp(ctx)
+			}
+			a.progress.Flush(ctx, s.Attempt.Name)
+		},
+		Ending:        func(at hook.Attempt) { a.progress.Forget(at.Name) },
+		BeforeCleanup: func(ctx context.Context, at hook.Attempt) { a.observed.finish(ctx, at.Name) },
+	}
 }

@@ -12,7 +12,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -96,23 +95,16 @@ func (a *Agent) finish(ctx context.Context, s *step, state *supervisorv1.StepSta
 	}
 	s.awaitsDiagnosis = a.needsDiagnosis(s)
 	a.traceEnd(s)
-	reported := s.reported
-	if at := a.attempts[s.key]; at != nil && s.id != environ.BatchStep {
-		a.progress.StepOver(attemptFile(at.record))
-	}
+	reported, event := s.reported, a.describeEnd(s, state)
+	a.hooks.StepEnded(event)
 	a.show() // readers may have the rest of the output, though nothing is reported yet
 	a.mu.Unlock()
 	a.removeContainers(s, state)
-	hasFailed := func(t *supervisorv1.TaskState) bool {
-		return t.GetExit().GetCode() != 0 || t.GetExit().GetSignal() != 0
+	if reported {
+		return true
 	}
-	if s.id == environ.BatchStep && !reported && !slices.ContainsFunc(state.GetTasks(), hasFailed) { // Its last line may show a failure.
-		a.observed.afterScript(ctx, s.record.GetOrder())
-	}
-	if !reported {
-		a.reportTraining(ctx, s, slices.ContainsFunc(state.GetTasks(), hasFailed))
-	}
-	return reported || a.reportEnd(ctx, s)
+	a.hooks.BeforeStepReport(ctx, event)
+	return a.reportEnd(ctx, s)
 }
 
 // removeContainers deletes the writable layers of a step that has ended. They may be large, so the report does not wait.

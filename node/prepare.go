@@ -120,7 +120,7 @@ func (a *Agent) prepareAndFollow(ctx, prepareCtx context.Context, s *step) {
 		a.finish(ctx, s, state)
 		return
 	}
-	a.observed.beforeStart(ctx, s.record)
+	a.hooks.StepPrepared(ctx, s.record)
 	watchdog := time.AfterFunc(time.Until(s.readyBy), func() { a.giveUp(s) })
 	defer watchdog.Stop()
 	a.follow(ctx, s, handle)

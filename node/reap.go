@@ -37,8 +37,15 @@ func (a *Agent) reap(ctx context.Context, at *attempt, order *nodev1.DesiredAtte
 			}
 		}
 	}
-	a.observed.finish(ctx, attemptFile(at.record))
-	if !a.reapCgroups(ctx, at) || !a.lastLook(ctx, at, order) || !a.afterJob(ctx, at, order) {
+	a.mu.Lock()
+	event := at.describe(order, a.control.settings)
+	a.mu.Unlock()
+	a.hooks.BeforeCleanup(ctx, event)
+	if !a.reapCgroups(ctx, at) {
+		return
+	}
+	a.hooks.AfterCleanup(ctx, event)
+	if ctx.Err() != nil || !a.afterJob(ctx, at, order) {
 		return
 	}
 	a.fault("reaped")
@@ -86,7 +93,7 @@ func (a *Agent) reportReaped(ctx context.Context, at *attempt, order *nodev1.Des
 	at.record.Reaped, at.record.ReapedTime = true, timestamppb.Now()
 	at.record.Acknowledged = !a.journal.IsWaiting(id) // the controllers may have been faster
 	a.reopenAttempt(at)
-	a.forgetRecovery(at)
+	a.hooks.Forgotten(at.describe(order, a.control.settings))
 	a.attemptReaped.Notify()
 	a.records.saveAttempt(at)
 	a.announce()

@@ -20,6 +20,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
+	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/internal/protofile"
 	"github.com/muster-hpc/muster/node/internal/writequeue"
 	"github.com/muster-hpc/muster/node/notice"
@@ -73,8 +74,7 @@ func loadInstance(path, boot string) (_ *apiv1.Instance, reborn bool, _ error) {
 }
 
 func attemptFile(r *nodev1.AttemptRecord) string {
-	f := r.GetFence()
-	return fmt.Sprintf("%d.%d.%d.%d", r.GetJobId(), f.GetAttempt(), f.GetPlacement(), f.GetIncarnation())
+	return hook.Name(r.GetJobId(), r.GetFence())
 }
 
 // page is how much one write puts into the page cache at once: a kill comes before or after it.

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/proto/suspension"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/internal/members"
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/ledger"
@@ -53,47 +54,12 @@ func (a *Agent) openRecovery() {
 	}
 }
 
-// attend tells those that look after checkpoints and progress, and jobs that are about to be ended, what the controllers want. a.mu is held.
-func (a *Agent) attend(ctx context.Context) {
-	a.followLocalSets(ctx)
-	for _, order := range a.control.desired {
-		at := a.attempts[keyOf(order.GetJob().GetId(), order.GetFence())]
-		if at == nil || at.ended || at.reaping || at.record.GetReaped() || order.GetWant() == nodev1.WorkState_WORK_STATE_ENDED {
-			continue
-		}
-		a.vet(ctx, at, order)
-		a.giveNotice(at, order)
-		a.showMembers(at, order)
-		a.orderGrace(at, at.notice)
-		a.observed.inspectHang(ctx, attemptFile(at.record), order, a.control.settings.GetStackProgram())
-		if order.GetNodeIndex() != 0 {
-			continue
-		}
-		if a.ledger != nil && at.hasStorage() {
-			entries := a.checkpoints(at, order)
-			a.ledger.Tend(ctx, entries)
-			if _, _, err := a.ledger.Checked(entries); err != nil && !at.unchecked {
-				at.unchecked = true
-				a.wg.Go(func() { a.unprepared(ctx, order, err) })
-			}
-		}
-		if hang := order.GetJob().GetSpec().GetRecovery().GetHang(); hang != nil && at.record.GetStartBootNs() != 0 {
-			a.progress.Tend(a.heartbeats(at, order))
-			progressFile := hang.GetFile()
-			if progressFile != "" {
-				progressFile = a.paths.jobPath(order, progressFile)
-			}
-			a.observed.followOutput(ctx, at, order, progressFile)
-		}
-	}
-}
-
-// checkpoints is an attempt as package ledger sees it. a.mu is held.
-func (a *Agent) checkpoints(at *attempt, order *nodev1.DesiredAttempt) ledger.Attempt {
-	job := order.GetJob()
+// checkpoints is an attempt as package ledger sees it.
+func (a *Agent) checkpoints(at hook.Attempt) ledger.Attempt {
+	order, job := at.Order, at.Order.GetJob()
 	return ledger.Attempt{
-		Name: attemptFile(at.record), Order: order, Started: at.record.GetStartBootNs() != 0,
-		Interval:    time.Duration(a.control.settings.GetCheckpointScanS()) * time.Second,
+		Name: at.Name, Order: order, Started: at.IsStarted,
+		Interval:    time.Duration(at.Settings.GetCheckpointScanS()) * time.Second,
 		User:        func() (rights.User, error) { return a.userOf(job.GetOwner()) },
 		Directories: a.paths.checkpointDirs(order),
 		Storage: func(ctx context.Context, dir string, need storage.Need) error {
@@ -107,39 +73,8 @@ func (a *Agent) resumable(at *attempt, order *nodev1.DesiredAttempt) (*logv1.Res
 	if a.ledger == nil || order == nil || order.GetNodeIndex() != 0 || order.GetWant() != nodev1.WorkState_WORK_STATE_PREPARED {
 		return nil, true
 	}
-	check, ready, err := a.ledger.Checked(a.checkpoints(at, order))
+	check, ready, err := a.ledger.Checked(a.checkpoints(at.describe(order, a.control.settings)))
 	return check, ready && err == nil
-}
-
-// lastLook looks at the checkpoints of an attempt of which nothing is left; false if ctx ended.
-func (a *Agent) lastLook(ctx context.Context, at *attempt, order *nodev1.DesiredAttempt) bool {
-	a.mu.Lock()
-	for _, s := range at.steps {
-		if order == nil {
-			order = s.record.GetOrder() // a later placement took the attempt's place, and nobody orders its end
-		}
-	}
-	if a.ledger == nil || order.GetJob() == nil || order.GetNodeIndex() != 0 {
-		a.mu.Unlock()
-		return true
-	}
-	entries := a.checkpoints(at, order)
-	a.mu.Unlock()
-	return a.ledger.Last(ctx, entries)
-}
-
-// forgetRecovery drops what was kept for an attempt that is reported as reaped. a.mu is held.
-func (a *Agent) forgetRecovery(at *attempt) {
-	if a.ledger != nil {
-		a.ledger.Forget(attemptFile(at.record))
-	}
-	if at.limitTimer != nil {
-		at.limitTimer.Stop()
-	}
-	path := a.records.noticeFile(at.record.GetJobId(), at.record.GetFence().GetAttempt())
-	a.records.write("cannot remove the notice file of a finished job", at.record.GetJobId(), func() error {
-		return errors.Join(notice.Withdraw(path), notice.Withdraw(path+environ.MembersSuffix), notice.Withdraw(path+offsetsSuffix))
-	})
 }
 
 // showMembers keeps the members file of a job with replica groups current. a.mu is held.
@@ -227,7 +162,7 @@ func (a *Agent) Heartbeat(uid uint32, req *nodev1.HeartbeatRequest) (*apiv1.Noti
 			continue
 		}
 		at := a.attempts[keyOf(req.GetJobId(), order.GetFence())]
-		if at == nil || at.ended || at.reaping || at.record.GetReaped() || at.record.GetStartBootNs() == 0 {
+		if !at.isLive() || at.record.GetStartBootNs() == 0 {
 			continue
 		}
 		if order.GetJob().GetOwner().GetUid() != uid {
@@ -235,7 +170,7 @@ func (a *Agent) Heartbeat(uid uint32, req *nodev1.HeartbeatRequest) (*apiv1.Noti
 		}
 		p := a.heartbeats(at, order)
 		a.progress.Tend(p)
-		if order.GetFeatureLevel() >= trainingStepsLevel {
+		if order.GetFeatureLevel() >= hook.TrainingStepsLevel {
 			a.progress.HearTraining(p.Name, req.GetStep())
 		}
 		a.progress.Hear(p.Name, req.Rank, req.GetStep())
@@ -321,4 +256,55 @@ func (a *Agent) unprepared(ctx context.Context, order *nodev1.DesiredAttempt, wh
 	a.append(ctx, &logv1.TaskReport{JobId: order.GetJob().GetId(), Fence: order.GetFence(),
 		Event: &logv1.TaskReport_PrepareFailed{PrepareFailed: &logv1.PrepareFailed{Sentence: clip(why.Error()), StorageFault: faultToReport(order, why)}}})
 	a.news.Notify()
+}
+
+func (a *Agent) noticeHook() hook.Hook {
+	return hook.Hook{
+		Ordered: func(_ context.Context, event hook.Attempt) {
+			at := a.attempts[keyOf(event.Job, event.Fence)]
+			a.giveNotice(at, event.Order)
+			a.showMembers(at, event.Order)
+			a.orderGrace(at, at.notice)
+		},
+		Forgotten: func(event hook.Attempt) {
+			if at := a.attempts[keyOf(event.Job, event.Fence)]; at != nil && at.limitTimer != nil {
+				at.limitTimer.Stop()
+			}
+			path := a.records.noticeFile(event.Job, event.Fence.GetAttempt())
+			a.records.write("cannot remove the notice file of a finished job", event.Job, func() error {
+				return errors.Join(notice.Withdraw(path), notice.Withdraw(path+environ.MembersSuffix), notice.Withdraw(path+offsetsSuffix))
+			})
+		},
+	}
+}
+
+func (a *Agent) checkpointHook() hook.Hook {
+	if a.ledger == nil {
+		return hook.Hook{}
+	}
+	lastLook := func(ctx context.Context, at hook.Attempt) {
+		if at.Order.GetJob() != nil && at.Order.GetNodeIndex() == 0 {
+			a.ledger.Last(ctx, a.checkpoints(at))
+		}
+	}
+	return hook.Hook{
+		Ordered: func(ctx context.Context, event hook.Attempt) {
+			if event.Order.GetNodeIndex() != 0 || !event.HasStorage {
+				return
+			}
+			at, entries := a.attempts[keyOf(event.Job, event.Fence)], a.checkpoints(event)
+			a.ledger.Tend(ctx, entries)
+			if _, _, err := a.ledger.Checked(entries); err != nil && !at.unchecked {
+				at.unchecked = true
+				a.wg.Go(func() { a.unprepared(ctx, event.Order, err) })
+			}
+		},
+		BeforeStepReport: func(ctx context.Context, s hook.Step) {
+			if s.IsScript() && !s.HasFailed && s.IsJudged() {
+				lastLook(ctx, s.Attempt)
+			}
+		},
+		AfterCleanup: lastLook,
+		Forgotten:    func(at hook.Attempt) { a.ledger.Forget(at.Name) },
+	}
 }

@@ -120,7 +120,7 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 		s.end = endingOf(action)
 		if action.StepOrder == nil {
 			at.ended = true
-			a.progress.Forget(attemptFile(at.record))
+			a.hooks.Ending(at.describe(action.Order, a.control.settings))
 		}
 		a.armForce(s, s.end.grace+a.timeouts.forceAfter)
 		s.cancelPrepare()
@@ -141,7 +141,7 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 		at.reaping, at.ended = true, true
 		at.reapingSince = a.boot()
 		a.touchedAt = at.reapingSince
-		a.progress.Forget(attemptFile(at.record))
+		a.hooks.Ending(at.describe(action.Order, a.control.settings))
 		stop := at.stopVetting
 		a.wg.Go(func() {
 			if stop != nil {
