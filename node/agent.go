@@ -24,6 +24,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/internal/imagecache"
 	"github.com/muster-hpc/muster/node/internal/imageholds"
+	"github.com/muster-hpc/muster/node/internal/jobwatch"
 	"github.com/muster-hpc/muster/node/internal/lease"
 	"github.com/muster-hpc/muster/node/internal/localsets"
 	"github.com/muster-hpc/muster/node/internal/membership"
@@ -33,7 +34,6 @@ import (
 	"github.com/muster-hpc/muster/node/internal/sessions"
 	"github.com/muster-hpc/muster/node/journal"
 	"github.com/muster-hpc/muster/node/ledger"
-	"github.com/muster-hpc/muster/node/progress"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/cgroup"
 	"github.com/muster-hpc/muster/node/run/private"
@@ -174,8 +174,7 @@ type Agent struct {
 	sessions    sessions.Manager
 	supervisors *run.Pool
 	ledger      *ledger.Keeper
-	progress    *progress.Watch
-	observed    *jobObserver
+	watcher     *jobwatch.Watcher
 	localSets   *localsets.Manager
 	hooks       hook.List
 
@@ -346,7 +345,7 @@ func (a *Agent) serve(ctx context.Context) error {
 	if a.health.imitatedGPUs != nil {
 		start(a.health.imitatedGPUs.Run)
 	}
-	start(a.progress.Run)
+	start(a.watcher.Run)
 	if !a.isKeeper() {
 		start(a.health.site.Run)
 		start(a.health.repairs.Run)

@@ -16,7 +16,7 @@ func (a *Agent) listHooks() hook.List {
 	return hook.List{
 		a.noticeHook(),
 		// What a script has trained is reported ahead of the last scan for what it has saved.
-		a.watchHook(),
+		a.watcher.Hook(),
 		a.checkpointHook(),
 	}
 }

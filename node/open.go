@@ -135,6 +135,7 @@ func (a *Agent) open() error {
 		return err
 	}
 	a.openRecovery()
+	a.watcher = newWatcher(a)
 	a.hooks = a.listHooks()
 	return a.openLocalSets()
 }

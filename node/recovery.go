@@ -4,29 +4,26 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/ops/clustertime"
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
-	"github.com/muster-hpc/muster/proto/suspension"
 
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/hook"
+	"github.com/muster-hpc/muster/node/internal/jobwatch"
 	"github.com/muster-hpc/muster/node/internal/members"
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/ledger"
 	"github.com/muster-hpc/muster/node/notice"
-	"github.com/muster-hpc/muster/node/progress"
 	"github.com/muster-hpc/muster/node/rights"
 )
 
-// openRecovery makes those that look after checkpoints and progress. They start nothing yet.
+// openRecovery creates the keeper of checkpoints. It starts nothing yet.
 func (a *Agent) openRecovery() {
 	if a.cfg.Checkpoints != nil {
 		a.ledger = ledger.New(ledger.Config{
@@ -42,15 +39,6 @@ func (a *Agent) openRecovery() {
 			}
 			return false
 		})
-	}
-	a.progress = progress.New(progress.Config{Report: a.append, Remember: a.rememberProgress, Log: a.log})
-	a.observed = &jobObserver{
-		progress: a.progress, usage: a.Usage, userOf: a.userOf, spawn: a.wg.Go, log: a.log, noticeFile: a.records.noticeFile,
-		attempts: map[string]*observedAttempt{},
-		report: func(ctx context.Context, report *logv1.TaskReport) {
-			a.append(ctx, report)
-			a.news.Notify()
-		},
 	}
 }
 
@@ -92,111 +80,6 @@ func (a *Agent) showMembers(at *attempt, order *nodev1.DesiredAttempt) {
 		}
 		return notice.WriteFile(path, job.GetOwner().GetUid(), job.GetOwner().GetGid(), data)
 	})
-}
-
-// heartbeats is an attempt as package progress sees it. a.mu is held.
-func (a *Agent) heartbeats(at *attempt, order *nodev1.DesiredAttempt) progress.Attempt {
-	p := progress.Attempt{
-		Name: attemptFile(at.record), Job: order.GetJob().GetId(), Fence: order.GetFence(), Told: order.GetProgress(), Memory: at.record.GetProgress(),
-	}
-	hang := order.GetJob().GetSpec().GetRecovery().GetHang()
-	if hang == nil || order.GetNodeIndex() != 0 {
-		return p
-	}
-	// A chosen pattern shows the progress of all nodes here, at once.
-	readsOutput := hang.GetProgressPattern() != "" && hang.GetProgressPattern() != "none"
-	p.Rules = progress.Rules{Hang: hang, Several: environ.CountNodes(order.GetNodeList()) > 1 && !readsOutput, Suspended: suspension.Holds(order.GetSuspension())}
-	p.IsSaving = func() bool { return notice.InGrace(order.GetNotice(), clustertime.Now()) }
-	if hang.GetFile() == "" {
-		return p
-	}
-	path, owner := a.paths.jobPath(order, hang.GetFile()), order.GetJob().GetOwner()
-	p.Modified = func() (time.Time, error) {
-		who, err := a.userOf(owner)
-		if err != nil {
-			return time.Time{}, err
-		}
-		if dir, private := a.paths.inPrivate(path); private {
-			dirs, err := a.cfg.Private.Make(p.Job, p.Fence.GetAttempt())
-			if err != nil {
-				return time.Time{}, err
-			}
-			own := map[string]string{"/tmp": dirs.Tmp, "/dev/shm": dirs.Shm}[dir]
-			return rights.ModifiedIn(own, strings.TrimPrefix(path, dir))
-		}
-		return who.Modified(path)
-	}
-	return p
-}
-
-// rememberProgress puts into an attempt's record what is to outlive the agent.
-func (a *Agent) rememberProgress(name string, memory *nodev1.ProgressRecord) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, at := range a.attempts {
-		if attemptFile(at.record) == name {
-			at.record.Progress = memory
-			a.records.saveAttempt(at)
-		}
-	}
-}
-
-// Errors of Heartbeat.
-var (
-	// ErrNoAttempt means that the attempt does not run here.
-	ErrNoAttempt = errors.New("the attempt does not run on this node")
-	// ErrNotOwner means that the job belongs to another user.
-	ErrNotOwner = errors.New("the job belongs to another user")
-)
-
-// Heartbeat takes in that a job makes progress, from one of its user's processes. It returns the notice that the job was given; nil if
-// none. ErrNoAttempt, ErrNotOwner.
-func (a *Agent) Heartbeat(uid uint32, req *nodev1.HeartbeatRequest) (*apiv1.Notice, error) {
-	if req.GetNoControllerAnswered() {
-		return nil, a.reportNoController(uid, req.GetJobId(), req.GetAttempt())
-	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, order := range a.control.desired {
-		if order.GetJob().GetId() != req.GetJobId() || order.GetFence().GetAttempt() != req.GetAttempt() {
-			continue
-		}
-		at := a.attempts[keyOf(req.GetJobId(), order.GetFence())]
-		if !at.isLive() || at.record.GetStartBootNs() == 0 {
-			continue
-		}
-		if order.GetJob().GetOwner().GetUid() != uid {
-			return nil, ErrNotOwner
-		}
-		p := a.heartbeats(at, order)
-		a.progress.Tend(p)
-		if order.GetFeatureLevel() >= hook.TrainingStepsLevel {
-			a.progress.HearTraining(p.Name, req.GetStep())
-		}
-		a.progress.Hear(p.Name, req.Rank, req.GetStep())
-		at.meter.NoteBusy(a.boot(), req.GetRank(), req.GetBusyUs())
-		n, _ := notice.InForce(order, clustertime.Now())
-		return n, nil
-	}
-	if a.control.holds == nil {
-		return nil, a.checkEarlyHeartbeat(uid, req)
-	}
-	return nil, ErrNoAttempt
-}
-
-// checkEarlyHeartbeat accepts the heartbeat of an adopted attempt before this agent or keeper has its first orders. A refusal would end a
-// script under `set -e`. The heartbeat is not counted: no hang is looked for yet. a.mu is held.
-func (a *Agent) checkEarlyHeartbeat(uid uint32, req *nodev1.HeartbeatRequest) error {
-	for key, at := range a.attempts {
-		if key.job != req.GetJobId() || key.attempt != req.GetAttempt() || at.record.GetReaped() || at.record.GetStartBootNs() == 0 {
-			continue
-		}
-		if at.record.GetOwner().GetUid() != uid {
-			return ErrNotOwner
-		}
-		return nil
-	}
-	return ErrNoAttempt
 }
 
 // never is a time that does not come.
@@ -272,7 +155,7 @@ func (a *Agent) noticeHook() hook.Hook {
 			}
 			path := a.records.noticeFile(event.Job, event.Fence.GetAttempt())
 			a.records.write("cannot remove the notice file of a finished job", event.Job, func() error {
-				return errors.Join(notice.Withdraw(path), notice.Withdraw(path+environ.MembersSuffix), notice.Withdraw(path+offsetsSuffix))
+				return errors.Join(notice.Withdraw(path), notice.Withdraw(path+environ.MembersSuffix), notice.Withdraw(path+jobwatch.OffsetsSuffix))
 			})
 		},
 	}

@@ -1,0 +1,83 @@
+package jobwatch
+
+import (
+	"context"
+	"time"
+
+	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/hook"
+	"github.com/muster-hpc/muster/node/notice"
+	"github.com/muster-hpc/muster/node/progress"
+	"github.com/muster-hpc/muster/node/rights"
+	"github.com/muster-hpc/muster/ops/clustertime"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
+)
+
+// Heartbeat counts a heartbeat of a running attempt. It does not block.
+func (w *Watcher) Heartbeat(at hook.Attempt, request *nodev1.HeartbeatRequest) {
+	w.progress.Tend(w.describeProgress(at))
+	if at.Order.GetFeatureLevel() >= hook.TrainingStepsLevel {
+		w.progress.HearTraining(at.Name, request.GetStep())
+	}
+	w.progress.Hear(at.Name, request.Rank, request.GetStep())
+}
+
+func (w *Watcher) tendProgress(at hook.Attempt) {
+	if at.IsStarted && judgesHangs(at.Order) {
+		w.progress.Tend(w.describeProgress(at))
+	}
+}
+
+func (w *Watcher) noteStepEnd(step hook.Step) {
+	if !step.IsScript() {
+		w.progress.StepOver(step.Attempt.Name)
+	}
+}
+
+// reportTraining puts what a step has trained into the journal, ahead of the step's end.
+func (w *Watcher) reportTraining(ctx context.Context, step hook.Step) {
+	if step.IsJudged() {
+		w.progress.Flush(ctx, step.Attempt.Name)
+	}
+}
+
+func (w *Watcher) forgetProgress(at hook.Attempt) { w.progress.Forget(at.Name) }
+
+// describeProgress returns an attempt as package progress sees it.
+func (w *Watcher) describeProgress(at hook.Attempt) progress.Attempt {
+	order := at.Order
+	p := progress.Attempt{Name: at.Name, Job: at.Job, Fence: at.Fence, Told: order.GetProgress(), Memory: at.Progress}
+	if !judgesHangs(order) {
+		return p
+	}
+	hang := order.GetJob().GetSpec().GetRecovery().GetHang()
+	// A chosen pattern shows the progress of all nodes here, at once.
+	readsOutput := hang.GetProgressPattern() != "" && hang.GetProgressPattern() != "none"
+	p.Rules = progress.Rules{
+		Hang:      hang,
+		Several:   environ.CountNodes(order.GetNodeList()) > 1 && !readsOutput,
+		Suspended: suspension.Holds(order.GetSuspension()),
+	}
+	p.IsSaving = func() bool { return notice.InGrace(order.GetNotice(), clustertime.Now()) }
+	if path := w.progressFile(order); path != "" {
+		p.Modified = func() (time.Time, error) { return w.readModified(order, path) }
+	}
+	return p
+}
+
+// readModified returns when the file that a job sees at a path was last changed.
+func (w *Watcher) readModified(order *nodev1.DesiredAttempt, path string) (time.Time, error) {
+	user, err := w.cfg.UserOf(order.GetJob().GetOwner())
+	if err != nil {
+		return time.Time{}, err
+	}
+	root, rest, err := w.cfg.FindPrivate(order, path)
+	if err != nil {
+		return time.Time{}, err
+	}
+	if root != "" {
+		return rights.ModifiedIn(root, rest)
+	}
+	return user.Modified(path)
+}
