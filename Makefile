@@ -103,7 +103,7 @@ TIMED_TESTS  := ^Test(EverydayCommands|AGangRunsAgainWithinSeconds|KillingTheLea
 HEAVY_SUITES := $(addprefix ./e2e/,pytorch containers examples clients outage)
 HEAVY_TESTS  := ^Test(ARunThatGetsANewScript|AnElasticTraining|TheOtherGroupsTrainOn|PySpyShows|ATrainingThat(LosesA|FailsBegins)
 HEAVY_TESTS  := $(HEAVY_TESTS)|PyTorchTrainsInAnImage|TrainingRecipesResume|TheRayRecipe|ALargeJobKeepsItsProcesses
-HEAVY_TESTS  := $(HEAVY_TESTS)|EveryProgramGetsPast|ATrainerThatRotates|TwoTrainersInOneScript|ANaNInTheLastSave)
+HEAVY_TESTS  := $(HEAVY_TESTS)|EveryProgram|ATrainerThatRotates|TwoTrainersInOneScript|ANaNInTheLastSave)
 # Packages outside e2e with tests that need other programs.
 TAGGED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build integration' $(PKGS:/...=))))
 
@@ -136,7 +136,12 @@ test-outages: ## outages of the controllers and networks, and a mass failure amo
 .PHONY: test-heavy
 test-heavy: ## long real trainings, the table of e2e/programs, and outages under 100 agents (part of test-integration, but not of CI)
 	$(TEST) -tags integration -p 1 -timeout 45m -run '$(HEAVY_TESTS)' $(HEAVY_SUITES)
-	$(TEST) -tags integration -parallel $(SIDE) -timeout 45m -run '$(HEAVY_TESTS)' ./e2e/programs
+	$(TEST) -tags integration -parallel $(SIDE) -timeout 45m -run '$(HEAVY_TESTS)' -skip FromAHang ./e2e/programs
+	$(TEST) -tags integration -parallel 8 -timeout 45m -run FromAHang ./e2e/programs
+
+.PHONY: test-quiet
+test-quiet: build ## sound jobs that print nothing for up to an hour, at the default timeouts (needs root and .ci/install-frameworks)
+	MUSTER_TEST_QUIET=1 $(TEST) -tags integration -count 1 -parallel 8 -timeout 90m -v -run AnHourOfSilence ./e2e/programs
 
 .PHONY: test-models
 test-models: ## the days in virtual time, the replay and the Spin model (part of test-integration)

@@ -10,5 +10,6 @@
 //
 //	go test -tags integration ./e2e/programs -run EveryProgram/trainer/rollback
 //
-// The tests need root and .ci/install-frameworks. CI runs only the mixed runs; `make test-heavy` runs the rest.
+// The tests need root and .ci/install-frameworks. CI runs only the mixed runs. `make test-heavy` runs the tables of
+// failures and hangs, and `make test-quiet` the sound jobs that must not be taken for hung.
 package programs

@@ -24,7 +24,12 @@ var (
 	slowStep = cluster.Slack(time.Second / 2)
 )
 
-const heldReason = "JobHeldRecovery"
+const (
+	heldReason = "JobHeldRecovery"
+	quickStep  = 50 * time.Millisecond
+	// looksWhileQuiet keeps the many tests that wait side by side from using up the processors.
+	looksWhileQuiet = 200
+)
 
 // job is a batch job of one program, in a directory of its own.
 type job struct {
@@ -34,12 +39,14 @@ type job struct {
 	dir, id string
 	// starts is how often the program should have started so far.
 	starts int
+	// stepTime is how long an undisturbed step takes. quietTime is for how long the program may make none.
+	stepTime, quietTime time.Duration
 	// inexactSave is a copy of a checkpoint that the job has resumed from, and from which its framework cannot resume exactly.
 	inexactSave []byte
 }
 
 func newJob(t *testing.T, c *cluster.Cluster, p *program, name string) *job {
-	return &job{t: t, cluster: c, program: p, dir: filepath.Join(c.Dir, name), starts: 1}
+	return &job{t: t, cluster: c, program: p, dir: filepath.Join(c.Dir, name), starts: 1, stepTime: quickStep}
 }
 
 func (j *job) write(name, text string) {
@@ -69,6 +76,7 @@ func (j *job) submit(script string, options ...string) {
 		Env: []string{
 			"OMP_NUM_THREADS=1", "HEAD_NODE=" + headNode[0],
 			"PROBE_DIR=" + j.dir, fmt.Sprint("PROBE_SLOW_STEP_SECONDS=", slowStep.Seconds()),
+			fmt.Sprint("PROBE_STEP_SECONDS=", j.stepTime.Seconds()),
 		},
 	})
 	if outcome.Code != 0 {
@@ -103,8 +111,9 @@ var atRest = regexp.MustCompile(`^(COMPLETED|FAILED|CANCELLED)|` + heldReason)
 // await waits for a condition. It gives up as soon as the job has ended or is held, or the program has started too often.
 func (j *job) await(what string, holds func() bool) {
 	j.t.Helper()
-	j.cluster.Eventually(patience+j.program.exitDelay, what, func() bool {
+	j.cluster.Eventually(patience+j.program.exitDelay+j.quietTime, what, func() bool {
 		j.t.Helper()
+		time.Sleep(j.quietTime / looksWhileQuiet)
 		state := j.state()
 		isMet := holds()
 		if starts := len(readRecord(j.dir)); starts > j.starts {

@@ -8,6 +8,10 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"testing"
+	"time"
+
+	"github.com/muster-hpc/muster/e2e/internal/fatal"
 )
 
 // Every program trains to lastStep, and saves at the multiples of saveInterval.
@@ -50,4 +54,11 @@ func readRecord(dir string) []run {
 		}
 	}
 	return runs
+}
+
+// lastRecordTime returns when the program last recorded something.
+func lastRecordTime(t *testing.T, dir string) time.Time {
+	info, err := os.Stat(filepath.Join(dir, "record"))
+	fatal.On(t, err)
+	return info.ModTime()
 }

@@ -1,25 +1,30 @@
 """Records what a training does, and injects the faults that a test orders. It knows neither a framework nor the workload manager.
 
 The first rank appends to $PROBE_DIR/record: "start", "step N" after each update, and "weights DIGEST" at the end. If the file stop-N exists,
-it removes that file after step N, and waits for an order in the file order-N.
+it removes that file after step N, and waits for an order in the file order-N. It obeys the file order-0 once, at its next start.
 """
+import ctypes
 import hashlib
 import os
 import pathlib
 import resource
 import signal
+import threading
 import time
 from collections.abc import Iterable
 from typing import Any
 
 import numpy
+import quiet
 
 DIRECTORY = pathlib.Path(os.environ["PROBE_DIR"])
 IS_FIRST_RANK = os.environ.get("RANK", os.environ["SLURM_PROCID"]) == "0"
 # This is more than a log or a batch, and less than one rank's share of a checkpoint.
 TORN_FILE_BYTES = 64 << 10
+STEP_SECONDS = float(os.environ["PROBE_STEP_SECONDS"])
 
 is_disturbed = False
+has_slow_steps = False
 
 
 def record(line: str) -> None:
@@ -35,8 +40,10 @@ def after_step(step: int) -> float:
     if IS_FIRST_RANK and not is_disturbed and stop.exists():
         stop.unlink()
         return obey(await_order(step))
+    if has_slow_steps:
+        quiet.evaluate(9 * STEP_SECONDS)
     # A real training has hours to go when a fault strikes. This one must not end before anything can react.
-    time.sleep(float(os.environ["PROBE_SLOW_STEP_SECONDS"]) if is_disturbed else 0.05)
+    time.sleep(float(os.environ["PROBE_SLOW_STEP_SECONDS"]) if is_disturbed else STEP_SECONDS)
     return 1.0
 
 
@@ -54,11 +61,19 @@ def await_order(step: int) -> str:
 
 
 def obey(order: str) -> float:
-    global is_disturbed
-    is_disturbed = order != "continue"
+    global is_disturbed, has_slow_steps
+    if order in quiet.PHASES:
+        quiet.PHASES[order]()
+        return 1.0
+    has_slow_steps = order == "take ten times as long"
+    is_disturbed = order != "continue" and not has_slow_steps
     match order:
-        case "continue" | "slow down":
+        case "continue" | "slow down" | "take ten times as long":
             pass
+        case "hang":
+            threading.Event().wait()
+        case "spin":
+            spin()
         case "crash":
             raise RuntimeError("crashing on purpose")
         case "diverge":
@@ -73,10 +88,27 @@ def obey(order: str) -> float:
     return 1.0
 
 
+def spin() -> None:
+    """Keeps a processor busy in native code, as a rank does that waits for a hung collective on its GPU."""
+    libc, lock = ctypes.CDLL(None), ctypes.byref(ctypes.c_int())
+    libc.pthread_spin_init(lock, 0)
+    libc.pthread_spin_lock(lock)
+    libc.pthread_spin_lock(lock)
+
+
 def finish(tensors: Iterable[Any]) -> None:
     weights = numpy.concatenate([numpy.asarray(tensor).ravel() for tensor in tensors])
     digest = hashlib.sha256(weights.tobytes()).hexdigest()[:16]
     record(f"weights {digest if numpy.isfinite(weights).all() else 'NaN'}")
 
 
-record("start")
+def start() -> None:
+    record("start")
+    path = DIRECTORY / "order-0"
+    if IS_FIRST_RANK and path.exists():
+        order = path.read_text()
+        path.unlink()
+        obey(order)
+
+
+start()
