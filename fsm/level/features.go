@@ -289,12 +289,32 @@ const (
 	TrainingSteps = 11
 	// SetAside has the checkpoints that a restart must not load moved out of the program's sight.
 	SetAside = 11
+	// AwaitedTests keeps a busy node drained after a person's repair, until it is idle and has passed its test.
+	AwaitedTests = 11
+	// RememberedSuspects keeps the record of a suspect's repair through later repairs.
+	RememberedSuspects = 11
+	// NodeEvents records the periods in which nodes were down or drained.
+	NodeEvents = 11
+	// CollectiveCounts takes the ranks that are behind in NCCL's collectives as evidence of who stalled first.
+	CollectiveCounts = 11
+	// WatchedSilences warns of an attempt without progress, and ends it when its nodes show no work either.
+	WatchedSilences = 11
 	// VerifiedResumes holds a job that has lost its checkpoints, and records where the program really resumed.
 	VerifiedResumes = 11
 	// SampledWeights records whether a checkpoint's weights are finite, and keeps the newest checkpoint that is sound.
 	SampledWeights = 11
+	// OutputEverywhere has every node of a job read its output, and report warnings about it.
+	OutputEverywhere = 11
 	// ConfirmedSuspects repairs a suspect node only after the job has got further without it.
 	ConfirmedSuspects = 11
 	// OutlastedOutages waits for full storage, and retries a job that has trained for hours before it is held.
 	OutlastedOutages = 11
+	// PairSearches tests a job's nodes in pairs when it keeps hanging and no node stands out.
+	PairSearches = 11
+	// FirstErrors records the first error in a program's output, and takes it as evidence for the diagnosis.
+	FirstErrors = 11
+	// ExitRules lets an exit code choose what follows a failure.
+	ExitRules = 11
+	// GroupMemory applies a job's rule for a lack of memory to its replica groups.
+	GroupMemory = 11
 )

@@ -469,6 +469,21 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Settings.outage_retry_s":          OutlastedOutages,
 	"muster.api.v1.Settings.outage_keep_nodes_s":     OutlastedOutages,
 
+	"muster.api.v1.FailedTask.follows_peer":            FirstErrors,
+	"muster.api.v1.Step.first_error":                   FirstErrors,
+	"muster.api.v1.Attempt.first_error":                FirstErrors,
+	"muster.api.v1.Diagnosis.blames_by_output":         FirstErrors,
+	"muster.api.v1.AttemptWarning.KIND_UNCAUGHT_ERROR": FirstErrors,
+	"muster.api.v1.Settings.error_rules":               FirstErrors,
+	"muster.api.v1.NodeFault.avoiding_uid":             FirstErrors,
+	"muster.api.v1.NodeFault.avoid_until":              FirstErrors,
+	"muster.log.v1.StepEnded.first_error":              FirstErrors,
+	"muster.api.v1.RecoveryPolicy.exit_rules":          ExitRules,
+	"muster.api.v1.Diagnosis.exit_code":                ExitRules,
+	"muster.api.v1.Diagnosis.special_exit":             ExitRules,
+	"muster.api.v1.Settings.requeue_exit":              ExitRules,
+	"muster.api.v1.Settings.requeue_exit_hold":         ExitRules,
+
 	"muster.api.v1.NodeFault.suspected":                 Diagnoses,
 	"muster.api.v1.Node.repair":                         Repairs,
 	"muster.api.v1.Node.repairs":                        Repairs,
@@ -500,6 +515,19 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Attempt.lacked_checkpoint":           VerifiedResumes,
 	"muster.api.v1.Attempt.first_training_step":         VerifiedResumes,
 
+	"muster.api.v1.Attempt.watch":                   WatchedSilences,
+	"muster.api.v1.Attempt.inspection":              WatchedSilences,
+	"muster.api.v1.Attempt.last_inspection":         WatchedSilences,
+	"muster.api.v1.HangDetection.needs_two_signals": WatchedSilences,
+	"muster.api.v1.Intervention.KIND_NO_PROGRESS":   WatchedSilences,
+	"muster.api.v1.Settings.hang_still_s":           WatchedSilences,
+	"muster.api.v1.Settings.hang_working_s":         WatchedSilences,
+	"muster.log.v1.Hung.silent_since":               WatchedSilences,
+	"muster.log.v1.Progressed.last_time":            WatchedSilences,
+	"muster.log.v1.Progressed.interval_s":           WatchedSilences,
+	"muster.log.v1.Progressed.last_step":            WatchedSilences,
+	"muster.log.v1.HangInspected.work":              WatchedSilences,
+
 	"muster.api.v1.UpdateJobRequest.restart":          Restarts,
 	"muster.api.v1.NOTICE_CAUSE_RESTART":              Restarts,
 	"muster.api.v1.Attempt.restart":                   Restarts,
@@ -510,6 +538,9 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Checkpoint.skip_message":           Restarts,
 	"muster.api.v1.CheckpointOptions.from_job_id":     Restarts,
 	"muster.log.v1.TaskReport.unused_checkpoint_step": Restarts,
+
+	"muster.api.v1.HangReport.lags":   CollectiveCounts,
+	"muster.log.v1.HangInspected.lag": CollectiveCounts,
 
 	"muster.api.v1.Checkpoint.aside_path":            SetAside,
 	"muster.api.v1.Checkpoint.aside_message":         SetAside,
@@ -540,9 +571,19 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Attempt.diverged_step":           SampledWeights,
 	"muster.api.v1.Attempt.finite_loss":             SampledWeights,
 	"muster.log.v1.Progressed.finite_loss":          SampledWeights,
-	"muster.api.v1.StorageFault.needed_bytes":       OutlastedOutages,
-	"muster.api.v1.Attempt.storage_fault":           OutlastedOutages,
-	"muster.api.v1.Intervention.KIND_FULL_STORAGE":  OutlastedOutages,
+
+	"muster.log.v1.TaskReport.warning":             OutputEverywhere,
+	"muster.api.v1.StorageFault.needed_bytes":      OutlastedOutages,
+	"muster.api.v1.Attempt.storage_fault":          OutlastedOutages,
+	"muster.api.v1.Intervention.KIND_FULL_STORAGE": OutlastedOutages,
+
+	"muster.api.v1.CHECK_TIME_IN_PAIRS":               PairSearches,
+	"muster.api.v1.Attempt.pair_search":               PairSearches,
+	"muster.api.v1.Evidence.KIND_FAILED_PAIRS":        PairSearches,
+	"muster.api.v1.Evidence.KIND_PAIR_SEARCH":         PairSearches,
+	"muster.api.v1.FailureStreak.successful_searches": PairSearches,
+	"muster.api.v1.FailureStreak.fruitless_searches":  PairSearches,
+	"muster.log.v1.TaskReport.pair_answer":            PairSearches,
 }
 
 func must(l *Ladder, err error) *Ladder {

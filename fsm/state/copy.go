@@ -216,6 +216,11 @@ func CopyAttempt(from *apiv1.Attempt) *apiv1.Attempt {
 		DivergedStep:         from.DivergedStep,
 		FiniteLoss:           from.FiniteLoss,
 		StorageFault:         from.StorageFault,
+		PairSearch:           from.PairSearch,
+		FirstError:           from.FirstError,
+		Watch:                from.Watch,
+		Inspection:           from.Inspection,
+		LastInspection:       from.LastInspection,
 	}
 }
 
@@ -266,6 +271,7 @@ func CopyStep(from *apiv1.Step) *apiv1.Step {
 		Resume:          from.Resume,
 		Diagnosis:       from.Diagnosis,
 		Progress:        from.Progress,
+		FirstError:      from.FirstError,
 	}
 }
 

@@ -334,6 +334,9 @@ const (
 	CheckTime_CHECK_TIME_AFTER_REPAIR CheckTime = 6
 	// Like ON_FAILURE, from the third failure in a row without progress; for checks that take long (feature level 10).
 	CheckTime_CHECK_TIME_ON_REPEATED_FAILURE CheckTime = 7
+	// On two nodes at once, when a job keeps hanging and no node stands out. One check may have this time, and then has no other
+	// (feature level 11).
+	CheckTime_CHECK_TIME_IN_PAIRS CheckTime = 8
 )
 
 // Enum value maps for CheckTime.
@@ -347,6 +350,7 @@ var (
 		5: "CHECK_TIME_IDLE",
 		6: "CHECK_TIME_AFTER_REPAIR",
 		7: "CHECK_TIME_ON_REPEATED_FAILURE",
+		8: "CHECK_TIME_IN_PAIRS",
 	}
 	CheckTime_value = map[string]int32{
 		"CHECK_TIME_UNSPECIFIED":         0,
@@ -357,6 +361,7 @@ var (
 		"CHECK_TIME_IDLE":                5,
 		"CHECK_TIME_AFTER_REPAIR":        6,
 		"CHECK_TIME_ON_REPEATED_FAILURE": 7,
+		"CHECK_TIME_IN_PAIRS":            8,
 	}
 )
 
@@ -508,7 +513,7 @@ func (x SiteOption_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SiteOption_Type.Descriptor instead.
 func (SiteOption_Type) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{42, 0}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{45, 0}
 }
 
 // Gpu is one accelerator.
@@ -1153,7 +1158,12 @@ type NodeFault struct {
 	// It is only the job's suspicion, which does not count towards Settings.lemon_faults (feature level 9).
 	Reported bool `protobuf:"varint,4,opt,name=reported,proto3" json:"reported,omitempty"`
 	// A diagnosis has blamed the node without proof; reported is set too (feature level 10).
-	Suspected     bool `protobuf:"varint,5,opt,name=suspected,proto3" json:"suspected,omitempty"`
+	Suspected bool `protobuf:"varint,5,opt,name=suspected,proto3" json:"suspected,omitempty"`
+	// Set if the job's output has shown an error of the node; reported is set too. New jobs of this user avoid the node
+	// until avoid_until (feature level 11).
+	AvoidingUid *uint32 `protobuf:"varint,6,opt,name=avoiding_uid,json=avoidingUid,proto3,oneof" json:"avoiding_uid,omitempty"`
+	// Unset once the node was resumed or repaired (feature level 11).
+	AvoidUntil    *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=avoid_until,json=avoidUntil,proto3" json:"avoid_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1222,6 +1232,20 @@ func (x *NodeFault) GetSuspected() bool {
 		return x.Suspected
 	}
 	return false
+}
+
+func (x *NodeFault) GetAvoidingUid() uint32 {
+	if x != nil && x.AvoidingUid != nil {
+		return *x.AvoidingUid
+	}
+	return 0
+}
+
+func (x *NodeFault) GetAvoidUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AvoidUntil
+	}
+	return nil
 }
 
 // Instance identifies an agent's data directory during one boot of its host.
@@ -2503,8 +2527,19 @@ type Settings struct {
 	OutageRetryS uint32 `protobuf:"varint,61,opt,name=outage_retry_s,json=outageRetryS,proto3" json:"outage_retry_s,omitempty"`
 	// Seconds for which such a job keeps its nodes during the pauses; default 1,800 (feature level 11).
 	OutageKeepNodesS uint32 `protobuf:"varint,62,opt,name=outage_keep_nodes_s,json=outageKeepNodesS,proto3" json:"outage_keep_nodes_s,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Rules for errors in the output of jobs, which go before the built-in ones; at most 32 (feature level 11).
+	ErrorRules []*ErrorRule `protobuf:"bytes,63,rep,name=error_rules,json=errorRules,proto3" json:"error_rules,omitempty"`
+	// Exit codes of a batch script that requeue its job, as Slurm's RequeueExit (feature level 11).
+	RequeueExit []uint32 `protobuf:"varint,64,rep,packed,name=requeue_exit,json=requeueExit,proto3" json:"requeue_exit,omitempty"`
+	// Exit codes of a batch script that requeue and hold its job, as Slurm's RequeueExitHold (feature level 11).
+	RequeueExitHold []uint32 `protobuf:"varint,65,rep,packed,name=requeue_exit_hold,json=requeueExitHold,proto3" json:"requeue_exit_hold,omitempty"`
+	// Seconds without progress after which a job with auto_resume and fast steps is ended if it shows no work either. The warning comes
+	// after a third of them. 0 means 210 (feature level 11).
+	HangStillS uint32 `protobuf:"varint,66,opt,name=hang_still_s,json=hangStillS,proto3" json:"hang_still_s,omitempty"`
+	// Seconds without progress after which such a job is ended although it may work; 0 means 14,400 (feature level 11).
+	HangWorkingS  uint32 `protobuf:"varint,67,opt,name=hang_working_s,json=hangWorkingS,proto3" json:"hang_working_s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -2951,6 +2986,106 @@ func (x *Settings) GetOutageKeepNodesS() uint32 {
 	return 0
 }
 
+func (x *Settings) GetErrorRules() []*ErrorRule {
+	if x != nil {
+		return x.ErrorRules
+	}
+	return nil
+}
+
+func (x *Settings) GetRequeueExit() []uint32 {
+	if x != nil {
+		return x.RequeueExit
+	}
+	return nil
+}
+
+func (x *Settings) GetRequeueExitHold() []uint32 {
+	if x != nil {
+		return x.RequeueExitHold
+	}
+	return nil
+}
+
+func (x *Settings) GetHangStillS() uint32 {
+	if x != nil {
+		return x.HangStillS
+	}
+	return 0
+}
+
+func (x *Settings) GetHangWorkingS() uint32 {
+	if x != nil {
+		return x.HangWorkingS
+	}
+	return 0
+}
+
+// ErrorRule says what some lines in the output of a failed job point to (feature level 11).
+type ErrorRule struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name for reports: up to 32 upper-case letters, digits and underscores.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The rule matches a line that contains one of these phrases, in any case; 1 to 8 phrases of 4 to 128 bytes.
+	Contains []string `protobuf:"bytes,2,rep,name=contains,proto3" json:"contains,omitempty"`
+	// What such a line points to; required.
+	Kind          ErrorKind `protobuf:"varint,3,opt,name=kind,proto3,enum=muster.api.v1.ErrorKind" json:"kind,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ErrorRule) Reset() {
+	*x = ErrorRule{}
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ErrorRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ErrorRule) ProtoMessage() {}
+
+func (x *ErrorRule) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ErrorRule.ProtoReflect.Descriptor instead.
+func (*ErrorRule) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *ErrorRule) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ErrorRule) GetContains() []string {
+	if x != nil {
+		return x.Contains
+	}
+	return nil
+}
+
+func (x *ErrorRule) GetKind() ErrorKind {
+	if x != nil {
+		return x.Kind
+	}
+	return ErrorKind_ERROR_KIND_UNSPECIFIED
+}
+
 // IdleGpuPolicy is about jobs of which every GPU is idle. A GPU without a recent reading counts as busy.
 type IdleGpuPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2968,7 +3103,7 @@ type IdleGpuPolicy struct {
 
 func (x *IdleGpuPolicy) Reset() {
 	*x = IdleGpuPolicy{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2981,7 +3116,7 @@ func (*IdleGpuPolicy) ProtoMessage() {}
 
 func (x *IdleGpuPolicy) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2994,7 +3129,7 @@ func (x *IdleGpuPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdleGpuPolicy.ProtoReflect.Descriptor instead.
 func (*IdleGpuPolicy) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *IdleGpuPolicy) GetFlagAfterS() uint32 {
@@ -3053,7 +3188,7 @@ type PrioritySettings struct {
 
 func (x *PrioritySettings) Reset() {
 	*x = PrioritySettings{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3066,7 +3201,7 @@ func (*PrioritySettings) ProtoMessage() {}
 
 func (x *PrioritySettings) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3079,7 +3214,7 @@ func (x *PrioritySettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrioritySettings.ProtoReflect.Descriptor instead.
 func (*PrioritySettings) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PrioritySettings) GetAgeWeight() uint32 {
@@ -3160,7 +3295,7 @@ type Billing struct {
 
 func (x *Billing) Reset() {
 	*x = Billing{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3173,7 +3308,7 @@ func (*Billing) ProtoMessage() {}
 
 func (x *Billing) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3186,7 +3321,7 @@ func (x *Billing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Billing.ProtoReflect.Descriptor instead.
 func (*Billing) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Billing) GetCpu() uint32 {
@@ -3223,7 +3358,7 @@ type License struct {
 
 func (x *License) Reset() {
 	*x = License{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3236,7 +3371,7 @@ func (*License) ProtoMessage() {}
 
 func (x *License) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3249,7 +3384,7 @@ func (x *License) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use License.ProtoReflect.Descriptor instead.
 func (*License) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *License) GetName() string {
@@ -3283,7 +3418,7 @@ type Switch struct {
 
 func (x *Switch) Reset() {
 	*x = Switch{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3296,7 +3431,7 @@ func (*Switch) ProtoMessage() {}
 
 func (x *Switch) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3309,7 +3444,7 @@ func (x *Switch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Switch.ProtoReflect.Descriptor instead.
 func (*Switch) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Switch) GetName() string {
@@ -3366,7 +3501,7 @@ type HealthCheck struct {
 
 func (x *HealthCheck) Reset() {
 	*x = HealthCheck{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3379,7 +3514,7 @@ func (*HealthCheck) ProtoMessage() {}
 
 func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3392,7 +3527,7 @@ func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
 func (*HealthCheck) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *HealthCheck) GetName() string {
@@ -3471,7 +3606,7 @@ type Configuration struct {
 
 func (x *Configuration) Reset() {
 	*x = Configuration{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3484,7 +3619,7 @@ func (*Configuration) ProtoMessage() {}
 
 func (x *Configuration) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3497,7 +3632,7 @@ func (x *Configuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
 func (*Configuration) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Configuration) GetClusterName() string {
@@ -3569,7 +3704,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3582,7 +3717,7 @@ func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3595,7 +3730,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Member) GetId() string {
@@ -3695,7 +3830,7 @@ type SilentNode struct {
 
 func (x *SilentNode) Reset() {
 	*x = SilentNode{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3708,7 +3843,7 @@ func (*SilentNode) ProtoMessage() {}
 
 func (x *SilentNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3721,7 +3856,7 @@ func (x *SilentNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilentNode.ProtoReflect.Descriptor instead.
 func (*SilentNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SilentNode) GetNode() uint32 {
@@ -3755,7 +3890,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3768,7 +3903,7 @@ func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3781,7 +3916,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *NodeLoad) GetNode() uint32 {
@@ -3820,14 +3955,18 @@ type ListNodesRequest struct {
 	// Consistency of the read; unset means linearizable.
 	Read *ReadOptions `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
 	// Also return the nodes' load and free memory.
-	WithLoads     bool `protobuf:"varint,360,opt,name=with_loads,json=withLoads,proto3" json:"with_loads,omitempty"`
+	WithLoads bool `protobuf:"varint,360,opt,name=with_loads,json=withLoads,proto3" json:"with_loads,omitempty"`
+	// Return the events that lasted beyond this time, instead of the nodes. The names may then be those of removed nodes.
+	EventsStartTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=events_start_time,json=eventsStartTime,proto3" json:"events_start_time,omitempty"`
+	// Only events that began before this time; unset means all.
+	EventsEndTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=events_end_time,json=eventsEndTime,proto3" json:"events_end_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3840,7 +3979,7 @@ func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3853,7 +3992,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListNodesRequest) GetNames() []string {
@@ -3877,6 +4016,186 @@ func (x *ListNodesRequest) GetWithLoads() bool {
 	return false
 }
 
+func (x *ListNodesRequest) GetEventsStartTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EventsStartTime
+	}
+	return nil
+}
+
+func (x *ListNodesRequest) GetEventsEndTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EventsEndTime
+	}
+	return nil
+}
+
+// NodeEvent is a period in which a node was down or drained for one reason (feature level 11).
+type NodeEvent struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the node.
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// When it began.
+	StartTime *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	// When it ended; unset while it lasts.
+	EndTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
+	// The node was down.
+	Down bool `protobuf:"varint,4,opt,name=down,proto3" json:"down,omitempty"`
+	// The node was drained.
+	Drain bool `protobuf:"varint,5,opt,name=drain,proto3" json:"drain,omitempty"`
+	// Node.reason at the end of the period.
+	Message string `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`
+	// Node.reason_by.
+	ReasonBy string `protobuf:"bytes,7,opt,name=reason_by,json=reasonBy,proto3" json:"reason_by,omitempty"`
+	// CPUs of the node.
+	Cpus          uint32 `protobuf:"varint,8,opt,name=cpus,proto3" json:"cpus,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeEvent) Reset() {
+	*x = NodeEvent{}
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeEvent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeEvent) ProtoMessage() {}
+
+func (x *NodeEvent) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeEvent.ProtoReflect.Descriptor instead.
+func (*NodeEvent) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *NodeEvent) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *NodeEvent) GetStartTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StartTime
+	}
+	return nil
+}
+
+func (x *NodeEvent) GetEndTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EndTime
+	}
+	return nil
+}
+
+func (x *NodeEvent) GetDown() bool {
+	if x != nil {
+		return x.Down
+	}
+	return false
+}
+
+func (x *NodeEvent) GetDrain() bool {
+	if x != nil {
+		return x.Drain
+	}
+	return false
+}
+
+func (x *NodeEvent) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *NodeEvent) GetReasonBy() string {
+	if x != nil {
+		return x.ReasonBy
+	}
+	return ""
+}
+
+func (x *NodeEvent) GetCpus() uint32 {
+	if x != nil {
+		return x.Cpus
+	}
+	return 0
+}
+
+// NodeEvents are the events of a period.
+type NodeEvents struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Events by start and node.
+	Events []*NodeEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	// Set if events that ended before this time may be missing: they were dropped, or the feature level is below 11.
+	CompleteTime  *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=complete_time,json=completeTime,proto3" json:"complete_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeEvents) Reset() {
+	*x = NodeEvents{}
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeEvents) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeEvents) ProtoMessage() {}
+
+func (x *NodeEvents) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeEvents.ProtoReflect.Descriptor instead.
+func (*NodeEvents) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *NodeEvents) GetEvents() []*NodeEvent {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+func (x *NodeEvents) GetCompleteTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CompleteTime
+	}
+	return nil
+}
+
 // ListNodesResponse has the nodes in natural order of their names.
 type ListNodesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3891,14 +4210,16 @@ type ListNodesResponse struct {
 	// Set if the cluster has no advance reservation, which saves asking for them. Older controllers never set it.
 	NoReservations bool `protobuf:"varint,5,opt,name=no_reservations,json=noReservations,proto3" json:"no_reservations,omitempty"`
 	// Samples of the listed nodes that are up, if requested. Empty for stale reads, and if the leader could not be asked.
-	Loads         []*NodeLoad `protobuf:"bytes,360,rep,name=loads,proto3" json:"loads,omitempty"`
+	Loads []*NodeLoad `protobuf:"bytes,360,rep,name=loads,proto3" json:"loads,omitempty"`
+	// The answer to events_start_time. Older controllers never set it.
+	Events        *NodeEvents `protobuf:"bytes,6,opt,name=events,proto3" json:"events,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3911,7 +4232,7 @@ func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3924,7 +4245,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListNodesResponse) GetNodes() []*Node {
@@ -3969,6 +4290,13 @@ func (x *ListNodesResponse) GetLoads() []*NodeLoad {
 	return nil
 }
 
+func (x *ListNodesResponse) GetEvents() *NodeEvents {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
 // UpdateNodesRequest changes the state of nodes.
 type UpdateNodesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3999,7 +4327,7 @@ type UpdateNodesRequest struct {
 
 func (x *UpdateNodesRequest) Reset() {
 	*x = UpdateNodesRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4012,7 +4340,7 @@ func (*UpdateNodesRequest) ProtoMessage() {}
 
 func (x *UpdateNodesRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4025,7 +4353,7 @@ func (x *UpdateNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodesRequest.ProtoReflect.Descriptor instead.
 func (*UpdateNodesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *UpdateNodesRequest) GetRequestId() string {
@@ -4192,7 +4520,7 @@ type UpdateNodesResponse struct {
 
 func (x *UpdateNodesResponse) Reset() {
 	*x = UpdateNodesResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4205,7 +4533,7 @@ func (*UpdateNodesResponse) ProtoMessage() {}
 
 func (x *UpdateNodesResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4218,7 +4546,7 @@ func (x *UpdateNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodesResponse.ProtoReflect.Descriptor instead.
 func (*UpdateNodesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *UpdateNodesResponse) GetRefusals() []*ErrorDetail {
@@ -4248,7 +4576,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4261,7 +4589,7 @@ func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4274,7 +4602,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetClusterRequest) GetRead() *ReadOptions {
@@ -4306,7 +4634,7 @@ type UserLimits struct {
 
 func (x *UserLimits) Reset() {
 	*x = UserLimits{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4319,7 +4647,7 @@ func (*UserLimits) ProtoMessage() {}
 
 func (x *UserLimits) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4332,7 +4660,7 @@ func (x *UserLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserLimits.ProtoReflect.Descriptor instead.
 func (*UserLimits) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *UserLimits) GetMaxActiveJobs() uint32 {
@@ -4397,7 +4725,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4410,7 +4738,7 @@ func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4423,7 +4751,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetClusterResponse) GetConfiguration() *Configuration {
@@ -4553,7 +4881,7 @@ type CallStatistics struct {
 
 func (x *CallStatistics) Reset() {
 	*x = CallStatistics{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4566,7 +4894,7 @@ func (*CallStatistics) ProtoMessage() {}
 
 func (x *CallStatistics) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4579,7 +4907,7 @@ func (x *CallStatistics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallStatistics.ProtoReflect.Descriptor instead.
 func (*CallStatistics) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CallStatistics) GetMethods() []*CallCount {
@@ -4620,7 +4948,7 @@ type CallCount struct {
 
 func (x *CallCount) Reset() {
 	*x = CallCount{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4633,7 +4961,7 @@ func (*CallCount) ProtoMessage() {}
 
 func (x *CallCount) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4646,7 +4974,7 @@ func (x *CallCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallCount.ProtoReflect.Descriptor instead.
 func (*CallCount) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CallCount) GetName() string {
@@ -4718,7 +5046,7 @@ type SchedulerStatus struct {
 
 func (x *SchedulerStatus) Reset() {
 	*x = SchedulerStatus{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4731,7 +5059,7 @@ func (*SchedulerStatus) ProtoMessage() {}
 
 func (x *SchedulerStatus) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4744,7 +5072,7 @@ func (x *SchedulerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchedulerStatus.ProtoReflect.Descriptor instead.
 func (*SchedulerStatus) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SchedulerStatus) GetPasses() uint64 {
@@ -4874,7 +5202,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4887,7 +5215,7 @@ func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4900,7 +5228,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ConfigureRequest) GetRequestId() string {
@@ -4937,7 +5265,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4950,7 +5278,7 @@ func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4963,7 +5291,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ConfigureResponse) GetRevision() *Revision {
@@ -5001,7 +5329,7 @@ type ChangeMemberRequest struct {
 
 func (x *ChangeMemberRequest) Reset() {
 	*x = ChangeMemberRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5014,7 +5342,7 @@ func (*ChangeMemberRequest) ProtoMessage() {}
 
 func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5027,7 +5355,7 @@ func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ChangeMemberRequest) GetChange() isChangeMemberRequest_Change {
@@ -5141,7 +5469,7 @@ type ChangeMemberResponse struct {
 
 func (x *ChangeMemberResponse) Reset() {
 	*x = ChangeMemberResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5154,7 +5482,7 @@ func (*ChangeMemberResponse) ProtoMessage() {}
 
 func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5167,7 +5495,7 @@ func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMemberResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ChangeMemberResponse) GetMembers() []*Member {
@@ -5202,7 +5530,7 @@ type PutBlobRequest struct {
 
 func (x *PutBlobRequest) Reset() {
 	*x = PutBlobRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5215,7 +5543,7 @@ func (*PutBlobRequest) ProtoMessage() {}
 
 func (x *PutBlobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5228,7 +5556,7 @@ func (x *PutBlobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobRequest.ProtoReflect.Descriptor instead.
 func (*PutBlobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PutBlobRequest) GetSha256() string {
@@ -5270,7 +5598,7 @@ type PutBlobResponse struct {
 
 func (x *PutBlobResponse) Reset() {
 	*x = PutBlobResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5283,7 +5611,7 @@ func (*PutBlobResponse) ProtoMessage() {}
 
 func (x *PutBlobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5296,7 +5624,7 @@ func (x *PutBlobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobResponse.ProtoReflect.Descriptor instead.
 func (*PutBlobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PutBlobResponse) GetStored() uint64 {
@@ -5319,7 +5647,7 @@ type GetBlobRequest struct {
 
 func (x *GetBlobRequest) Reset() {
 	*x = GetBlobRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[40]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5332,7 +5660,7 @@ func (*GetBlobRequest) ProtoMessage() {}
 
 func (x *GetBlobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[40]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5345,7 +5673,7 @@ func (x *GetBlobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBlobRequest.ProtoReflect.Descriptor instead.
 func (*GetBlobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{40}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GetBlobRequest) GetSha256() string {
@@ -5373,7 +5701,7 @@ type GetBlobResponse struct {
 
 func (x *GetBlobResponse) Reset() {
 	*x = GetBlobResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[41]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5386,7 +5714,7 @@ func (*GetBlobResponse) ProtoMessage() {}
 
 func (x *GetBlobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[41]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5399,7 +5727,7 @@ func (x *GetBlobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBlobResponse.ProtoReflect.Descriptor instead.
 func (*GetBlobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{41}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *GetBlobResponse) GetData() []byte {
@@ -5426,7 +5754,7 @@ type SiteOption struct {
 
 func (x *SiteOption) Reset() {
 	*x = SiteOption{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[42]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5439,7 +5767,7 @@ func (*SiteOption) ProtoMessage() {}
 
 func (x *SiteOption) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[42]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5452,7 +5780,7 @@ func (x *SiteOption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SiteOption.ProtoReflect.Descriptor instead.
 func (*SiteOption) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{42}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SiteOption) GetName() string {
@@ -5553,13 +5881,17 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x0fother_addresses\x18\" \x03(\tR\x0eotherAddressesB\x10\n" +
 	"\x0e_imex_channelsB\r\n" +
 	"\v_can_rebootB\x12\n" +
-	"\x10_runs_containers\"\xa8\x01\n" +
+	"\x10_runs_containers\"\x9e\x02\n" +
 	"\tNodeFault\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\rR\x05jobId\x12\x1a\n" +
 	"\bsentence\x18\x03 \x01(\tR\bsentence\x12\x1a\n" +
 	"\breported\x18\x04 \x01(\bR\breported\x12\x1c\n" +
-	"\tsuspected\x18\x05 \x01(\bR\tsuspected\"9\n" +
+	"\tsuspected\x18\x05 \x01(\bR\tsuspected\x12&\n" +
+	"\favoiding_uid\x18\x06 \x01(\rH\x00R\vavoidingUid\x88\x01\x01\x12;\n" +
+	"\vavoid_until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"avoidUntilB\x0f\n" +
+	"\r_avoiding_uid\"9\n" +
 	"\bInstance\x12\x17\n" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\tR\x05nonce\"n\n" +
@@ -5676,7 +6008,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\vauto_resume\x18\x18 \x01(\bR\n" +
 	"autoResume\x12'\n" +
 	"\x0fenvironment_dir\x18\x19 \x01(\tR\x0eenvironmentDir\x12/\n" +
-	"\x13environment_version\x18\x1a \x01(\rR\x12environmentVersion\"\xfd\x14\n" +
+	"\x13environment_version\x18\x1a \x01(\rR\x12environmentVersion\"\xcf\x16\n" +
 	"\bSettings\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12&\n" +
 	"\x0ffence_window_ms\x18\x02 \x01(\rR\rfenceWindowMs\x12\"\n" +
@@ -5746,10 +6078,21 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\vjob_options\x18, \x03(\v2\x19.muster.api.v1.SiteOptionR\n" +
 	"jobOptions\x12$\n" +
 	"\x0eoutage_retry_s\x18= \x01(\rR\foutageRetryS\x12-\n" +
-	"\x13outage_keep_nodes_s\x18> \x01(\rR\x10outageKeepNodesSB\x17\n" +
+	"\x13outage_keep_nodes_s\x18> \x01(\rR\x10outageKeepNodesS\x129\n" +
+	"\verror_rules\x18? \x03(\v2\x18.muster.api.v1.ErrorRuleR\n" +
+	"errorRules\x12!\n" +
+	"\frequeue_exit\x18@ \x03(\rR\vrequeueExit\x12*\n" +
+	"\x11requeue_exit_hold\x18A \x03(\rR\x0frequeueExitHold\x12 \n" +
+	"\fhang_still_s\x18B \x01(\rR\n" +
+	"hangStillS\x12$\n" +
+	"\x0ehang_working_s\x18C \x01(\rR\fhangWorkingSB\x17\n" +
 	"\x15_user_max_active_jobsB\x15\n" +
 	"\x13_user_max_stored_mbB\x13\n" +
-	"\x11_user_calls_per_s\"\xbc\x01\n" +
+	"\x11_user_calls_per_s\"i\n" +
+	"\tErrorRule\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\bcontains\x18\x02 \x03(\tR\bcontains\x12,\n" +
+	"\x04kind\x18\x03 \x01(\x0e2\x18.muster.api.v1.ErrorKindR\x04kind\"\xbc\x01\n" +
 	"\rIdleGpuPolicy\x12 \n" +
 	"\fflag_after_s\x18\x01 \x01(\rR\n" +
 	"flagAfterS\x12$\n" +
@@ -5826,12 +6169,28 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12'\n" +
 	"\x0fload_hundredths\x18\x02 \x01(\rR\x0eloadHundredths\x12$\n" +
 	"\x0efree_memory_mb\x18\x03 \x01(\x04R\ffreeMemoryMb\x12\x1b\n" +
-	"\tagent_uid\x18\x04 \x01(\rR\bagentUid\"x\n" +
+	"\tagent_uid\x18\x04 \x01(\rR\bagentUid\"\x84\x02\n" +
 	"\x10ListNodesRequest\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12.\n" +
 	"\x04read\x18\x02 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\x12\x1e\n" +
 	"\n" +
-	"with_loads\x18\xe8\x02 \x01(\bR\twithLoads\"\xb1\x02\n" +
+	"with_loads\x18\xe8\x02 \x01(\bR\twithLoads\x12F\n" +
+	"\x11events_start_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x0feventsStartTime\x12B\n" +
+	"\x0fevents_end_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\reventsEndTime\"\x86\x02\n" +
+	"\tNodeEvent\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x129\n" +
+	"\n" +
+	"start_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x125\n" +
+	"\bend_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aendTime\x12\x12\n" +
+	"\x04down\x18\x04 \x01(\bR\x04down\x12\x14\n" +
+	"\x05drain\x18\x05 \x01(\bR\x05drain\x12\x18\n" +
+	"\amessage\x18\x06 \x01(\tR\amessage\x12\x1b\n" +
+	"\treason_by\x18\a \x01(\tR\breasonBy\x12\x12\n" +
+	"\x04cpus\x18\b \x01(\rR\x04cpus\"\x7f\n" +
+	"\n" +
+	"NodeEvents\x120\n" +
+	"\x06events\x18\x01 \x03(\v2\x18.muster.api.v1.NodeEventR\x06events\x12?\n" +
+	"\rcomplete_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\fcompleteTime\"\xe4\x02\n" +
 	"\x11ListNodesResponse\x12)\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x13.muster.api.v1.NodeR\x05nodes\x128\n" +
 	"\n" +
@@ -5840,7 +6199,8 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x04info\x18\x03 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\x121\n" +
 	"\x06silent\x18\x04 \x03(\v2\x19.muster.api.v1.SilentNodeR\x06silent\x12'\n" +
 	"\x0fno_reservations\x18\x05 \x01(\bR\x0enoReservations\x12.\n" +
-	"\x05loads\x18\xe8\x02 \x03(\v2\x17.muster.api.v1.NodeLoadR\x05loads\"\xe7\x02\n" +
+	"\x05loads\x18\xe8\x02 \x03(\v2\x17.muster.api.v1.NodeLoadR\x05loads\x121\n" +
+	"\x06events\x18\x06 \x01(\v2\x19.muster.api.v1.NodeEventsR\x06events\"\xe7\x02\n" +
 	"\x12UpdateNodesRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x14\n" +
@@ -5990,7 +6350,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x0fRebootNextState\x12!\n" +
 	"\x1dREBOOT_NEXT_STATE_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18REBOOT_NEXT_STATE_RESUME\x10\x01\x12\x1a\n" +
-	"\x16REBOOT_NEXT_STATE_DOWN\x10\x02*\xe6\x01\n" +
+	"\x16REBOOT_NEXT_STATE_DOWN\x10\x02*\xff\x01\n" +
 	"\tCheckTime\x12\x1a\n" +
 	"\x16CHECK_TIME_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13CHECK_TIME_PERIODIC\x10\x01\x12\x19\n" +
@@ -5999,7 +6359,8 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x15CHECK_TIME_ON_FAILURE\x10\x04\x12\x13\n" +
 	"\x0fCHECK_TIME_IDLE\x10\x05\x12\x1b\n" +
 	"\x17CHECK_TIME_AFTER_REPAIR\x10\x06\x12\"\n" +
-	"\x1eCHECK_TIME_ON_REPEATED_FAILURE\x10\a*\x8e\x01\n" +
+	"\x1eCHECK_TIME_ON_REPEATED_FAILURE\x10\a\x12\x17\n" +
+	"\x13CHECK_TIME_IN_PAIRS\x10\b*\x8e\x01\n" +
 	"\vPreemptMode\x12\x1c\n" +
 	"\x18PREEMPT_MODE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10PREEMPT_MODE_OFF\x10\x01\x12\x18\n" +
@@ -6029,7 +6390,7 @@ func file_muster_api_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_muster_api_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_muster_api_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                // 0: muster.api.v1.NodeState
 	(ConditionSeverity)(0),        // 1: muster.api.v1.ConditionSeverity
@@ -6053,150 +6414,164 @@ var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(*WitnessSet)(nil),            // 19: muster.api.v1.WitnessSet
 	(*Partition)(nil),             // 20: muster.api.v1.Partition
 	(*Settings)(nil),              // 21: muster.api.v1.Settings
-	(*IdleGpuPolicy)(nil),         // 22: muster.api.v1.IdleGpuPolicy
-	(*PrioritySettings)(nil),      // 23: muster.api.v1.PrioritySettings
-	(*Billing)(nil),               // 24: muster.api.v1.Billing
-	(*License)(nil),               // 25: muster.api.v1.License
-	(*Switch)(nil),                // 26: muster.api.v1.Switch
-	(*HealthCheck)(nil),           // 27: muster.api.v1.HealthCheck
-	(*Configuration)(nil),         // 28: muster.api.v1.Configuration
-	(*Member)(nil),                // 29: muster.api.v1.Member
-	(*SilentNode)(nil),            // 30: muster.api.v1.SilentNode
-	(*NodeLoad)(nil),              // 31: muster.api.v1.NodeLoad
-	(*ListNodesRequest)(nil),      // 32: muster.api.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),     // 33: muster.api.v1.ListNodesResponse
-	(*UpdateNodesRequest)(nil),    // 34: muster.api.v1.UpdateNodesRequest
-	(*UpdateNodesResponse)(nil),   // 35: muster.api.v1.UpdateNodesResponse
-	(*GetClusterRequest)(nil),     // 36: muster.api.v1.GetClusterRequest
-	(*UserLimits)(nil),            // 37: muster.api.v1.UserLimits
-	(*GetClusterResponse)(nil),    // 38: muster.api.v1.GetClusterResponse
-	(*CallStatistics)(nil),        // 39: muster.api.v1.CallStatistics
-	(*CallCount)(nil),             // 40: muster.api.v1.CallCount
-	(*SchedulerStatus)(nil),       // 41: muster.api.v1.SchedulerStatus
-	(*ConfigureRequest)(nil),      // 42: muster.api.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),     // 43: muster.api.v1.ConfigureResponse
-	(*ChangeMemberRequest)(nil),   // 44: muster.api.v1.ChangeMemberRequest
-	(*ChangeMemberResponse)(nil),  // 45: muster.api.v1.ChangeMemberResponse
-	(*PutBlobRequest)(nil),        // 46: muster.api.v1.PutBlobRequest
-	(*PutBlobResponse)(nil),       // 47: muster.api.v1.PutBlobResponse
-	(*GetBlobRequest)(nil),        // 48: muster.api.v1.GetBlobRequest
-	(*GetBlobResponse)(nil),       // 49: muster.api.v1.GetBlobResponse
-	(*SiteOption)(nil),            // 50: muster.api.v1.SiteOption
-	nil,                           // 51: muster.api.v1.GetClusterResponse.JobsByStateEntry
-	(*timestamppb.Timestamp)(nil), // 52: google.protobuf.Timestamp
-	(*Revision)(nil),              // 53: muster.api.v1.Revision
-	(*GresShare)(nil),             // 54: muster.api.v1.GresShare
-	(*NodePower)(nil),             // 55: muster.api.v1.NodePower
-	(*NodeRepair)(nil),            // 56: muster.api.v1.NodeRepair
-	(*RepairRecord)(nil),          // 57: muster.api.v1.RepairRecord
-	(*RecoveryRule)(nil),          // 58: muster.api.v1.RecoveryRule
-	(*OidcSettings)(nil),          // 59: muster.api.v1.OidcSettings
-	(*RepairRule)(nil),            // 60: muster.api.v1.RepairRule
-	(*NodePool)(nil),              // 61: muster.api.v1.NodePool
-	(*ReadOptions)(nil),           // 62: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),              // 63: muster.api.v1.ReadInfo
-	(*ErrorDetail)(nil),           // 64: muster.api.v1.ErrorDetail
+	(*ErrorRule)(nil),             // 22: muster.api.v1.ErrorRule
+	(*IdleGpuPolicy)(nil),         // 23: muster.api.v1.IdleGpuPolicy
+	(*PrioritySettings)(nil),      // 24: muster.api.v1.PrioritySettings
+	(*Billing)(nil),               // 25: muster.api.v1.Billing
+	(*License)(nil),               // 26: muster.api.v1.License
+	(*Switch)(nil),                // 27: muster.api.v1.Switch
+	(*HealthCheck)(nil),           // 28: muster.api.v1.HealthCheck
+	(*Configuration)(nil),         // 29: muster.api.v1.Configuration
+	(*Member)(nil),                // 30: muster.api.v1.Member
+	(*SilentNode)(nil),            // 31: muster.api.v1.SilentNode
+	(*NodeLoad)(nil),              // 32: muster.api.v1.NodeLoad
+	(*ListNodesRequest)(nil),      // 33: muster.api.v1.ListNodesRequest
+	(*NodeEvent)(nil),             // 34: muster.api.v1.NodeEvent
+	(*NodeEvents)(nil),            // 35: muster.api.v1.NodeEvents
+	(*ListNodesResponse)(nil),     // 36: muster.api.v1.ListNodesResponse
+	(*UpdateNodesRequest)(nil),    // 37: muster.api.v1.UpdateNodesRequest
+	(*UpdateNodesResponse)(nil),   // 38: muster.api.v1.UpdateNodesResponse
+	(*GetClusterRequest)(nil),     // 39: muster.api.v1.GetClusterRequest
+	(*UserLimits)(nil),            // 40: muster.api.v1.UserLimits
+	(*GetClusterResponse)(nil),    // 41: muster.api.v1.GetClusterResponse
+	(*CallStatistics)(nil),        // 42: muster.api.v1.CallStatistics
+	(*CallCount)(nil),             // 43: muster.api.v1.CallCount
+	(*SchedulerStatus)(nil),       // 44: muster.api.v1.SchedulerStatus
+	(*ConfigureRequest)(nil),      // 45: muster.api.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),     // 46: muster.api.v1.ConfigureResponse
+	(*ChangeMemberRequest)(nil),   // 47: muster.api.v1.ChangeMemberRequest
+	(*ChangeMemberResponse)(nil),  // 48: muster.api.v1.ChangeMemberResponse
+	(*PutBlobRequest)(nil),        // 49: muster.api.v1.PutBlobRequest
+	(*PutBlobResponse)(nil),       // 50: muster.api.v1.PutBlobResponse
+	(*GetBlobRequest)(nil),        // 51: muster.api.v1.GetBlobRequest
+	(*GetBlobResponse)(nil),       // 52: muster.api.v1.GetBlobResponse
+	(*SiteOption)(nil),            // 53: muster.api.v1.SiteOption
+	nil,                           // 54: muster.api.v1.GetClusterResponse.JobsByStateEntry
+	(*timestamppb.Timestamp)(nil), // 55: google.protobuf.Timestamp
+	(*Revision)(nil),              // 56: muster.api.v1.Revision
+	(*GresShare)(nil),             // 57: muster.api.v1.GresShare
+	(*NodePower)(nil),             // 58: muster.api.v1.NodePower
+	(*NodeRepair)(nil),            // 59: muster.api.v1.NodeRepair
+	(*RepairRecord)(nil),          // 60: muster.api.v1.RepairRecord
+	(*RecoveryRule)(nil),          // 61: muster.api.v1.RecoveryRule
+	(*OidcSettings)(nil),          // 62: muster.api.v1.OidcSettings
+	(*RepairRule)(nil),            // 63: muster.api.v1.RepairRule
+	(ErrorKind)(0),                // 64: muster.api.v1.ErrorKind
+	(*NodePool)(nil),              // 65: muster.api.v1.NodePool
+	(*ReadOptions)(nil),           // 66: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),              // 67: muster.api.v1.ReadInfo
+	(*ErrorDetail)(nil),           // 68: muster.api.v1.ErrorDetail
 }
 var file_muster_api_v1_cluster_proto_depIdxs = []int32{
 	1,  // 0: muster.api.v1.Condition.severity:type_name -> muster.api.v1.ConditionSeverity
-	52, // 1: muster.api.v1.Condition.since:type_name -> google.protobuf.Timestamp
-	52, // 2: muster.api.v1.Condition.expires:type_name -> google.protobuf.Timestamp
+	55, // 1: muster.api.v1.Condition.since:type_name -> google.protobuf.Timestamp
+	55, // 2: muster.api.v1.Condition.expires:type_name -> google.protobuf.Timestamp
 	8,  // 3: muster.api.v1.NodeSpec.gpus:type_name -> muster.api.v1.Gpu
-	52, // 4: muster.api.v1.NodeSpec.boot_time:type_name -> google.protobuf.Timestamp
+	55, // 4: muster.api.v1.NodeSpec.boot_time:type_name -> google.protobuf.Timestamp
 	9,  // 5: muster.api.v1.NodeSpec.gres:type_name -> muster.api.v1.Gres
-	52, // 6: muster.api.v1.NodeFault.time:type_name -> google.protobuf.Timestamp
-	9,  // 7: muster.api.v1.NodeHardware.devices:type_name -> muster.api.v1.Gres
-	14, // 8: muster.api.v1.HardwareShortfall.expected:type_name -> muster.api.v1.NodeHardware
-	3,  // 9: muster.api.v1.NodeReboot.state:type_name -> muster.api.v1.RebootState
-	4,  // 10: muster.api.v1.NodeReboot.next_state:type_name -> muster.api.v1.RebootNextState
-	52, // 11: muster.api.v1.NodeReboot.request_time:type_name -> google.protobuf.Timestamp
-	52, // 12: muster.api.v1.NodeReboot.issue_time:type_name -> google.protobuf.Timestamp
-	53, // 13: muster.api.v1.Node.revision:type_name -> muster.api.v1.Revision
-	11, // 14: muster.api.v1.Node.spec:type_name -> muster.api.v1.NodeSpec
-	13, // 15: muster.api.v1.Node.instance:type_name -> muster.api.v1.Instance
-	0,  // 16: muster.api.v1.Node.state:type_name -> muster.api.v1.NodeState
-	52, // 17: muster.api.v1.Node.reason_time:type_name -> google.protobuf.Timestamp
-	52, // 18: muster.api.v1.Node.join_time:type_name -> google.protobuf.Timestamp
-	52, // 19: muster.api.v1.Node.last_busy_time:type_name -> google.protobuf.Timestamp
-	10, // 20: muster.api.v1.Node.conditions:type_name -> muster.api.v1.Condition
-	54, // 21: muster.api.v1.Node.gres_allocated:type_name -> muster.api.v1.GresShare
-	12, // 22: muster.api.v1.Node.faults:type_name -> muster.api.v1.NodeFault
-	52, // 23: muster.api.v1.Node.resume_time:type_name -> google.protobuf.Timestamp
-	52, // 24: muster.api.v1.Node.remove_time:type_name -> google.protobuf.Timestamp
-	16, // 25: muster.api.v1.Node.reboot:type_name -> muster.api.v1.NodeReboot
-	15, // 26: muster.api.v1.Node.shortfall:type_name -> muster.api.v1.HardwareShortfall
-	2,  // 27: muster.api.v1.Node.drain_cause:type_name -> muster.api.v1.DrainCause
-	55, // 28: muster.api.v1.Node.power:type_name -> muster.api.v1.NodePower
-	19, // 29: muster.api.v1.Node.witness_sets:type_name -> muster.api.v1.WitnessSet
-	18, // 30: muster.api.v1.Node.agent_features:type_name -> muster.api.v1.NodeFeatures
-	56, // 31: muster.api.v1.Node.repair:type_name -> muster.api.v1.NodeRepair
-	57, // 32: muster.api.v1.Node.repairs:type_name -> muster.api.v1.RepairRecord
-	53, // 33: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
-	6,  // 34: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	27, // 35: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
-	58, // 36: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
-	23, // 37: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
-	6,  // 38: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	25, // 39: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
-	26, // 40: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
-	59, // 41: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
-	22, // 42: muster.api.v1.Settings.idle_gpus:type_name -> muster.api.v1.IdleGpuPolicy
-	60, // 43: muster.api.v1.Settings.repairs:type_name -> muster.api.v1.RepairRule
-	50, // 44: muster.api.v1.Settings.job_options:type_name -> muster.api.v1.SiteOption
-	24, // 45: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
-	5,  // 46: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
-	1,  // 47: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
-	20, // 48: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
-	21, // 49: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
-	61, // 50: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
-	62, // 51: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
-	17, // 52: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
-	20, // 53: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
-	63, // 54: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
-	30, // 55: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
-	31, // 56: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
-	18, // 57: muster.api.v1.UpdateNodesRequest.features:type_name -> muster.api.v1.NodeFeatures
-	64, // 58: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	53, // 59: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
-	62, // 60: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
-	28, // 61: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
-	29, // 62: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
-	63, // 63: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
-	41, // 64: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
-	51, // 65: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
-	37, // 66: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
-	39, // 67: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
-	52, // 68: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
-	21, // 69: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
-	40, // 70: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
-	40, // 71: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
-	52, // 72: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
-	52, // 73: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
-	28, // 74: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
-	53, // 75: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
-	53, // 76: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
-	29, // 77: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
-	29, // 78: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
-	7,  // 79: muster.api.v1.SiteOption.type:type_name -> muster.api.v1.SiteOption.Type
-	32, // 80: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
-	34, // 81: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
-	36, // 82: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
-	42, // 83: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
-	44, // 84: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
-	46, // 85: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
-	48, // 86: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
-	33, // 87: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
-	35, // 88: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
-	38, // 89: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
-	43, // 90: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
-	45, // 91: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
-	47, // 92: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
-	49, // 93: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
-	87, // [87:94] is the sub-list for method output_type
-	80, // [80:87] is the sub-list for method input_type
-	80, // [80:80] is the sub-list for extension type_name
-	80, // [80:80] is the sub-list for extension extendee
-	0,  // [0:80] is the sub-list for field type_name
+	55, // 6: muster.api.v1.NodeFault.time:type_name -> google.protobuf.Timestamp
+	55, // 7: muster.api.v1.NodeFault.avoid_until:type_name -> google.protobuf.Timestamp
+	9,  // 8: muster.api.v1.NodeHardware.devices:type_name -> muster.api.v1.Gres
+	14, // 9: muster.api.v1.HardwareShortfall.expected:type_name -> muster.api.v1.NodeHardware
+	3,  // 10: muster.api.v1.NodeReboot.state:type_name -> muster.api.v1.RebootState
+	4,  // 11: muster.api.v1.NodeReboot.next_state:type_name -> muster.api.v1.RebootNextState
+	55, // 12: muster.api.v1.NodeReboot.request_time:type_name -> google.protobuf.Timestamp
+	55, // 13: muster.api.v1.NodeReboot.issue_time:type_name -> google.protobuf.Timestamp
+	56, // 14: muster.api.v1.Node.revision:type_name -> muster.api.v1.Revision
+	11, // 15: muster.api.v1.Node.spec:type_name -> muster.api.v1.NodeSpec
+	13, // 16: muster.api.v1.Node.instance:type_name -> muster.api.v1.Instance
+	0,  // 17: muster.api.v1.Node.state:type_name -> muster.api.v1.NodeState
+	55, // 18: muster.api.v1.Node.reason_time:type_name -> google.protobuf.Timestamp
+	55, // 19: muster.api.v1.Node.join_time:type_name -> google.protobuf.Timestamp
+	55, // 20: muster.api.v1.Node.last_busy_time:type_name -> google.protobuf.Timestamp
+	10, // 21: muster.api.v1.Node.conditions:type_name -> muster.api.v1.Condition
+	57, // 22: muster.api.v1.Node.gres_allocated:type_name -> muster.api.v1.GresShare
+	12, // 23: muster.api.v1.Node.faults:type_name -> muster.api.v1.NodeFault
+	55, // 24: muster.api.v1.Node.resume_time:type_name -> google.protobuf.Timestamp
+	55, // 25: muster.api.v1.Node.remove_time:type_name -> google.protobuf.Timestamp
+	16, // 26: muster.api.v1.Node.reboot:type_name -> muster.api.v1.NodeReboot
+	15, // 27: muster.api.v1.Node.shortfall:type_name -> muster.api.v1.HardwareShortfall
+	2,  // 28: muster.api.v1.Node.drain_cause:type_name -> muster.api.v1.DrainCause
+	58, // 29: muster.api.v1.Node.power:type_name -> muster.api.v1.NodePower
+	19, // 30: muster.api.v1.Node.witness_sets:type_name -> muster.api.v1.WitnessSet
+	18, // 31: muster.api.v1.Node.agent_features:type_name -> muster.api.v1.NodeFeatures
+	59, // 32: muster.api.v1.Node.repair:type_name -> muster.api.v1.NodeRepair
+	60, // 33: muster.api.v1.Node.repairs:type_name -> muster.api.v1.RepairRecord
+	56, // 34: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
+	6,  // 35: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	28, // 36: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
+	61, // 37: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
+	24, // 38: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
+	6,  // 39: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	26, // 40: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
+	27, // 41: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
+	62, // 42: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
+	23, // 43: muster.api.v1.Settings.idle_gpus:type_name -> muster.api.v1.IdleGpuPolicy
+	63, // 44: muster.api.v1.Settings.repairs:type_name -> muster.api.v1.RepairRule
+	53, // 45: muster.api.v1.Settings.job_options:type_name -> muster.api.v1.SiteOption
+	22, // 46: muster.api.v1.Settings.error_rules:type_name -> muster.api.v1.ErrorRule
+	64, // 47: muster.api.v1.ErrorRule.kind:type_name -> muster.api.v1.ErrorKind
+	25, // 48: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
+	5,  // 49: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
+	1,  // 50: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
+	20, // 51: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
+	21, // 52: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
+	65, // 53: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
+	66, // 54: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
+	55, // 55: muster.api.v1.ListNodesRequest.events_start_time:type_name -> google.protobuf.Timestamp
+	55, // 56: muster.api.v1.ListNodesRequest.events_end_time:type_name -> google.protobuf.Timestamp
+	55, // 57: muster.api.v1.NodeEvent.start_time:type_name -> google.protobuf.Timestamp
+	55, // 58: muster.api.v1.NodeEvent.end_time:type_name -> google.protobuf.Timestamp
+	34, // 59: muster.api.v1.NodeEvents.events:type_name -> muster.api.v1.NodeEvent
+	55, // 60: muster.api.v1.NodeEvents.complete_time:type_name -> google.protobuf.Timestamp
+	17, // 61: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
+	20, // 62: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
+	67, // 63: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
+	31, // 64: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
+	32, // 65: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
+	35, // 66: muster.api.v1.ListNodesResponse.events:type_name -> muster.api.v1.NodeEvents
+	18, // 67: muster.api.v1.UpdateNodesRequest.features:type_name -> muster.api.v1.NodeFeatures
+	68, // 68: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	56, // 69: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
+	66, // 70: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
+	29, // 71: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
+	30, // 72: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
+	67, // 73: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
+	44, // 74: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
+	54, // 75: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
+	40, // 76: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
+	42, // 77: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
+	55, // 78: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
+	21, // 79: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
+	43, // 80: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
+	43, // 81: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
+	55, // 82: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
+	55, // 83: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
+	29, // 84: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
+	56, // 85: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
+	56, // 86: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
+	30, // 87: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
+	30, // 88: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
+	7,  // 89: muster.api.v1.SiteOption.type:type_name -> muster.api.v1.SiteOption.Type
+	33, // 90: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
+	37, // 91: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
+	39, // 92: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
+	45, // 93: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
+	47, // 94: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
+	49, // 95: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
+	51, // 96: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
+	36, // 97: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
+	38, // 98: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
+	41, // 99: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
+	46, // 100: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
+	48, // 101: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
+	50, // 102: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
+	52, // 103: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
+	97, // [97:104] is the sub-list for method output_type
+	90, // [90:97] is the sub-list for method input_type
+	90, // [90:90] is the sub-list for extension type_name
+	90, // [90:90] is the sub-list for extension extendee
+	0,  // [0:90] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_cluster_proto_init) }
@@ -6211,8 +6586,9 @@ func file_muster_api_v1_cluster_proto_init() {
 	file_muster_api_v1_repair_proto_init()
 	file_muster_api_v1_cluster_proto_msgTypes[0].OneofWrappers = []any{}
 	file_muster_api_v1_cluster_proto_msgTypes[3].OneofWrappers = []any{}
+	file_muster_api_v1_cluster_proto_msgTypes[4].OneofWrappers = []any{}
 	file_muster_api_v1_cluster_proto_msgTypes[13].OneofWrappers = []any{}
-	file_muster_api_v1_cluster_proto_msgTypes[26].OneofWrappers = []any{
+	file_muster_api_v1_cluster_proto_msgTypes[29].OneofWrappers = []any{
 		(*UpdateNodesRequest_Drain)(nil),
 		(*UpdateNodesRequest_Resume)(nil),
 		(*UpdateNodesRequest_Down)(nil),
@@ -6221,8 +6597,8 @@ func file_muster_api_v1_cluster_proto_init() {
 		(*UpdateNodesRequest_Extra)(nil),
 		(*UpdateNodesRequest_Features)(nil),
 	}
-	file_muster_api_v1_cluster_proto_msgTypes[30].OneofWrappers = []any{}
-	file_muster_api_v1_cluster_proto_msgTypes[36].OneofWrappers = []any{
+	file_muster_api_v1_cluster_proto_msgTypes[33].OneofWrappers = []any{}
+	file_muster_api_v1_cluster_proto_msgTypes[39].OneofWrappers = []any{
 		(*ChangeMemberRequest_AddLearner)(nil),
 		(*ChangeMemberRequest_Promote)(nil),
 		(*ChangeMemberRequest_Remove)(nil),
@@ -6235,7 +6611,7 @@ func file_muster_api_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_cluster_proto_rawDesc), len(file_muster_api_v1_cluster_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   44,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

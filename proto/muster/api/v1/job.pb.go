@@ -584,6 +584,85 @@ func (NoticeCause) EnumDescriptor() ([]byte, []int) {
 	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{5}
 }
 
+// ErrorKind says what an error in a program's output points to (feature level 11).
+type ErrorKind int32
+
+const (
+	// Not used.
+	ErrorKind_ERROR_KIND_UNSPECIFIED ErrorKind = 0
+	// A fault of the node that reports it, such as an uncorrectable ECC error.
+	ErrorKind_ERROR_KIND_NODE ErrorKind = 1
+	// An outage of storage or of a service.
+	ErrorKind_ERROR_KIND_SERVICE ErrorKind = 2
+	// A mistake in the program or its options, such as a missing module.
+	ErrorKind_ERROR_KIND_SCRIPT ErrorKind = 3
+	// An error that the program or the node may have caused, such as an illegal memory access.
+	ErrorKind_ERROR_KIND_UNCLEAR ErrorKind = 4
+	// The timeout of a collective: the reporter has waited for another rank.
+	ErrorKind_ERROR_KIND_TIMEOUT ErrorKind = 5
+	// An error that usually follows another one, such as an unhandled error in NCCL.
+	ErrorKind_ERROR_KIND_SECONDARY ErrorKind = 6
+	// The reporter has lost another rank.
+	ErrorKind_ERROR_KIND_PEER ErrorKind = 7
+	// Only in an ErrorRule: the line is no error.
+	ErrorKind_ERROR_KIND_IGNORE ErrorKind = 8
+)
+
+// Enum value maps for ErrorKind.
+var (
+	ErrorKind_name = map[int32]string{
+		0: "ERROR_KIND_UNSPECIFIED",
+		1: "ERROR_KIND_NODE",
+		2: "ERROR_KIND_SERVICE",
+		3: "ERROR_KIND_SCRIPT",
+		4: "ERROR_KIND_UNCLEAR",
+		5: "ERROR_KIND_TIMEOUT",
+		6: "ERROR_KIND_SECONDARY",
+		7: "ERROR_KIND_PEER",
+		8: "ERROR_KIND_IGNORE",
+	}
+	ErrorKind_value = map[string]int32{
+		"ERROR_KIND_UNSPECIFIED": 0,
+		"ERROR_KIND_NODE":        1,
+		"ERROR_KIND_SERVICE":     2,
+		"ERROR_KIND_SCRIPT":      3,
+		"ERROR_KIND_UNCLEAR":     4,
+		"ERROR_KIND_TIMEOUT":     5,
+		"ERROR_KIND_SECONDARY":   6,
+		"ERROR_KIND_PEER":        7,
+		"ERROR_KIND_IGNORE":      8,
+	}
+)
+
+func (x ErrorKind) Enum() *ErrorKind {
+	p := new(ErrorKind)
+	*p = x
+	return p
+}
+
+func (x ErrorKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ErrorKind) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_job_proto_enumTypes[6].Descriptor()
+}
+
+func (ErrorKind) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_job_proto_enumTypes[6]
+}
+
+func (x ErrorKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ErrorKind.Descriptor instead.
+func (ErrorKind) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{6}
+}
+
 // ContainerNameMode says how a named container is used.
 type ContainerNameMode int32
 
@@ -626,12 +705,12 @@ func (x ContainerNameMode) String() string {
 
 func (ContainerNameMode) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[6].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[7].Descriptor()
 }
 
 func (ContainerNameMode) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[6]
+	return &file_muster_api_v1_job_proto_enumTypes[7]
 }
 
 func (x ContainerNameMode) Number() protoreflect.EnumNumber {
@@ -640,7 +719,7 @@ func (x ContainerNameMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ContainerNameMode.Descriptor instead.
 func (ContainerNameMode) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{6}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{7}
 }
 
 // ContainerNamespace is a Linux namespace.
@@ -685,12 +764,12 @@ func (x ContainerNamespace) String() string {
 
 func (ContainerNamespace) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[7].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[8].Descriptor()
 }
 
 func (ContainerNamespace) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[7]
+	return &file_muster_api_v1_job_proto_enumTypes[8]
 }
 
 func (x ContainerNamespace) Number() protoreflect.EnumNumber {
@@ -699,7 +778,7 @@ func (x ContainerNamespace) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ContainerNamespace.Descriptor instead.
 func (ContainerNamespace) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{7}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{8}
 }
 
 // ContainerMountKind says what a ContainerMount puts at its target.
@@ -740,12 +819,12 @@ func (x ContainerMountKind) String() string {
 
 func (ContainerMountKind) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[8].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[9].Descriptor()
 }
 
 func (ContainerMountKind) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[8]
+	return &file_muster_api_v1_job_proto_enumTypes[9]
 }
 
 func (x ContainerMountKind) Number() protoreflect.EnumNumber {
@@ -754,7 +833,7 @@ func (x ContainerMountKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ContainerMountKind.Descriptor instead.
 func (ContainerMountKind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{8}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{9}
 }
 
 // MailType is an event about which a job's owner can get mail.
@@ -831,12 +910,12 @@ func (x MailType) String() string {
 
 func (MailType) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[9].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[10].Descriptor()
 }
 
 func (MailType) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[9]
+	return &file_muster_api_v1_job_proto_enumTypes[10]
 }
 
 func (x MailType) Number() protoreflect.EnumNumber {
@@ -845,7 +924,7 @@ func (x MailType) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MailType.Descriptor instead.
 func (MailType) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{9}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{10}
 }
 
 // DependencyKind says what must have happened to another job.
@@ -902,12 +981,12 @@ func (x DependencyKind) String() string {
 
 func (DependencyKind) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[10].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[11].Descriptor()
 }
 
 func (DependencyKind) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[10]
+	return &file_muster_api_v1_job_proto_enumTypes[11]
 }
 
 func (x DependencyKind) Number() protoreflect.EnumNumber {
@@ -916,7 +995,7 @@ func (x DependencyKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DependencyKind.Descriptor instead.
 func (DependencyKind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{10}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{11}
 }
 
 // AttemptState is the phase of an attempt.
@@ -965,12 +1044,12 @@ func (x AttemptState) String() string {
 
 func (AttemptState) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[11].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[12].Descriptor()
 }
 
 func (AttemptState) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[11]
+	return &file_muster_api_v1_job_proto_enumTypes[12]
 }
 
 func (x AttemptState) Number() protoreflect.EnumNumber {
@@ -979,7 +1058,7 @@ func (x AttemptState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AttemptState.Descriptor instead.
 func (AttemptState) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{11}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{12}
 }
 
 // InfrastructureFaultKind says which part of the cluster failed.
@@ -1036,12 +1115,12 @@ func (x InfrastructureFaultKind) String() string {
 
 func (InfrastructureFaultKind) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[12].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[13].Descriptor()
 }
 
 func (InfrastructureFaultKind) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[12]
+	return &file_muster_api_v1_job_proto_enumTypes[13]
 }
 
 func (x InfrastructureFaultKind) Number() protoreflect.EnumNumber {
@@ -1050,7 +1129,7 @@ func (x InfrastructureFaultKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use InfrastructureFaultKind.Descriptor instead.
 func (InfrastructureFaultKind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{12}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{13}
 }
 
 // StepState is the state of a step. COMPLETED and all later values are final.
@@ -1115,12 +1194,12 @@ func (x StepState) String() string {
 
 func (StepState) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[13].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[14].Descriptor()
 }
 
 func (StepState) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[13]
+	return &file_muster_api_v1_job_proto_enumTypes[14]
 }
 
 func (x StepState) Number() protoreflect.EnumNumber {
@@ -1129,7 +1208,7 @@ func (x StepState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use StepState.Descriptor instead.
 func (StepState) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{13}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{14}
 }
 
 // RestoreHold says what is known of a job that was held after a restore.
@@ -1170,12 +1249,12 @@ func (x RestoreHold) String() string {
 
 func (RestoreHold) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[14].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[15].Descriptor()
 }
 
 func (RestoreHold) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[14]
+	return &file_muster_api_v1_job_proto_enumTypes[15]
 }
 
 func (x RestoreHold) Number() protoreflect.EnumNumber {
@@ -1184,7 +1263,125 @@ func (x RestoreHold) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RestoreHold.Descriptor instead.
 func (RestoreHold) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{14}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{15}
+}
+
+// Phase says what the attempt does.
+type ProgressWatch_Phase int32
+
+const (
+	// Not used.
+	ProgressWatch_PHASE_UNSPECIFIED ProgressWatch_Phase = 0
+	// It has shown no progress yet.
+	ProgressWatch_PHASE_STARTING ProgressWatch_Phase = 1
+	// It shows progress.
+	ProgressWatch_PHASE_TRAINING ProgressWatch_Phase = 2
+	// Its next sign of progress, or the first after a restart, is overdue.
+	ProgressWatch_PHASE_QUIET ProgressWatch_Phase = 3
+	// The processes that trained have exited, and the script goes on.
+	ProgressWatch_PHASE_FINISHED ProgressWatch_Phase = 4
+)
+
+// Enum value maps for ProgressWatch_Phase.
+var (
+	ProgressWatch_Phase_name = map[int32]string{
+		0: "PHASE_UNSPECIFIED",
+		1: "PHASE_STARTING",
+		2: "PHASE_TRAINING",
+		3: "PHASE_QUIET",
+		4: "PHASE_FINISHED",
+	}
+	ProgressWatch_Phase_value = map[string]int32{
+		"PHASE_UNSPECIFIED": 0,
+		"PHASE_STARTING":    1,
+		"PHASE_TRAINING":    2,
+		"PHASE_QUIET":       3,
+		"PHASE_FINISHED":    4,
+	}
+)
+
+func (x ProgressWatch_Phase) Enum() *ProgressWatch_Phase {
+	p := new(ProgressWatch_Phase)
+	*p = x
+	return p
+}
+
+func (x ProgressWatch_Phase) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ProgressWatch_Phase) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_job_proto_enumTypes[16].Descriptor()
+}
+
+func (ProgressWatch_Phase) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_job_proto_enumTypes[16]
+}
+
+func (x ProgressWatch_Phase) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ProgressWatch_Phase.Descriptor instead.
+func (ProgressWatch_Phase) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{2, 0}
+}
+
+// Verdict sums up stacks, I/O and the fabric's counters.
+type WorkSigns_Verdict int32
+
+const (
+	// It cannot be told.
+	WorkSigns_VERDICT_UNSPECIFIED WorkSigns_Verdict = 0
+	// Something works.
+	WorkSigns_VERDICT_WORKING WorkSigns_Verdict = 1
+	// Everything stands still.
+	WorkSigns_VERDICT_STILL WorkSigns_Verdict = 2
+)
+
+// Enum value maps for WorkSigns_Verdict.
+var (
+	WorkSigns_Verdict_name = map[int32]string{
+		0: "VERDICT_UNSPECIFIED",
+		1: "VERDICT_WORKING",
+		2: "VERDICT_STILL",
+	}
+	WorkSigns_Verdict_value = map[string]int32{
+		"VERDICT_UNSPECIFIED": 0,
+		"VERDICT_WORKING":     1,
+		"VERDICT_STILL":       2,
+	}
+)
+
+func (x WorkSigns_Verdict) Enum() *WorkSigns_Verdict {
+	p := new(WorkSigns_Verdict)
+	*p = x
+	return p
+}
+
+func (x WorkSigns_Verdict) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (WorkSigns_Verdict) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_job_proto_enumTypes[17].Descriptor()
+}
+
+func (WorkSigns_Verdict) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_job_proto_enumTypes[17]
+}
+
+func (x WorkSigns_Verdict) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use WorkSigns_Verdict.Descriptor instead.
+func (WorkSigns_Verdict) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{5, 0}
 }
 
 // Kind says whose limit it is.
@@ -1241,12 +1438,12 @@ func (x Obstacle_Kind) String() string {
 
 func (Obstacle_Kind) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[15].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[18].Descriptor()
 }
 
 func (Obstacle_Kind) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[15]
+	return &file_muster_api_v1_job_proto_enumTypes[18]
 }
 
 func (x Obstacle_Kind) Number() protoreflect.EnumNumber {
@@ -1255,7 +1452,7 @@ func (x Obstacle_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Obstacle_Kind.Descriptor instead.
 func (Obstacle_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{22, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{28, 0}
 }
 
 // Resource says what a limit counts.
@@ -1320,12 +1517,12 @@ func (x Obstacle_Resource) String() string {
 
 func (Obstacle_Resource) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[16].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[19].Descriptor()
 }
 
 func (Obstacle_Resource) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[16]
+	return &file_muster_api_v1_job_proto_enumTypes[19]
 }
 
 func (x Obstacle_Resource) Number() protoreflect.EnumNumber {
@@ -1334,7 +1531,7 @@ func (x Obstacle_Resource) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Obstacle_Resource.Descriptor instead.
 func (Obstacle_Resource) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{22, 1}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{28, 1}
 }
 
 // Cause is why a node left.
@@ -1387,12 +1584,12 @@ func (x NodeChange_Cause) String() string {
 
 func (NodeChange_Cause) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[17].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[20].Descriptor()
 }
 
 func (NodeChange_Cause) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[17]
+	return &file_muster_api_v1_job_proto_enumTypes[20]
 }
 
 func (x NodeChange_Cause) Number() protoreflect.EnumNumber {
@@ -1401,7 +1598,7 @@ func (x NodeChange_Cause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NodeChange_Cause.Descriptor instead.
 func (NodeChange_Cause) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{38, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44, 0}
 }
 
 // Remedy is what a restart changes.
@@ -1450,12 +1647,12 @@ func (x Diagnosis_Remedy) String() string {
 
 func (Diagnosis_Remedy) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[18].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[21].Descriptor()
 }
 
 func (Diagnosis_Remedy) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[18]
+	return &file_muster_api_v1_job_proto_enumTypes[21]
 }
 
 func (x Diagnosis_Remedy) Number() protoreflect.EnumNumber {
@@ -1464,7 +1661,7 @@ func (x Diagnosis_Remedy) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Diagnosis_Remedy.Descriptor instead.
 func (Diagnosis_Remedy) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{84, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{90, 0}
 }
 
 // Kind says what was found.
@@ -1489,20 +1686,26 @@ const (
 	Evidence_KIND_STALLED_FIRST Evidence_Kind = 7
 	// The job's output showed a failure, such as a loss that is not a number.
 	Evidence_KIND_BAD_OUTPUT Evidence_Kind = 8
+	// The node failed the pair check with two partners (feature level 11).
+	Evidence_KIND_FAILED_PAIRS Evidence_Kind = 9
+	// The nodes were tested in pairs; the message sums up the result (feature level 11).
+	Evidence_KIND_PAIR_SEARCH Evidence_Kind = 10
 )
 
 // Enum value maps for Evidence_Kind.
 var (
 	Evidence_Kind_name = map[int32]string{
-		0: "KIND_UNSPECIFIED",
-		1: "KIND_NODE_FAILED",
-		2: "KIND_CHECK_FAILED",
-		3: "KIND_NO_ANSWER",
-		4: "KIND_CLUSTER_FAULT",
-		5: "KIND_OUTAGE",
-		6: "KIND_FAILED_FIRST",
-		7: "KIND_STALLED_FIRST",
-		8: "KIND_BAD_OUTPUT",
+		0:  "KIND_UNSPECIFIED",
+		1:  "KIND_NODE_FAILED",
+		2:  "KIND_CHECK_FAILED",
+		3:  "KIND_NO_ANSWER",
+		4:  "KIND_CLUSTER_FAULT",
+		5:  "KIND_OUTAGE",
+		6:  "KIND_FAILED_FIRST",
+		7:  "KIND_STALLED_FIRST",
+		8:  "KIND_BAD_OUTPUT",
+		9:  "KIND_FAILED_PAIRS",
+		10: "KIND_PAIR_SEARCH",
 	}
 	Evidence_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":   0,
@@ -1514,6 +1717,8 @@ var (
 		"KIND_FAILED_FIRST":  6,
 		"KIND_STALLED_FIRST": 7,
 		"KIND_BAD_OUTPUT":    8,
+		"KIND_FAILED_PAIRS":  9,
+		"KIND_PAIR_SEARCH":   10,
 	}
 )
 
@@ -1529,12 +1734,12 @@ func (x Evidence_Kind) String() string {
 
 func (Evidence_Kind) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[19].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[22].Descriptor()
 }
 
 func (Evidence_Kind) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[19]
+	return &file_muster_api_v1_job_proto_enumTypes[22]
 }
 
 func (x Evidence_Kind) Number() protoreflect.EnumNumber {
@@ -1543,7 +1748,66 @@ func (x Evidence_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Evidence_Kind.Descriptor instead.
 func (Evidence_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{85, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{91, 0}
+}
+
+// Result says how the check ended.
+type PairAnswer_Result int32
+
+const (
+	// Nothing was to be run.
+	PairAnswer_RESULT_UNSPECIFIED PairAnswer_Result = 0
+	// It passed.
+	PairAnswer_RESULT_PASSED PairAnswer_Result = 1
+	// It failed, or exceeded its time limit.
+	PairAnswer_RESULT_FAILED PairAnswer_Result = 2
+	// It did not run properly, which says nothing about the nodes.
+	PairAnswer_RESULT_UNKNOWN PairAnswer_Result = 3
+)
+
+// Enum value maps for PairAnswer_Result.
+var (
+	PairAnswer_Result_name = map[int32]string{
+		0: "RESULT_UNSPECIFIED",
+		1: "RESULT_PASSED",
+		2: "RESULT_FAILED",
+		3: "RESULT_UNKNOWN",
+	}
+	PairAnswer_Result_value = map[string]int32{
+		"RESULT_UNSPECIFIED": 0,
+		"RESULT_PASSED":      1,
+		"RESULT_FAILED":      2,
+		"RESULT_UNKNOWN":     3,
+	}
+)
+
+func (x PairAnswer_Result) Enum() *PairAnswer_Result {
+	p := new(PairAnswer_Result)
+	*p = x
+	return p
+}
+
+func (x PairAnswer_Result) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (PairAnswer_Result) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_job_proto_enumTypes[23].Descriptor()
+}
+
+func (PairAnswer_Result) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_job_proto_enumTypes[23]
+}
+
+func (x PairAnswer_Result) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use PairAnswer_Result.Descriptor instead.
+func (PairAnswer_Result) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93, 0}
 }
 
 // Phase says what the job resumes from.
@@ -1588,12 +1852,12 @@ func (x CheckpointTrial_Phase) String() string {
 
 func (CheckpointTrial_Phase) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[20].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[24].Descriptor()
 }
 
 func (CheckpointTrial_Phase) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[20]
+	return &file_muster_api_v1_job_proto_enumTypes[24]
 }
 
 func (x CheckpointTrial_Phase) Number() protoreflect.EnumNumber {
@@ -1602,7 +1866,7 @@ func (x CheckpointTrial_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CheckpointTrial_Phase.Descriptor instead.
 func (CheckpointTrial_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{89, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{97, 0}
 }
 
 // Kind says what the job waits for.
@@ -1623,6 +1887,8 @@ const (
 	Intervention_KIND_FULL_STORAGE Intervention_Kind = 5
 	// The job has trained, but now fails at every start. Muster retries it with pauses until Settings.outage_retry_s (feature level 11).
 	Intervention_KIND_FAILING_STARTS Intervention_Kind = 6
+	// The job runs, but has shown no progress for unusually long (feature level 11).
+	Intervention_KIND_NO_PROGRESS Intervention_Kind = 7
 )
 
 // Enum value maps for Intervention_Kind.
@@ -1635,6 +1901,7 @@ var (
 		4: "KIND_STOPPED_GROUPS",
 		5: "KIND_FULL_STORAGE",
 		6: "KIND_FAILING_STARTS",
+		7: "KIND_NO_PROGRESS",
 	}
 	Intervention_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":    0,
@@ -1644,6 +1911,7 @@ var (
 		"KIND_STOPPED_GROUPS": 4,
 		"KIND_FULL_STORAGE":   5,
 		"KIND_FAILING_STARTS": 6,
+		"KIND_NO_PROGRESS":    7,
 	}
 )
 
@@ -1659,12 +1927,12 @@ func (x Intervention_Kind) String() string {
 
 func (Intervention_Kind) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[21].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[25].Descriptor()
 }
 
 func (Intervention_Kind) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[21]
+	return &file_muster_api_v1_job_proto_enumTypes[25]
 }
 
 func (x Intervention_Kind) Number() protoreflect.EnumNumber {
@@ -1673,7 +1941,7 @@ func (x Intervention_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Intervention_Kind.Descriptor instead.
 func (Intervention_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{91, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{99, 0}
 }
 
 // Kind says what was observed.
@@ -1692,6 +1960,12 @@ const (
 	AttemptWarning_KIND_SEVERAL_TRAININGS AttemptWarning_Kind = 4
 	// A checkpoint has weights that are not numbers.
 	AttemptWarning_KIND_DIVERGED_WEIGHTS AttemptWarning_Kind = 5
+	// A log of the job cannot be read, or a part of it was skipped (feature level 11).
+	AttemptWarning_KIND_UNREAD_OUTPUT AttemptWarning_Kind = 6
+	// The output suggests that the training has diverged, but does not prove it (feature level 11).
+	AttemptWarning_KIND_LIKELY_DIVERGED AttemptWarning_Kind = 7
+	// The script succeeded although its output ends in an uncaught error.
+	AttemptWarning_KIND_UNCAUGHT_ERROR AttemptWarning_Kind = 8
 )
 
 // Enum value maps for AttemptWarning_Kind.
@@ -1703,6 +1977,9 @@ var (
 		3: "KIND_RESUMED_LATER",
 		4: "KIND_SEVERAL_TRAININGS",
 		5: "KIND_DIVERGED_WEIGHTS",
+		6: "KIND_UNREAD_OUTPUT",
+		7: "KIND_LIKELY_DIVERGED",
+		8: "KIND_UNCAUGHT_ERROR",
 	}
 	AttemptWarning_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":       0,
@@ -1711,6 +1988,9 @@ var (
 		"KIND_RESUMED_LATER":     3,
 		"KIND_SEVERAL_TRAININGS": 4,
 		"KIND_DIVERGED_WEIGHTS":  5,
+		"KIND_UNREAD_OUTPUT":     6,
+		"KIND_LIKELY_DIVERGED":   7,
+		"KIND_UNCAUGHT_ERROR":    8,
 	}
 )
 
@@ -1726,12 +2006,12 @@ func (x AttemptWarning_Kind) String() string {
 
 func (AttemptWarning_Kind) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[22].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[26].Descriptor()
 }
 
 func (AttemptWarning_Kind) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[22]
+	return &file_muster_api_v1_job_proto_enumTypes[26]
 }
 
 func (x AttemptWarning_Kind) Number() protoreflect.EnumNumber {
@@ -1740,7 +2020,7 @@ func (x AttemptWarning_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AttemptWarning_Kind.Descriptor instead.
 func (AttemptWarning_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{101, 0}
 }
 
 // RecoveryRule sets the action for one class of failures.
@@ -1823,8 +2103,11 @@ type HangDetection struct {
 	ProgressPattern string `protobuf:"bytes,4,opt,name=progress_pattern,json=progressPattern,proto3" json:"progress_pattern,omitempty"`
 	// A regular expression. A line of output that matches it fails the attempt (feature level 10).
 	FailurePattern string `protobuf:"bytes,5,opt,name=failure_pattern,json=failurePattern,proto3" json:"failure_pattern,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// No timeout applies: a silent attempt is ended when its nodes also show no work, or after Settings.hang_working_s. It is set at
+	// submission, for auto_resume without timeout_s and least_timeout_s (feature level 11).
+	NeedsTwoSignals bool `protobuf:"varint,6,opt,name=needs_two_signals,json=needsTwoSignals,proto3" json:"needs_two_signals,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *HangDetection) Reset() {
@@ -1893,6 +2176,489 @@ func (x *HangDetection) GetFailurePattern() string {
 	return ""
 }
 
+func (x *HangDetection) GetNeedsTwoSignals() bool {
+	if x != nil {
+		return x.NeedsTwoSignals
+	}
+	return false
+}
+
+// ProgressWatch is the state of an attempt's hang detection. A sign of progress is a training step, a heartbeat or a save.
+type ProgressWatch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the attempt does.
+	Phase ProgressWatch_Phase `protobuf:"varint,1,opt,name=phase,proto3,enum=muster.api.v1.ProgressWatch_Phase" json:"phase,omitempty"`
+	// Its first sign of progress; unset if there was none.
+	FirstSignTime *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=first_sign_time,json=firstSignTime,proto3" json:"first_sign_time,omitempty"`
+	// Its last known sign of progress. Nodes report once a minute.
+	LastSignTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=last_sign_time,json=lastSignTime,proto3" json:"last_sign_time,omitempty"`
+	// Training step of the last sign that had one.
+	Step uint64 `protobuf:"varint,4,opt,name=step,proto3" json:"step,omitempty"`
+	// Start of the present silence: the last sign, or the end of a suspension, a grace period or an outage of the controllers.
+	SilentSince *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=silent_since,json=silentSince,proto3" json:"silent_since,omitempty"`
+	// Since when all nodes answer and reach their storage; unset while they do not.
+	WatchedSince *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=watched_since,json=watchedSince,proto3" json:"watched_since,omitempty"`
+	// When the leader next has the attempt reviewed; unset if never.
+	ReviewTime *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=review_time,json=reviewTime,proto3" json:"review_time,omitempty"`
+	// What the nodes showed in the last inspection of the present silence.
+	Work *WorkSigns `protobuf:"bytes,8,opt,name=work,proto3" json:"work,omitempty"`
+	// The warning about the present silence; empty if there is none.
+	WarningMessage string `protobuf:"bytes,9,opt,name=warning_message,json=warningMessage,proto3" json:"warning_message,omitempty"`
+	// The present silence was announced in the job's output and as an event.
+	IsAnnounced bool `protobuf:"varint,10,opt,name=is_announced,json=isAnnounced,proto3" json:"is_announced,omitempty"`
+	// The present silence is so long that a person should look.
+	NeedsPerson bool `protobuf:"varint,11,opt,name=needs_person,json=needsPerson,proto3" json:"needs_person,omitempty"`
+	// Longest time in the present silence for which no node worked, in seconds.
+	LongestStillS uint32 `protobuf:"varint,12,opt,name=longest_still_s,json=longestStillS,proto3" json:"longest_still_s,omitempty"`
+	// What this attempt and the earlier ones have shown.
+	Memory *ProgressMemory `protobuf:"bytes,13,opt,name=memory,proto3" json:"memory,omitempty"`
+	// Number of inspections so far.
+	Inspections uint32 `protobuf:"varint,14,opt,name=inspections,proto3" json:"inspections,omitempty"`
+	// The answers to the open inspection so far.
+	Answers *WorkSigns `protobuf:"bytes,15,opt,name=answers,proto3" json:"answers,omitempty"`
+	// Number of the node that reports progress for all; 0 while every node does.
+	Reporter uint32 `protobuf:"varint,16,opt,name=reporter,proto3" json:"reporter,omitempty"`
+	// That node reports a loss.
+	ReporterHasLoss bool `protobuf:"varint,17,opt,name=reporter_has_loss,json=reporterHasLoss,proto3" json:"reporter_has_loss,omitempty"`
+	// The part of Suspension.before_ms that silent_since allows for.
+	SuspendedMs uint64 `protobuf:"varint,18,opt,name=suspended_ms,json=suspendedMs,proto3" json:"suspended_ms,omitempty"`
+	// Start of the silence for which the job's own timeout has run out, while Attempt.hang is open.
+	TimedOutSince *timestamppb.Timestamp `protobuf:"bytes,19,opt,name=timed_out_since,json=timedOutSince,proto3" json:"timed_out_since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProgressWatch) Reset() {
+	*x = ProgressWatch{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProgressWatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProgressWatch) ProtoMessage() {}
+
+func (x *ProgressWatch) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProgressWatch.ProtoReflect.Descriptor instead.
+func (*ProgressWatch) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ProgressWatch) GetPhase() ProgressWatch_Phase {
+	if x != nil {
+		return x.Phase
+	}
+	return ProgressWatch_PHASE_UNSPECIFIED
+}
+
+func (x *ProgressWatch) GetFirstSignTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.FirstSignTime
+	}
+	return nil
+}
+
+func (x *ProgressWatch) GetLastSignTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastSignTime
+	}
+	return nil
+}
+
+func (x *ProgressWatch) GetStep() uint64 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *ProgressWatch) GetSilentSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.SilentSince
+	}
+	return nil
+}
+
+func (x *ProgressWatch) GetWatchedSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.WatchedSince
+	}
+	return nil
+}
+
+func (x *ProgressWatch) GetReviewTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ReviewTime
+	}
+	return nil
+}
+
+func (x *ProgressWatch) GetWork() *WorkSigns {
+	if x != nil {
+		return x.Work
+	}
+	return nil
+}
+
+func (x *ProgressWatch) GetWarningMessage() string {
+	if x != nil {
+		return x.WarningMessage
+	}
+	return ""
+}
+
+func (x *ProgressWatch) GetIsAnnounced() bool {
+	if x != nil {
+		return x.IsAnnounced
+	}
+	return false
+}
+
+func (x *ProgressWatch) GetNeedsPerson() bool {
+	if x != nil {
+		return x.NeedsPerson
+	}
+	return false
+}
+
+func (x *ProgressWatch) GetLongestStillS() uint32 {
+	if x != nil {
+		return x.LongestStillS
+	}
+	return 0
+}
+
+func (x *ProgressWatch) GetMemory() *ProgressMemory {
+	if x != nil {
+		return x.Memory
+	}
+	return nil
+}
+
+func (x *ProgressWatch) GetInspections() uint32 {
+	if x != nil {
+		return x.Inspections
+	}
+	return 0
+}
+
+func (x *ProgressWatch) GetAnswers() *WorkSigns {
+	if x != nil {
+		return x.Answers
+	}
+	return nil
+}
+
+func (x *ProgressWatch) GetReporter() uint32 {
+	if x != nil {
+		return x.Reporter
+	}
+	return 0
+}
+
+func (x *ProgressWatch) GetReporterHasLoss() bool {
+	if x != nil {
+		return x.ReporterHasLoss
+	}
+	return false
+}
+
+func (x *ProgressWatch) GetSuspendedMs() uint64 {
+	if x != nil {
+		return x.SuspendedMs
+	}
+	return 0
+}
+
+func (x *ProgressWatch) GetTimedOutSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.TimedOutSince
+	}
+	return nil
+}
+
+// ProgressMemory is what hang detection passes from one attempt of a job to the next. Times are in seconds, and 0 if unknown.
+type ProgressMemory struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Longest time from a start to the first sign of progress.
+	StartupS uint32 `protobuf:"varint,1,opt,name=startup_s,json=startupS,proto3" json:"startup_s,omitempty"`
+	// Usual time between two steps or heartbeats that the job shows.
+	StepIntervalS uint32 `protobuf:"varint,2,opt,name=step_interval_s,json=stepIntervalS,proto3" json:"step_interval_s,omitempty"`
+	// Usual time between a save and the sign before it.
+	SaveIntervalS uint32 `protobuf:"varint,3,opt,name=save_interval_s,json=saveIntervalS,proto3" json:"save_interval_s,omitempty"`
+	// Longest quiet phase after which progress came back.
+	LongestQuietS uint32 `protobuf:"varint,4,opt,name=longest_quiet_s,json=longestQuietS,proto3" json:"longest_quiet_s,omitempty"`
+	// Longest time without work after which progress came back.
+	LongestStillS uint32 `protobuf:"varint,5,opt,name=longest_still_s,json=longestStillS,proto3" json:"longest_still_s,omitempty"`
+	// The last start that was ended as hung, unless a later one has succeeded.
+	HungStart *HangVerdict `protobuf:"bytes,6,opt,name=hung_start,json=hungStart,proto3" json:"hung_start,omitempty"`
+	// The last training that was ended as hung.
+	HungTraining  *HangVerdict `protobuf:"bytes,7,opt,name=hung_training,json=hungTraining,proto3" json:"hung_training,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProgressMemory) Reset() {
+	*x = ProgressMemory{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProgressMemory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProgressMemory) ProtoMessage() {}
+
+func (x *ProgressMemory) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProgressMemory.ProtoReflect.Descriptor instead.
+func (*ProgressMemory) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ProgressMemory) GetStartupS() uint32 {
+	if x != nil {
+		return x.StartupS
+	}
+	return 0
+}
+
+func (x *ProgressMemory) GetStepIntervalS() uint32 {
+	if x != nil {
+		return x.StepIntervalS
+	}
+	return 0
+}
+
+func (x *ProgressMemory) GetSaveIntervalS() uint32 {
+	if x != nil {
+		return x.SaveIntervalS
+	}
+	return 0
+}
+
+func (x *ProgressMemory) GetLongestQuietS() uint32 {
+	if x != nil {
+		return x.LongestQuietS
+	}
+	return 0
+}
+
+func (x *ProgressMemory) GetLongestStillS() uint32 {
+	if x != nil {
+		return x.LongestStillS
+	}
+	return 0
+}
+
+func (x *ProgressMemory) GetHungStart() *HangVerdict {
+	if x != nil {
+		return x.HungStart
+	}
+	return nil
+}
+
+func (x *ProgressMemory) GetHungTraining() *HangVerdict {
+	if x != nil {
+		return x.HungTraining
+	}
+	return nil
+}
+
+// HangVerdict says where an attempt was ended as hung, and how long the next one may be silent there.
+type HangVerdict struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Training step; 0 if unknown.
+	Step uint64 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
+	// Seconds from the attempt's first sign of progress to its last.
+	TrainedS uint32 `protobuf:"varint,2,opt,name=trained_s,json=trainedS,proto3" json:"trained_s,omitempty"`
+	// The next limit for a silence without work, in seconds.
+	StillLimitS uint32 `protobuf:"varint,3,opt,name=still_limit_s,json=stillLimitS,proto3" json:"still_limit_s,omitempty"`
+	// The next limit for any silence, in seconds.
+	WorkingLimitS uint32 `protobuf:"varint,4,opt,name=working_limit_s,json=workingLimitS,proto3" json:"working_limit_s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HangVerdict) Reset() {
+	*x = HangVerdict{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HangVerdict) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HangVerdict) ProtoMessage() {}
+
+func (x *HangVerdict) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HangVerdict.ProtoReflect.Descriptor instead.
+func (*HangVerdict) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *HangVerdict) GetStep() uint64 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *HangVerdict) GetTrainedS() uint32 {
+	if x != nil {
+		return x.TrainedS
+	}
+	return 0
+}
+
+func (x *HangVerdict) GetStillLimitS() uint32 {
+	if x != nil {
+		return x.StillLimitS
+	}
+	return 0
+}
+
+func (x *HangVerdict) GetWorkingLimitS() uint32 {
+	if x != nil {
+		return x.WorkingLimitS
+	}
+	return 0
+}
+
+// WorkSigns says whether the processes of a silent attempt work, on one node or on all.
+type WorkSigns struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The latest verdict.
+	Verdict WorkSigns_Verdict `protobuf:"varint,1,opt,name=verdict,proto3,enum=muster.api.v1.WorkSigns_Verdict" json:"verdict,omitempty"`
+	// With STILL: for how many seconds without a break.
+	StillS uint32 `protobuf:"varint,2,opt,name=still_s,json=stillS,proto3" json:"still_s,omitempty"`
+	// What works, or why it cannot be told. It names no path.
+	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// A process that has trained still runs.
+	HasLiveTrainers bool `protobuf:"varint,4,opt,name=has_live_trainers,json=hasLiveTrainers,proto3" json:"has_live_trainers,omitempty"`
+	// On some node, all processes that have trained have exited.
+	HasExitedTrainers bool `protobuf:"varint,5,opt,name=has_exited_trainers,json=hasExitedTrainers,proto3" json:"has_exited_trainers,omitempty"`
+	// Number of nodes that cannot reach the job's storage.
+	NodesWithoutStorage uint32 `protobuf:"varint,6,opt,name=nodes_without_storage,json=nodesWithoutStorage,proto3" json:"nodes_without_storage,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
+}
+
+func (x *WorkSigns) Reset() {
+	*x = WorkSigns{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkSigns) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkSigns) ProtoMessage() {}
+
+func (x *WorkSigns) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkSigns.ProtoReflect.Descriptor instead.
+func (*WorkSigns) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *WorkSigns) GetVerdict() WorkSigns_Verdict {
+	if x != nil {
+		return x.Verdict
+	}
+	return WorkSigns_VERDICT_UNSPECIFIED
+}
+
+func (x *WorkSigns) GetStillS() uint32 {
+	if x != nil {
+		return x.StillS
+	}
+	return 0
+}
+
+func (x *WorkSigns) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *WorkSigns) GetHasLiveTrainers() bool {
+	if x != nil {
+		return x.HasLiveTrainers
+	}
+	return false
+}
+
+func (x *WorkSigns) GetHasExitedTrainers() bool {
+	if x != nil {
+		return x.HasExitedTrainers
+	}
+	return false
+}
+
+func (x *WorkSigns) GetNodesWithoutStorage() uint32 {
+	if x != nil {
+		return x.NodesWithoutStorage
+	}
+	return 0
+}
+
 // RecoveryPolicy says how a job recovers from failures.
 type RecoveryPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1917,13 +2683,15 @@ type RecoveryPolicy struct {
 	// Under auto_resume, only the script's exit code decides whether an attempt has failed, as in Slurm
 	// (feature level 11).
 	IgnoreStepFailures bool `protobuf:"varint,9,opt,name=ignore_step_failures,json=ignoreStepFailures,proto3" json:"ignore_step_failures,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Rules by exit code, which go before the rule for USER_CODE; at most 16 (feature level 11).
+	ExitRules     []*ExitRule `protobuf:"bytes,10,rep,name=exit_rules,json=exitRules,proto3" json:"exit_rules,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RecoveryPolicy) Reset() {
 	*x = RecoveryPolicy{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[2]
+	mi := &file_muster_api_v1_job_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1936,7 +2704,7 @@ func (*RecoveryPolicy) ProtoMessage() {}
 
 func (x *RecoveryPolicy) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[2]
+	mi := &file_muster_api_v1_job_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1949,7 +2717,7 @@ func (x *RecoveryPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoveryPolicy.ProtoReflect.Descriptor instead.
 func (*RecoveryPolicy) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{2}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RecoveryPolicy) GetRules() []*RecoveryRule {
@@ -2015,6 +2783,13 @@ func (x *RecoveryPolicy) GetIgnoreStepFailures() bool {
 	return false
 }
 
+func (x *RecoveryPolicy) GetExitRules() []*ExitRule {
+	if x != nil {
+		return x.ExitRules
+	}
+	return nil
+}
+
 // Elasticity is how a job changes its size. Each change is a restart in place, from a checkpoint.
 type Elasticity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2026,7 +2801,7 @@ type Elasticity struct {
 
 func (x *Elasticity) Reset() {
 	*x = Elasticity{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[3]
+	mi := &file_muster_api_v1_job_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2039,7 +2814,7 @@ func (*Elasticity) ProtoMessage() {}
 
 func (x *Elasticity) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[3]
+	mi := &file_muster_api_v1_job_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2052,7 +2827,7 @@ func (x *Elasticity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Elasticity.ProtoReflect.Descriptor instead.
 func (*Elasticity) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{3}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Elasticity) GetGrowIntervalS() uint32 {
@@ -2092,7 +2867,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[4]
+	mi := &file_muster_api_v1_job_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2105,7 +2880,7 @@ func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[4]
+	mi := &file_muster_api_v1_job_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2118,7 +2893,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{4}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Notice) GetCause() NoticeCause {
@@ -2204,7 +2979,7 @@ type ClassCount struct {
 
 func (x *ClassCount) Reset() {
 	*x = ClassCount{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[5]
+	mi := &file_muster_api_v1_job_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2217,7 +2992,7 @@ func (*ClassCount) ProtoMessage() {}
 
 func (x *ClassCount) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[5]
+	mi := &file_muster_api_v1_job_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2230,7 +3005,7 @@ func (x *ClassCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassCount.ProtoReflect.Descriptor instead.
 func (*ClassCount) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{5}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ClassCount) GetFailure() FailureClass {
@@ -2262,7 +3037,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[6]
+	mi := &file_muster_api_v1_job_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2275,7 +3050,7 @@ func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[6]
+	mi := &file_muster_api_v1_job_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2288,7 +3063,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{6}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Progress) GetFirstTime() *timestamppb.Timestamp {
@@ -2312,6 +3087,209 @@ func (x *Progress) GetStep() uint64 {
 	return 0
 }
 
+// ProgramError is the error in a program's output that best explains its end (feature level 11).
+type ProgramError struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What it points to.
+	Kind ErrorKind `protobuf:"varint,1,opt,name=kind,proto3,enum=muster.api.v1.ErrorKind" json:"kind,omitempty"`
+	// Name of the rule that has matched, such as "ECC".
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The line; at most 512 bytes. Only the job's owner and operators see it.
+	Text string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	// The innermost frame of its traceback, such as "train.py:41"; at most 256 bytes, and as private as text.
+	Location string `protobuf:"bytes,4,opt,name=location,proto3" json:"location,omitempty"`
+	// Hash of the line without its numbers; as private as text.
+	Fingerprint uint64 `protobuf:"fixed64,5,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	// The latest time at which it can have been written, by the node's clock.
+	Time *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=time,proto3" json:"time,omitempty"`
+	// Names of the nodes whose own tasks wrote an error of this kind, beginning with that of text; at most 8. Empty if
+	// it was found in output that several nodes share.
+	Nodes []string `protobuf:"bytes,7,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// Number of such nodes.
+	NodeCount uint32 `protobuf:"varint,8,opt,name=node_count,json=nodeCount,proto3" json:"node_count,omitempty"`
+	// Its task has failed by itself, and was not ended by Muster.
+	TaskFailed bool `protobuf:"varint,9,opt,name=task_failed,json=taskFailed,proto3" json:"task_failed,omitempty"`
+	// The exit code of a worker, as the summary of a launcher such as torchrun gives it; 0 if there is none.
+	WorkerExitCode uint32 `protobuf:"varint,10,opt,name=worker_exit_code,json=workerExitCode,proto3" json:"worker_exit_code,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ProgramError) Reset() {
+	*x = ProgramError{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProgramError) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProgramError) ProtoMessage() {}
+
+func (x *ProgramError) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProgramError.ProtoReflect.Descriptor instead.
+func (*ProgramError) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ProgramError) GetKind() ErrorKind {
+	if x != nil {
+		return x.Kind
+	}
+	return ErrorKind_ERROR_KIND_UNSPECIFIED
+}
+
+func (x *ProgramError) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ProgramError) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *ProgramError) GetLocation() string {
+	if x != nil {
+		return x.Location
+	}
+	return ""
+}
+
+func (x *ProgramError) GetFingerprint() uint64 {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return 0
+}
+
+func (x *ProgramError) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *ProgramError) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *ProgramError) GetNodeCount() uint32 {
+	if x != nil {
+		return x.NodeCount
+	}
+	return 0
+}
+
+func (x *ProgramError) GetTaskFailed() bool {
+	if x != nil {
+		return x.TaskFailed
+	}
+	return false
+}
+
+func (x *ProgramError) GetWorkerExitCode() uint32 {
+	if x != nil {
+		return x.WorkerExitCode
+	}
+	return 0
+}
+
+// ExitRule says what follows when a program fails with certain exit codes (feature level 11).
+type ExitRule struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Lowest exit code, from 1.
+	FirstCode uint32 `protobuf:"varint,1,opt,name=first_code,json=firstCode,proto3" json:"first_code,omitempty"`
+	// Highest exit code, up to 255.
+	LastCode uint32 `protobuf:"varint,2,opt,name=last_code,json=lastCode,proto3" json:"last_code,omitempty"`
+	// Action after such a failure; required.
+	Action RecoveryAction `protobuf:"varint,3,opt,name=action,proto3,enum=muster.api.v1.RecoveryAction" json:"action,omitempty"`
+	// Maximum restarts by this rule in the job's life, after which the job is held; 0 means unlimited.
+	Tries         uint32 `protobuf:"varint,4,opt,name=tries,proto3" json:"tries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExitRule) Reset() {
+	*x = ExitRule{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExitRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExitRule) ProtoMessage() {}
+
+func (x *ExitRule) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExitRule.ProtoReflect.Descriptor instead.
+func (*ExitRule) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ExitRule) GetFirstCode() uint32 {
+	if x != nil {
+		return x.FirstCode
+	}
+	return 0
+}
+
+func (x *ExitRule) GetLastCode() uint32 {
+	if x != nil {
+		return x.LastCode
+	}
+	return 0
+}
+
+func (x *ExitRule) GetAction() RecoveryAction {
+	if x != nil {
+		return x.Action
+	}
+	return RecoveryAction_RECOVERY_ACTION_UNSPECIFIED
+}
+
+func (x *ExitRule) GetTries() uint32 {
+	if x != nil {
+		return x.Tries
+	}
+	return 0
+}
+
 // FailedTask is the first task of a step that ended with an error.
 type FailedTask struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2326,14 +3304,16 @@ type FailedTask struct {
 	// When it ended, by the node's clock.
 	Time *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
 	// Last lines of its standard error, at most 1,024 bytes.
-	LastLines     string `protobuf:"bytes,6,opt,name=last_lines,json=lastLines,proto3" json:"last_lines,omitempty"`
+	LastLines string `protobuf:"bytes,6,opt,name=last_lines,json=lastLines,proto3" json:"last_lines,omitempty"`
+	// Its own output shows that it only waited for another rank, or lost one (feature level 11).
+	FollowsPeer   bool `protobuf:"varint,7,opt,name=follows_peer,json=followsPeer,proto3" json:"follows_peer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FailedTask) Reset() {
 	*x = FailedTask{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[7]
+	mi := &file_muster_api_v1_job_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2346,7 +3326,7 @@ func (*FailedTask) ProtoMessage() {}
 
 func (x *FailedTask) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[7]
+	mi := &file_muster_api_v1_job_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2359,7 +3339,7 @@ func (x *FailedTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedTask.ProtoReflect.Descriptor instead.
 func (*FailedTask) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{7}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *FailedTask) GetRank() uint32 {
@@ -2402,6 +3382,13 @@ func (x *FailedTask) GetLastLines() string {
 		return x.LastLines
 	}
 	return ""
+}
+
+func (x *FailedTask) GetFollowsPeer() bool {
+	if x != nil {
+		return x.FollowsPeer
+	}
+	return false
 }
 
 // ResourceRequest is what a job or a step asks for. A number that is 0 is not part of the request.
@@ -2506,7 +3493,7 @@ type ResourceRequest struct {
 
 func (x *ResourceRequest) Reset() {
 	*x = ResourceRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[8]
+	mi := &file_muster_api_v1_job_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2519,7 +3506,7 @@ func (*ResourceRequest) ProtoMessage() {}
 
 func (x *ResourceRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[8]
+	mi := &file_muster_api_v1_job_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2532,7 +3519,7 @@ func (x *ResourceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceRequest.ProtoReflect.Descriptor instead.
 func (*ResourceRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{8}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ResourceRequest) GetNodesMin() uint32 {
@@ -2856,7 +3843,7 @@ type LicenseRequest struct {
 
 func (x *LicenseRequest) Reset() {
 	*x = LicenseRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[9]
+	mi := &file_muster_api_v1_job_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2869,7 +3856,7 @@ func (*LicenseRequest) ProtoMessage() {}
 
 func (x *LicenseRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[9]
+	mi := &file_muster_api_v1_job_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2882,7 +3869,7 @@ func (x *LicenseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LicenseRequest.ProtoReflect.Descriptor instead.
 func (*LicenseRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{9}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LicenseRequest) GetName() string {
@@ -2914,7 +3901,7 @@ type GresRequest struct {
 
 func (x *GresRequest) Reset() {
 	*x = GresRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[10]
+	mi := &file_muster_api_v1_job_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2927,7 +3914,7 @@ func (*GresRequest) ProtoMessage() {}
 
 func (x *GresRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[10]
+	mi := &file_muster_api_v1_job_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2940,7 +3927,7 @@ func (x *GresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GresRequest.ProtoReflect.Descriptor instead.
 func (*GresRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{10}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GresRequest) GetName() string {
@@ -3019,7 +4006,7 @@ type TaskOptions struct {
 
 func (x *TaskOptions) Reset() {
 	*x = TaskOptions{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[11]
+	mi := &file_muster_api_v1_job_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3032,7 +4019,7 @@ func (*TaskOptions) ProtoMessage() {}
 
 func (x *TaskOptions) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[11]
+	mi := &file_muster_api_v1_job_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3045,7 +4032,7 @@ func (x *TaskOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskOptions.ProtoReflect.Descriptor instead.
 func (*TaskOptions) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{11}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TaskOptions) GetLabel() bool {
@@ -3226,7 +4213,7 @@ type Container struct {
 
 func (x *Container) Reset() {
 	*x = Container{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[12]
+	mi := &file_muster_api_v1_job_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3239,7 +4226,7 @@ func (*Container) ProtoMessage() {}
 
 func (x *Container) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[12]
+	mi := &file_muster_api_v1_job_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3252,7 +4239,7 @@ func (x *Container) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Container.ProtoReflect.Descriptor instead.
 func (*Container) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{12}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Container) GetImage() string {
@@ -3370,7 +4357,7 @@ type ContainerMount struct {
 
 func (x *ContainerMount) Reset() {
 	*x = ContainerMount{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[13]
+	mi := &file_muster_api_v1_job_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3383,7 +4370,7 @@ func (*ContainerMount) ProtoMessage() {}
 
 func (x *ContainerMount) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[13]
+	mi := &file_muster_api_v1_job_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3396,7 +4383,7 @@ func (x *ContainerMount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContainerMount.ProtoReflect.Descriptor instead.
 func (*ContainerMount) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{13}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ContainerMount) GetKind() ContainerMountKind {
@@ -3440,7 +4427,7 @@ type PinnedImage struct {
 
 func (x *PinnedImage) Reset() {
 	*x = PinnedImage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[14]
+	mi := &file_muster_api_v1_job_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3453,7 +4440,7 @@ func (*PinnedImage) ProtoMessage() {}
 
 func (x *PinnedImage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[14]
+	mi := &file_muster_api_v1_job_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3466,7 +4453,7 @@ func (x *PinnedImage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinnedImage.ProtoReflect.Descriptor instead.
 func (*PinnedImage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{14}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PinnedImage) GetImage() string {
@@ -3496,7 +4483,7 @@ type RankProgram struct {
 
 func (x *RankProgram) Reset() {
 	*x = RankProgram{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[15]
+	mi := &file_muster_api_v1_job_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3509,7 +4496,7 @@ func (*RankProgram) ProtoMessage() {}
 
 func (x *RankProgram) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[15]
+	mi := &file_muster_api_v1_job_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3522,7 +4509,7 @@ func (x *RankProgram) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankProgram.ProtoReflect.Descriptor instead.
 func (*RankProgram) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{15}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RankProgram) GetRanks() string {
@@ -3552,7 +4539,7 @@ type ResourceLimit struct {
 
 func (x *ResourceLimit) Reset() {
 	*x = ResourceLimit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[16]
+	mi := &file_muster_api_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3565,7 +4552,7 @@ func (*ResourceLimit) ProtoMessage() {}
 
 func (x *ResourceLimit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[16]
+	mi := &file_muster_api_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3578,7 +4565,7 @@ func (x *ResourceLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceLimit.ProtoReflect.Descriptor instead.
 func (*ResourceLimit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{16}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ResourceLimit) GetName() string {
@@ -3613,7 +4600,7 @@ type WarnSignal struct {
 
 func (x *WarnSignal) Reset() {
 	*x = WarnSignal{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[17]
+	mi := &file_muster_api_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3626,7 +4613,7 @@ func (*WarnSignal) ProtoMessage() {}
 
 func (x *WarnSignal) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[17]
+	mi := &file_muster_api_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3639,7 +4626,7 @@ func (x *WarnSignal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarnSignal.ProtoReflect.Descriptor instead.
 func (*WarnSignal) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{17}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WarnSignal) GetSignal() uint32 {
@@ -3782,7 +4769,7 @@ type JobSpec struct {
 
 func (x *JobSpec) Reset() {
 	*x = JobSpec{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[18]
+	mi := &file_muster_api_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3795,7 +4782,7 @@ func (*JobSpec) ProtoMessage() {}
 
 func (x *JobSpec) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[18]
+	mi := &file_muster_api_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3808,7 +4795,7 @@ func (x *JobSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSpec.ProtoReflect.Descriptor instead.
 func (*JobSpec) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{18}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *JobSpec) GetName() string {
@@ -4164,7 +5151,7 @@ type Dependency struct {
 
 func (x *Dependency) Reset() {
 	*x = Dependency{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[19]
+	mi := &file_muster_api_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4177,7 +5164,7 @@ func (*Dependency) ProtoMessage() {}
 
 func (x *Dependency) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[19]
+	mi := &file_muster_api_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4190,7 +5177,7 @@ func (x *Dependency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
 func (*Dependency) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{19}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Dependency) GetKind() DependencyKind {
@@ -4236,7 +5223,7 @@ type JobOwner struct {
 
 func (x *JobOwner) Reset() {
 	*x = JobOwner{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[20]
+	mi := &file_muster_api_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4249,7 +5236,7 @@ func (*JobOwner) ProtoMessage() {}
 
 func (x *JobOwner) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[20]
+	mi := &file_muster_api_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4262,7 +5249,7 @@ func (x *JobOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobOwner.ProtoReflect.Descriptor instead.
 func (*JobOwner) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{20}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *JobOwner) GetUid() uint32 {
@@ -4396,7 +5383,7 @@ type JobStatus struct {
 	Observations *Observations `protobuf:"bytes,59,opt,name=observations,proto3" json:"observations,omitempty"`
 	// JobSubmission.idempotency_key; empty if the job has none, or was submitted below feature level 9.
 	IdempotencyKey string `protobuf:"bytes,60,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
-	// It was requeued and held with UpdateJobRequest.special_exit, and has not been released (feature level 9).
+	// It was requeued and held with UpdateJobRequest.special_exit or by Settings.requeue_exit_hold, and has not been released (feature level 9).
 	SpecialExit bool `protobuf:"varint,61,opt,name=special_exit,json=specialExit,proto3" json:"special_exit,omitempty"`
 	// The failures since the job last made progress; unset if there were none (feature level 10).
 	Streak *FailureStreak `protobuf:"bytes,62,opt,name=streak,proto3" json:"streak,omitempty"`
@@ -4421,7 +5408,7 @@ type JobStatus struct {
 
 func (x *JobStatus) Reset() {
 	*x = JobStatus{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[21]
+	mi := &file_muster_api_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4434,7 +5421,7 @@ func (*JobStatus) ProtoMessage() {}
 
 func (x *JobStatus) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[21]
+	mi := &file_muster_api_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4447,7 +5434,7 @@ func (x *JobStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStatus.ProtoReflect.Descriptor instead.
 func (*JobStatus) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *JobStatus) GetState() JobState {
@@ -4890,7 +5877,7 @@ type Obstacle struct {
 
 func (x *Obstacle) Reset() {
 	*x = Obstacle{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[22]
+	mi := &file_muster_api_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4903,7 +5890,7 @@ func (*Obstacle) ProtoMessage() {}
 
 func (x *Obstacle) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[22]
+	mi := &file_muster_api_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4916,7 +5903,7 @@ func (x *Obstacle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Obstacle.ProtoReflect.Descriptor instead.
 func (*Obstacle) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Obstacle) GetKind() Obstacle_Kind {
@@ -4948,7 +5935,7 @@ type JobInput struct {
 
 func (x *JobInput) Reset() {
 	*x = JobInput{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[23]
+	mi := &file_muster_api_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4961,7 +5948,7 @@ func (*JobInput) ProtoMessage() {}
 
 func (x *JobInput) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[23]
+	mi := &file_muster_api_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4974,7 +5961,7 @@ func (x *JobInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobInput.ProtoReflect.Descriptor instead.
 func (*JobInput) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *JobInput) GetJobId() uint32 {
@@ -5019,7 +6006,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[24]
+	mi := &file_muster_api_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5032,7 +6019,7 @@ func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[24]
+	mi := &file_muster_api_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5045,7 +6032,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Job) GetId() uint32 {
@@ -5105,7 +6092,7 @@ type TraceContext struct {
 
 func (x *TraceContext) Reset() {
 	*x = TraceContext{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[25]
+	mi := &file_muster_api_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5118,7 +6105,7 @@ func (*TraceContext) ProtoMessage() {}
 
 func (x *TraceContext) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[25]
+	mi := &file_muster_api_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5131,7 +6118,7 @@ func (x *TraceContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceContext.ProtoReflect.Descriptor instead.
 func (*TraceContext) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TraceContext) GetTraceparent() string {
@@ -5171,7 +6158,7 @@ type NodeGroup struct {
 
 func (x *NodeGroup) Reset() {
 	*x = NodeGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[26]
+	mi := &file_muster_api_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5184,7 +6171,7 @@ func (*NodeGroup) ProtoMessage() {}
 
 func (x *NodeGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[26]
+	mi := &file_muster_api_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5197,7 +6184,7 @@ func (x *NodeGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeGroup.ProtoReflect.Descriptor instead.
 func (*NodeGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *NodeGroup) GetNodes() []uint32 {
@@ -5262,7 +6249,7 @@ type GresShare struct {
 
 func (x *GresShare) Reset() {
 	*x = GresShare{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[27]
+	mi := &file_muster_api_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5275,7 +6262,7 @@ func (*GresShare) ProtoMessage() {}
 
 func (x *GresShare) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[27]
+	mi := &file_muster_api_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5288,7 +6275,7 @@ func (x *GresShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GresShare.ProtoReflect.Descriptor instead.
 func (*GresShare) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GresShare) GetName() string {
@@ -5318,7 +6305,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[28]
+	mi := &file_muster_api_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5331,7 +6318,7 @@ func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[28]
+	mi := &file_muster_api_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5344,7 +6331,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Placement) GetGroups() []*NodeGroup {
@@ -5380,7 +6367,7 @@ type PreparedNode struct {
 
 func (x *PreparedNode) Reset() {
 	*x = PreparedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[29]
+	mi := &file_muster_api_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5393,7 +6380,7 @@ func (*PreparedNode) ProtoMessage() {}
 
 func (x *PreparedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[29]
+	mi := &file_muster_api_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5406,7 +6393,7 @@ func (x *PreparedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreparedNode.ProtoReflect.Descriptor instead.
 func (*PreparedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PreparedNode) GetNode() uint32 {
@@ -5465,7 +6452,7 @@ type SignalOrder struct {
 
 func (x *SignalOrder) Reset() {
 	*x = SignalOrder{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[30]
+	mi := &file_muster_api_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5478,7 +6465,7 @@ func (*SignalOrder) ProtoMessage() {}
 
 func (x *SignalOrder) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[30]
+	mi := &file_muster_api_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5491,7 +6478,7 @@ func (x *SignalOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignalOrder.ProtoReflect.Descriptor instead.
 func (*SignalOrder) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SignalOrder) GetOrdinal() uint32 {
@@ -5658,14 +6645,24 @@ type Attempt struct {
 	// The last finite loss in its output; unset if there was none (feature level 11).
 	FiniteLoss *FiniteLoss `protobuf:"bytes,56,opt,name=finite_loss,json=finiteLoss,proto3" json:"finite_loss,omitempty"`
 	// The outage or full storage that ended it while it ran, without the directory and the message (feature level 11).
-	StorageFault  *StorageFault `protobuf:"bytes,57,opt,name=storage_fault,json=storageFault,proto3" json:"storage_fault,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	StorageFault *StorageFault `protobuf:"bytes,57,opt,name=storage_fault,json=storageFault,proto3" json:"storage_fault,omitempty"`
+	// Set while its nodes are tested in pairs for its diagnosis, whose evidence then has the result (feature level 11).
+	PairSearch *PairSearch `protobuf:"bytes,58,opt,name=pair_search,json=pairSearch,proto3" json:"pair_search,omitempty"`
+	// The first error of the program, once the nodes have reported; unset if none was found (feature level 11).
+	FirstError *ProgramError `protobuf:"bytes,59,opt,name=first_error,json=firstError,proto3" json:"first_error,omitempty"`
+	// What hang detection knows of it; unset if the job has none (feature level 11).
+	Watch *ProgressWatch `protobuf:"bytes,60,opt,name=watch,proto3" json:"watch,omitempty"`
+	// The inspection of a silence, while it waits for nodes. Its deadline kills nothing (feature level 11).
+	Inspection *HangReport `protobuf:"bytes,61,opt,name=inspection,proto3" json:"inspection,omitempty"`
+	// The last complete inspection of its present silence; unset while it makes progress (feature level 11).
+	LastInspection *HangReport `protobuf:"bytes,62,opt,name=last_inspection,json=lastInspection,proto3" json:"last_inspection,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[31]
+	mi := &file_muster_api_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5678,7 +6675,7 @@ func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[31]
+	mi := &file_muster_api_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5691,7 +6688,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Attempt) GetJobId() uint32 {
@@ -6100,6 +7097,41 @@ func (x *Attempt) GetStorageFault() *StorageFault {
 	return nil
 }
 
+func (x *Attempt) GetPairSearch() *PairSearch {
+	if x != nil {
+		return x.PairSearch
+	}
+	return nil
+}
+
+func (x *Attempt) GetFirstError() *ProgramError {
+	if x != nil {
+		return x.FirstError
+	}
+	return nil
+}
+
+func (x *Attempt) GetWatch() *ProgressWatch {
+	if x != nil {
+		return x.Watch
+	}
+	return nil
+}
+
+func (x *Attempt) GetInspection() *HangReport {
+	if x != nil {
+		return x.Inspection
+	}
+	return nil
+}
+
+func (x *Attempt) GetLastInspection() *HangReport {
+	if x != nil {
+		return x.LastInspection
+	}
+	return nil
+}
+
 // Observations is what the leader has found by comparing the nodes of a running attempt.
 type Observations struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6115,7 +7147,7 @@ type Observations struct {
 
 func (x *Observations) Reset() {
 	*x = Observations{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[32]
+	mi := &file_muster_api_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6128,7 +7160,7 @@ func (*Observations) ProtoMessage() {}
 
 func (x *Observations) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[32]
+	mi := &file_muster_api_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6141,7 +7173,7 @@ func (x *Observations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Observations.ProtoReflect.Descriptor instead.
 func (*Observations) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Observations) GetTime() *timestamppb.Timestamp {
@@ -6180,7 +7212,7 @@ type Straggler struct {
 
 func (x *Straggler) Reset() {
 	*x = Straggler{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	mi := &file_muster_api_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6193,7 +7225,7 @@ func (*Straggler) ProtoMessage() {}
 
 func (x *Straggler) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	mi := &file_muster_api_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6206,7 +7238,7 @@ func (x *Straggler) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Straggler.ProtoReflect.Descriptor instead.
 func (*Straggler) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Straggler) GetNode() string {
@@ -6253,7 +7285,7 @@ type NodeMembership struct {
 
 func (x *NodeMembership) Reset() {
 	*x = NodeMembership{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[34]
+	mi := &file_muster_api_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6266,7 +7298,7 @@ func (*NodeMembership) ProtoMessage() {}
 
 func (x *NodeMembership) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[34]
+	mi := &file_muster_api_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6279,7 +7311,7 @@ func (x *NodeMembership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeMembership.ProtoReflect.Descriptor instead.
 func (*NodeMembership) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *NodeMembership) GetGeneration() uint32 {
@@ -6344,7 +7376,7 @@ type ReportedNode struct {
 
 func (x *ReportedNode) Reset() {
 	*x = ReportedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[35]
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6357,7 +7389,7 @@ func (*ReportedNode) ProtoMessage() {}
 
 func (x *ReportedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[35]
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6370,7 +7402,7 @@ func (x *ReportedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportedNode.ProtoReflect.Descriptor instead.
 func (*ReportedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReportedNode) GetNode() uint32 {
@@ -6402,7 +7434,7 @@ type JoinedNode struct {
 
 func (x *JoinedNode) Reset() {
 	*x = JoinedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[36]
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6415,7 +7447,7 @@ func (*JoinedNode) ProtoMessage() {}
 
 func (x *JoinedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[36]
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6428,7 +7460,7 @@ func (x *JoinedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinedNode.ProtoReflect.Descriptor instead.
 func (*JoinedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *JoinedNode) GetNode() uint32 {
@@ -6465,7 +7497,7 @@ type DrainDeadline struct {
 
 func (x *DrainDeadline) Reset() {
 	*x = DrainDeadline{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[37]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6478,7 +7510,7 @@ func (*DrainDeadline) ProtoMessage() {}
 
 func (x *DrainDeadline) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[37]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6491,7 +7523,7 @@ func (x *DrainDeadline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainDeadline.ProtoReflect.Descriptor instead.
 func (*DrainDeadline) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DrainDeadline) GetNode() uint32 {
@@ -6537,7 +7569,7 @@ type NodeChange struct {
 
 func (x *NodeChange) Reset() {
 	*x = NodeChange{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[38]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6550,7 +7582,7 @@ func (*NodeChange) ProtoMessage() {}
 
 func (x *NodeChange) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[38]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6563,7 +7595,7 @@ func (x *NodeChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeChange.ProtoReflect.Descriptor instead.
 func (*NodeChange) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *NodeChange) GetCause() NodeChange_Cause {
@@ -6653,7 +7685,7 @@ type ReleasedResources struct {
 
 func (x *ReleasedResources) Reset() {
 	*x = ReleasedResources{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6666,7 +7698,7 @@ func (*ReleasedResources) ProtoMessage() {}
 
 func (x *ReleasedResources) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6679,7 +7711,7 @@ func (x *ReleasedResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasedResources.ProtoReflect.Descriptor instead.
 func (*ReleasedResources) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ReleasedResources) GetNodes() uint32 {
@@ -6730,7 +7762,7 @@ type InfrastructureFault struct {
 
 func (x *InfrastructureFault) Reset() {
 	*x = InfrastructureFault{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[40]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6743,7 +7775,7 @@ func (*InfrastructureFault) ProtoMessage() {}
 
 func (x *InfrastructureFault) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[40]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6756,7 +7788,7 @@ func (x *InfrastructureFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InfrastructureFault.ProtoReflect.Descriptor instead.
 func (*InfrastructureFault) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *InfrastructureFault) GetKind() InfrastructureFaultKind {
@@ -6811,7 +7843,7 @@ type UnpreparedNode struct {
 
 func (x *UnpreparedNode) Reset() {
 	*x = UnpreparedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6824,7 +7856,7 @@ func (*UnpreparedNode) ProtoMessage() {}
 
 func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6837,7 +7869,7 @@ func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpreparedNode.ProtoReflect.Descriptor instead.
 func (*UnpreparedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *UnpreparedNode) GetNode() uint32 {
@@ -6896,7 +7928,7 @@ type Leftover struct {
 
 func (x *Leftover) Reset() {
 	*x = Leftover{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6909,7 +7941,7 @@ func (*Leftover) ProtoMessage() {}
 
 func (x *Leftover) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6922,7 +7954,7 @@ func (x *Leftover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leftover.ProtoReflect.Descriptor instead.
 func (*Leftover) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Leftover) GetNode() uint32 {
@@ -7004,7 +8036,7 @@ type SubmitJobsRequest struct {
 
 func (x *SubmitJobsRequest) Reset() {
 	*x = SubmitJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7017,7 +8049,7 @@ func (*SubmitJobsRequest) ProtoMessage() {}
 
 func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7030,7 +8062,7 @@ func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsRequest.ProtoReflect.Descriptor instead.
 func (*SubmitJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SubmitJobsRequest) GetRequestId() string {
@@ -7083,7 +8115,7 @@ type JobSubmission struct {
 
 func (x *JobSubmission) Reset() {
 	*x = JobSubmission{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7096,7 +8128,7 @@ func (*JobSubmission) ProtoMessage() {}
 
 func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7109,7 +8141,7 @@ func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSubmission.ProtoReflect.Descriptor instead.
 func (*JobSubmission) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *JobSubmission) GetSpec() *JobSpec {
@@ -7181,7 +8213,7 @@ type SubmitJobsResponse struct {
 
 func (x *SubmitJobsResponse) Reset() {
 	*x = SubmitJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7194,7 +8226,7 @@ func (*SubmitJobsResponse) ProtoMessage() {}
 
 func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7207,7 +8239,7 @@ func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsResponse.ProtoReflect.Descriptor instead.
 func (*SubmitJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SubmitJobsResponse) GetResults() []*SubmitResult {
@@ -7242,7 +8274,7 @@ type SubmitResult struct {
 
 func (x *SubmitResult) Reset() {
 	*x = SubmitResult{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7255,7 +8287,7 @@ func (*SubmitResult) ProtoMessage() {}
 
 func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7268,7 +8300,7 @@ func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitResult.ProtoReflect.Descriptor instead.
 func (*SubmitResult) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SubmitResult) GetJobId() uint32 {
@@ -7331,7 +8363,7 @@ type CancelJobsRequest struct {
 
 func (x *CancelJobsRequest) Reset() {
 	*x = CancelJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7344,7 +8376,7 @@ func (*CancelJobsRequest) ProtoMessage() {}
 
 func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7357,7 +8389,7 @@ func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CancelJobsRequest) GetRequestId() string {
@@ -7445,7 +8477,7 @@ type CancelJobsResponse struct {
 
 func (x *CancelJobsResponse) Reset() {
 	*x = CancelJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7458,7 +8490,7 @@ func (*CancelJobsResponse) ProtoMessage() {}
 
 func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7471,7 +8503,7 @@ func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsResponse.ProtoReflect.Descriptor instead.
 func (*CancelJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CancelJobsResponse) GetJobIds() []uint32 {
@@ -7508,7 +8540,7 @@ type ArrayElements struct {
 
 func (x *ArrayElements) Reset() {
 	*x = ArrayElements{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7521,7 +8553,7 @@ func (*ArrayElements) ProtoMessage() {}
 
 func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7534,7 +8566,7 @@ func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArrayElements.ProtoReflect.Descriptor instead.
 func (*ArrayElements) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ArrayElements) GetJobId() uint32 {
@@ -7582,7 +8614,7 @@ type JobFilter struct {
 
 func (x *JobFilter) Reset() {
 	*x = JobFilter{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7595,7 +8627,7 @@ func (*JobFilter) ProtoMessage() {}
 
 func (x *JobFilter) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7608,7 +8640,7 @@ func (x *JobFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobFilter.ProtoReflect.Descriptor instead.
 func (*JobFilter) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *JobFilter) GetJobIds() []uint32 {
@@ -7738,7 +8770,7 @@ type UpdateJobRequest struct {
 
 func (x *UpdateJobRequest) Reset() {
 	*x = UpdateJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7751,7 +8783,7 @@ func (*UpdateJobRequest) ProtoMessage() {}
 
 func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7764,7 +8796,7 @@ func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobRequest.ProtoReflect.Descriptor instead.
 func (*UpdateJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *UpdateJobRequest) GetRequestId() string {
@@ -8217,7 +9249,7 @@ type JobEdit struct {
 
 func (x *JobEdit) Reset() {
 	*x = JobEdit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8230,7 +9262,7 @@ func (*JobEdit) ProtoMessage() {}
 
 func (x *JobEdit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8243,7 +9275,7 @@ func (x *JobEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobEdit.ProtoReflect.Descriptor instead.
 func (*JobEdit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *JobEdit) GetFields() []string {
@@ -8276,7 +9308,7 @@ type JobResize struct {
 
 func (x *JobResize) Reset() {
 	*x = JobResize{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8289,7 +9321,7 @@ func (*JobResize) ProtoMessage() {}
 
 func (x *JobResize) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8302,7 +9334,7 @@ func (x *JobResize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobResize.ProtoReflect.Descriptor instead.
 func (*JobResize) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *JobResize) GetNodes() uint32 {
@@ -8342,7 +9374,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8355,7 +9387,7 @@ func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8368,7 +9400,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *NodeReport) GetNodes() []string {
@@ -8427,7 +9459,7 @@ type RestartRequest struct {
 
 func (x *RestartRequest) Reset() {
 	*x = RestartRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8440,7 +9472,7 @@ func (*RestartRequest) ProtoMessage() {}
 
 func (x *RestartRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8453,7 +9485,7 @@ func (x *RestartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartRequest.ProtoReflect.Descriptor instead.
 func (*RestartRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RestartRequest) GetScript() []byte {
@@ -8551,7 +9583,7 @@ type ScriptArguments struct {
 
 func (x *ScriptArguments) Reset() {
 	*x = ScriptArguments{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8564,7 +9596,7 @@ func (*ScriptArguments) ProtoMessage() {}
 
 func (x *ScriptArguments) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8577,7 +9609,7 @@ func (x *ScriptArguments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScriptArguments.ProtoReflect.Descriptor instead.
 func (*ScriptArguments) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ScriptArguments) GetArgs() []string {
@@ -8608,7 +9640,7 @@ type RequestedRestart struct {
 
 func (x *RequestedRestart) Reset() {
 	*x = RequestedRestart{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8621,7 +9653,7 @@ func (*RequestedRestart) ProtoMessage() {}
 
 func (x *RequestedRestart) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8634,7 +9666,7 @@ func (x *RequestedRestart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestedRestart.ProtoReflect.Descriptor instead.
 func (*RequestedRestart) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RequestedRestart) GetPending() *RestartRequest {
@@ -8692,7 +9724,7 @@ type StepTimeLimit struct {
 
 func (x *StepTimeLimit) Reset() {
 	*x = StepTimeLimit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8705,7 +9737,7 @@ func (*StepTimeLimit) ProtoMessage() {}
 
 func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8718,7 +9750,7 @@ func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepTimeLimit.ProtoReflect.Descriptor instead.
 func (*StepTimeLimit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *StepTimeLimit) GetStepId() uint32 {
@@ -8748,7 +9780,7 @@ type DependencyChange struct {
 
 func (x *DependencyChange) Reset() {
 	*x = DependencyChange{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8761,7 +9793,7 @@ func (*DependencyChange) ProtoMessage() {}
 
 func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8774,7 +9806,7 @@ func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DependencyChange.ProtoReflect.Descriptor instead.
 func (*DependencyChange) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DependencyChange) GetDependencies() []*Dependency {
@@ -8804,7 +9836,7 @@ type UpdateJobResponse struct {
 
 func (x *UpdateJobResponse) Reset() {
 	*x = UpdateJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8817,7 +9849,7 @@ func (*UpdateJobResponse) ProtoMessage() {}
 
 func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8830,7 +9862,7 @@ func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobResponse.ProtoReflect.Descriptor instead.
 func (*UpdateJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *UpdateJobResponse) GetRefusals() []*ErrorDetail {
@@ -8862,7 +9894,7 @@ type GetJobRequest struct {
 
 func (x *GetJobRequest) Reset() {
 	*x = GetJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8875,7 +9907,7 @@ func (*GetJobRequest) ProtoMessage() {}
 
 func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8888,7 +9920,7 @@ func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRequest.ProtoReflect.Descriptor instead.
 func (*GetJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *GetJobRequest) GetJobId() uint32 {
@@ -8931,7 +9963,7 @@ type GetJobResponse struct {
 
 func (x *GetJobResponse) Reset() {
 	*x = GetJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8944,7 +9976,7 @@ func (*GetJobResponse) ProtoMessage() {}
 
 func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8957,7 +9989,7 @@ func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobResponse.ProtoReflect.Descriptor instead.
 func (*GetJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *GetJobResponse) GetJob() *Job {
@@ -9027,7 +10059,7 @@ type NodeShare struct {
 
 func (x *NodeShare) Reset() {
 	*x = NodeShare{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9040,7 +10072,7 @@ func (*NodeShare) ProtoMessage() {}
 
 func (x *NodeShare) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9053,7 +10085,7 @@ func (x *NodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeShare.ProtoReflect.Descriptor instead.
 func (*NodeShare) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *NodeShare) GetNode() string {
@@ -9154,7 +10186,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9167,7 +10199,7 @@ func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9180,7 +10212,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ListJobsRequest) GetFilter() *JobFilter {
@@ -9242,7 +10274,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9255,7 +10287,7 @@ func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9268,7 +10300,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ListJobsResponse) GetJobs() []*Job {
@@ -9313,7 +10345,7 @@ type WatchJobsRequest struct {
 
 func (x *WatchJobsRequest) Reset() {
 	*x = WatchJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9326,7 +10358,7 @@ func (*WatchJobsRequest) ProtoMessage() {}
 
 func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9339,7 +10371,7 @@ func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsRequest.ProtoReflect.Descriptor instead.
 func (*WatchJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *WatchJobsRequest) GetFilter() *JobFilter {
@@ -9376,7 +10408,7 @@ type WatchJobsResponse struct {
 
 func (x *WatchJobsResponse) Reset() {
 	*x = WatchJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9389,7 +10421,7 @@ func (*WatchJobsResponse) ProtoMessage() {}
 
 func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9402,7 +10434,7 @@ func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsResponse.ProtoReflect.Descriptor instead.
 func (*WatchJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *WatchJobsResponse) GetJobs() []*Job {
@@ -9487,7 +10519,7 @@ type StepSpec struct {
 
 func (x *StepSpec) Reset() {
 	*x = StepSpec{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[68]
+	mi := &file_muster_api_v1_job_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9500,7 +10532,7 @@ func (*StepSpec) ProtoMessage() {}
 
 func (x *StepSpec) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[68]
+	mi := &file_muster_api_v1_job_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9513,7 +10545,7 @@ func (x *StepSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepSpec.ProtoReflect.Descriptor instead.
 func (*StepSpec) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{68}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *StepSpec) GetName() string {
@@ -9655,7 +10687,7 @@ type StepGroup struct {
 
 func (x *StepGroup) Reset() {
 	*x = StepGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[69]
+	mi := &file_muster_api_v1_job_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9668,7 +10700,7 @@ func (*StepGroup) ProtoMessage() {}
 
 func (x *StepGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[69]
+	mi := &file_muster_api_v1_job_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9681,7 +10713,7 @@ func (x *StepGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepGroup.ProtoReflect.Descriptor instead.
 func (*StepGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{69}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *StepGroup) GetIndex() uint32 {
@@ -9721,7 +10753,7 @@ type StepUsage struct {
 
 func (x *StepUsage) Reset() {
 	*x = StepUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[70]
+	mi := &file_muster_api_v1_job_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9734,7 +10766,7 @@ func (*StepUsage) ProtoMessage() {}
 
 func (x *StepUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[70]
+	mi := &file_muster_api_v1_job_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9747,7 +10779,7 @@ func (x *StepUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepUsage.ProtoReflect.Descriptor instead.
 func (*StepUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{70}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *StepUsage) GetTasks() uint32 {
@@ -9868,14 +10900,16 @@ type Step struct {
 	Diagnosis *Diagnosis `protobuf:"bytes,27,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
 	// For the step of a replica group: the progress that its nodes have reported, if the job detects hangs (feature level 10).
 	// For another step: the training that the job has reported while the step ran (feature level 11).
-	Progress      *Progress `protobuf:"bytes,28,opt,name=progress,proto3" json:"progress,omitempty"`
+	Progress *Progress `protobuf:"bytes,28,opt,name=progress,proto3" json:"progress,omitempty"`
+	// The first error among its tasks; unset if none was found (feature level 11).
+	FirstError    *ProgramError `protobuf:"bytes,29,opt,name=first_error,json=firstError,proto3" json:"first_error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[71]
+	mi := &file_muster_api_v1_job_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9888,7 +10922,7 @@ func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[71]
+	mi := &file_muster_api_v1_job_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9901,7 +10935,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{71}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Step) GetJobId() uint32 {
@@ -10121,6 +11155,13 @@ func (x *Step) GetProgress() *Progress {
 	return nil
 }
 
+func (x *Step) GetFirstError() *ProgramError {
+	if x != nil {
+		return x.FirstError
+	}
+	return nil
+}
+
 // CreateStepRequest creates a step in a running job.
 type CreateStepRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -10142,7 +11183,7 @@ type CreateStepRequest struct {
 
 func (x *CreateStepRequest) Reset() {
 	*x = CreateStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[72]
+	mi := &file_muster_api_v1_job_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10155,7 +11196,7 @@ func (*CreateStepRequest) ProtoMessage() {}
 
 func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[72]
+	mi := &file_muster_api_v1_job_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10168,7 +11209,7 @@ func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepRequest.ProtoReflect.Descriptor instead.
 func (*CreateStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{72}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *CreateStepRequest) GetRequestId() string {
@@ -10228,7 +11269,7 @@ type CreateStepResponse struct {
 
 func (x *CreateStepResponse) Reset() {
 	*x = CreateStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[73]
+	mi := &file_muster_api_v1_job_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10241,7 +11282,7 @@ func (*CreateStepResponse) ProtoMessage() {}
 
 func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[73]
+	mi := &file_muster_api_v1_job_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10254,7 +11295,7 @@ func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepResponse.ProtoReflect.Descriptor instead.
 func (*CreateStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{73}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *CreateStepResponse) GetStep() *Step {
@@ -10303,7 +11344,7 @@ type GetStepRequest struct {
 
 func (x *GetStepRequest) Reset() {
 	*x = GetStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[74]
+	mi := &file_muster_api_v1_job_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10316,7 +11357,7 @@ func (*GetStepRequest) ProtoMessage() {}
 
 func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[74]
+	mi := &file_muster_api_v1_job_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10329,7 +11370,7 @@ func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepRequest.ProtoReflect.Descriptor instead.
 func (*GetStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{74}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *GetStepRequest) GetJobId() uint32 {
@@ -10398,7 +11439,7 @@ type GetStepResponse struct {
 
 func (x *GetStepResponse) Reset() {
 	*x = GetStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[75]
+	mi := &file_muster_api_v1_job_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10411,7 +11452,7 @@ func (*GetStepResponse) ProtoMessage() {}
 
 func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[75]
+	mi := &file_muster_api_v1_job_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10424,7 +11465,7 @@ func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepResponse.ProtoReflect.Descriptor instead.
 func (*GetStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{75}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *GetStepResponse) GetStep() *Step {
@@ -10473,7 +11514,7 @@ type PublishOutputsRequest struct {
 
 func (x *PublishOutputsRequest) Reset() {
 	*x = PublishOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[76]
+	mi := &file_muster_api_v1_job_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10486,7 +11527,7 @@ func (*PublishOutputsRequest) ProtoMessage() {}
 
 func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[76]
+	mi := &file_muster_api_v1_job_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10499,7 +11540,7 @@ func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsRequest.ProtoReflect.Descriptor instead.
 func (*PublishOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{76}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *PublishOutputsRequest) GetRequestId() string {
@@ -10541,7 +11582,7 @@ type PublishOutputsResponse struct {
 
 func (x *PublishOutputsResponse) Reset() {
 	*x = PublishOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[77]
+	mi := &file_muster_api_v1_job_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10554,7 +11595,7 @@ func (*PublishOutputsResponse) ProtoMessage() {}
 
 func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[77]
+	mi := &file_muster_api_v1_job_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10567,7 +11608,7 @@ func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsResponse.ProtoReflect.Descriptor instead.
 func (*PublishOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{77}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *PublishOutputsResponse) GetRevision() *Revision {
@@ -10594,7 +11635,7 @@ type GetOutputsRequest struct {
 
 func (x *GetOutputsRequest) Reset() {
 	*x = GetOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[78]
+	mi := &file_muster_api_v1_job_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10607,7 +11648,7 @@ func (*GetOutputsRequest) ProtoMessage() {}
 
 func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[78]
+	mi := &file_muster_api_v1_job_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10620,7 +11661,7 @@ func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsRequest.ProtoReflect.Descriptor instead.
 func (*GetOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{78}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *GetOutputsRequest) GetJobId() uint32 {
@@ -10666,7 +11707,7 @@ type GetOutputsResponse struct {
 
 func (x *GetOutputsResponse) Reset() {
 	*x = GetOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[79]
+	mi := &file_muster_api_v1_job_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10679,7 +11720,7 @@ func (*GetOutputsResponse) ProtoMessage() {}
 
 func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[79]
+	mi := &file_muster_api_v1_job_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10692,7 +11733,7 @@ func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsResponse.ProtoReflect.Descriptor instead.
 func (*GetOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{79}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *GetOutputsResponse) GetJson() []byte {
@@ -10734,7 +11775,7 @@ type Suspension struct {
 
 func (x *Suspension) Reset() {
 	*x = Suspension{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[80]
+	mi := &file_muster_api_v1_job_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10747,7 +11788,7 @@ func (*Suspension) ProtoMessage() {}
 
 func (x *Suspension) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[80]
+	mi := &file_muster_api_v1_job_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10760,7 +11801,7 @@ func (x *Suspension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspension.ProtoReflect.Descriptor instead.
 func (*Suspension) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{80}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Suspension) GetSince() *timestamppb.Timestamp {
@@ -10804,7 +11845,7 @@ type JobStorage struct {
 
 func (x *JobStorage) Reset() {
 	*x = JobStorage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[81]
+	mi := &file_muster_api_v1_job_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10817,7 +11858,7 @@ func (*JobStorage) ProtoMessage() {}
 
 func (x *JobStorage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[81]
+	mi := &file_muster_api_v1_job_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10830,7 +11871,7 @@ func (x *JobStorage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStorage.ProtoReflect.Descriptor instead.
 func (*JobStorage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{81}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *JobStorage) GetMounts() []string {
@@ -10864,7 +11905,7 @@ type StorageFault struct {
 
 func (x *StorageFault) Reset() {
 	*x = StorageFault{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[82]
+	mi := &file_muster_api_v1_job_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10877,7 +11918,7 @@ func (*StorageFault) ProtoMessage() {}
 
 func (x *StorageFault) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[82]
+	mi := &file_muster_api_v1_job_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10890,7 +11931,7 @@ func (x *StorageFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageFault.ProtoReflect.Descriptor instead.
 func (*StorageFault) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{82}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *StorageFault) GetCode() string {
@@ -10936,7 +11977,7 @@ type PreemptionTimes struct {
 
 func (x *PreemptionTimes) Reset() {
 	*x = PreemptionTimes{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[83]
+	mi := &file_muster_api_v1_job_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10949,7 +11990,7 @@ func (*PreemptionTimes) ProtoMessage() {}
 
 func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[83]
+	mi := &file_muster_api_v1_job_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10962,7 +12003,7 @@ func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreemptionTimes.ProtoReflect.Descriptor instead.
 func (*PreemptionTimes) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{83}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *PreemptionTimes) GetEligibleTime() *timestamppb.Timestamp {
@@ -11015,14 +12056,20 @@ type Diagnosis struct {
 	// A command ended or requeued the job before the evidence was complete. action_message says which; action is not valid.
 	Abandoned bool `protobuf:"varint,12,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
 	// The nodes also run their ON_REPEATED_FAILURE checks.
-	IsThorough    bool `protobuf:"varint,13,opt,name=is_thorough,json=isThorough,proto3" json:"is_thorough,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	IsThorough bool `protobuf:"varint,13,opt,name=is_thorough,json=isThorough,proto3" json:"is_thorough,omitempty"`
+	// The exit code for which the job or the cluster has a rule; 0 if no such rule applies (feature level 11).
+	ExitCode uint32 `protobuf:"varint,14,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
+	// The job is held as SPECIAL_EXIT, because of Settings.requeue_exit_hold (feature level 11).
+	SpecialExit bool `protobuf:"varint,15,opt,name=special_exit,json=specialExit,proto3" json:"special_exit,omitempty"`
+	// Nothing but the program's output speaks against blamed_nodes (feature level 11).
+	BlamesByOutput bool `protobuf:"varint,16,opt,name=blames_by_output,json=blamesByOutput,proto3" json:"blames_by_output,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Diagnosis) Reset() {
 	*x = Diagnosis{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[84]
+	mi := &file_muster_api_v1_job_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11035,7 +12082,7 @@ func (*Diagnosis) ProtoMessage() {}
 
 func (x *Diagnosis) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[84]
+	mi := &file_muster_api_v1_job_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11048,7 +12095,7 @@ func (x *Diagnosis) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Diagnosis.ProtoReflect.Descriptor instead.
 func (*Diagnosis) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{84}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Diagnosis) GetSymptom() FailureClass {
@@ -11142,6 +12189,27 @@ func (x *Diagnosis) GetIsThorough() bool {
 	return false
 }
 
+func (x *Diagnosis) GetExitCode() uint32 {
+	if x != nil {
+		return x.ExitCode
+	}
+	return 0
+}
+
+func (x *Diagnosis) GetSpecialExit() bool {
+	if x != nil {
+		return x.SpecialExit
+	}
+	return false
+}
+
+func (x *Diagnosis) GetBlamesByOutput() bool {
+	if x != nil {
+		return x.BlamesByOutput
+	}
+	return false
+}
+
 // Evidence is one finding about a failure.
 type Evidence struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -11157,7 +12225,7 @@ type Evidence struct {
 
 func (x *Evidence) Reset() {
 	*x = Evidence{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[85]
+	mi := &file_muster_api_v1_job_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11170,7 +12238,7 @@ func (*Evidence) ProtoMessage() {}
 
 func (x *Evidence) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[85]
+	mi := &file_muster_api_v1_job_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11183,7 +12251,7 @@ func (x *Evidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Evidence.ProtoReflect.Descriptor instead.
 func (*Evidence) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{85}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Evidence) GetKind() Evidence_Kind {
@@ -11205,6 +12273,172 @@ func (x *Evidence) GetMessage() string {
 		return x.Message
 	}
 	return ""
+}
+
+// PairSearch looks for the node that makes a job hang, by running the cluster's pair check in rounds (feature level 11).
+type PairSearch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The current round. In round 0 the nodes end the job's tasks and run their own checks.
+	Round uint32 `protobuf:"varint,1,opt,name=round,proto3" json:"round,omitempty"`
+	// The nodes, in rank order.
+	Members []*PairSearch_Member `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
+	// The tests of the current round.
+	Running []*PairSearch_Test `protobuf:"bytes,3,rep,name=running,proto3" json:"running,omitempty"`
+	// The tests of earlier rounds, oldest first.
+	Finished []*PairSearch_Test `protobuf:"bytes,4,rep,name=finished,proto3" json:"finished,omitempty"`
+	// Numbers of the nodes whose answer to the current round is missing.
+	Unanswered    []uint32 `protobuf:"varint,5,rep,packed,name=unanswered,proto3" json:"unanswered,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PairSearch) Reset() {
+	*x = PairSearch{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[92]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PairSearch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PairSearch) ProtoMessage() {}
+
+func (x *PairSearch) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[92]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PairSearch.ProtoReflect.Descriptor instead.
+func (*PairSearch) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92}
+}
+
+func (x *PairSearch) GetRound() uint32 {
+	if x != nil {
+		return x.Round
+	}
+	return 0
+}
+
+func (x *PairSearch) GetMembers() []*PairSearch_Member {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *PairSearch) GetRunning() []*PairSearch_Test {
+	if x != nil {
+		return x.Running
+	}
+	return nil
+}
+
+func (x *PairSearch) GetFinished() []*PairSearch_Test {
+	if x != nil {
+		return x.Finished
+	}
+	return nil
+}
+
+func (x *PairSearch) GetUnanswered() []uint32 {
+	if x != nil {
+		return x.Unanswered
+	}
+	return nil
+}
+
+// PairAnswer is what a node reports of one round of a PairSearch (feature level 11).
+type PairAnswer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// PairSearch.round.
+	Round uint32 `protobuf:"varint,1,opt,name=round,proto3" json:"round,omitempty"`
+	// How the check ended.
+	Result PairAnswer_Result `protobuf:"varint,2,opt,name=result,proto3,enum=muster.api.v1.PairAnswer_Result" json:"result,omitempty"`
+	// Why it did not pass.
+	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// When the check started.
+	StartTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	// A free port of the node, for the rendezvous of its next test.
+	Port          uint32 `protobuf:"varint,5,opt,name=port,proto3" json:"port,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PairAnswer) Reset() {
+	*x = PairAnswer{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PairAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PairAnswer) ProtoMessage() {}
+
+func (x *PairAnswer) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PairAnswer.ProtoReflect.Descriptor instead.
+func (*PairAnswer) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *PairAnswer) GetRound() uint32 {
+	if x != nil {
+		return x.Round
+	}
+	return 0
+}
+
+func (x *PairAnswer) GetResult() PairAnswer_Result {
+	if x != nil {
+		return x.Result
+	}
+	return PairAnswer_RESULT_UNSPECIFIED
+}
+
+func (x *PairAnswer) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *PairAnswer) GetStartTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StartTime
+	}
+	return nil
+}
+
+func (x *PairAnswer) GetPort() uint32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
 }
 
 // FailureStreak counts what has happened since a job or a replica group last made progress.
@@ -11230,13 +12464,17 @@ type FailureStreak struct {
 	FirstPauseTime *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=first_pause_time,json=firstPauseTime,proto3" json:"first_pause_time,omitempty"`
 	// Seconds of the longest run that failed before it trained (feature level 11).
 	LongestStartS uint32 `protobuf:"varint,10,opt,name=longest_start_s,json=longestStartS,proto3" json:"longest_start_s,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Searches in pairs after which nodes were replaced (feature level 11).
+	SuccessfulSearches uint32 `protobuf:"varint,11,opt,name=successful_searches,json=successfulSearches,proto3" json:"successful_searches,omitempty"`
+	// Searches in pairs that left a hang unexplained (feature level 11).
+	FruitlessSearches uint32 `protobuf:"varint,12,opt,name=fruitless_searches,json=fruitlessSearches,proto3" json:"fruitless_searches,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *FailureStreak) Reset() {
 	*x = FailureStreak{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[86]
+	mi := &file_muster_api_v1_job_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11249,7 +12487,7 @@ func (*FailureStreak) ProtoMessage() {}
 
 func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[86]
+	mi := &file_muster_api_v1_job_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11262,7 +12500,7 @@ func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureStreak.ProtoReflect.Descriptor instead.
 func (*FailureStreak) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{86}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *FailureStreak) GetStalled() uint32 {
@@ -11335,6 +12573,20 @@ func (x *FailureStreak) GetLongestStartS() uint32 {
 	return 0
 }
 
+func (x *FailureStreak) GetSuccessfulSearches() uint32 {
+	if x != nil {
+		return x.SuccessfulSearches
+	}
+	return 0
+}
+
+func (x *FailureStreak) GetFruitlessSearches() uint32 {
+	if x != nil {
+		return x.FruitlessSearches
+	}
+	return 0
+}
+
 // AvoidedNode is a node that a job does not return to while it can run on others.
 type AvoidedNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -11352,7 +12604,7 @@ type AvoidedNode struct {
 
 func (x *AvoidedNode) Reset() {
 	*x = AvoidedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[87]
+	mi := &file_muster_api_v1_job_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11365,7 +12617,7 @@ func (*AvoidedNode) ProtoMessage() {}
 
 func (x *AvoidedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[87]
+	mi := &file_muster_api_v1_job_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11378,7 +12630,7 @@ func (x *AvoidedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AvoidedNode.ProtoReflect.Descriptor instead.
 func (*AvoidedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{87}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *AvoidedNode) GetNode() string {
@@ -11426,7 +12678,7 @@ type Suspicion struct {
 
 func (x *Suspicion) Reset() {
 	*x = Suspicion{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[88]
+	mi := &file_muster_api_v1_job_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11439,7 +12691,7 @@ func (*Suspicion) ProtoMessage() {}
 
 func (x *Suspicion) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[88]
+	mi := &file_muster_api_v1_job_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11452,7 +12704,7 @@ func (x *Suspicion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspicion.ProtoReflect.Descriptor instead.
 func (*Suspicion) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{88}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Suspicion) GetAttempt() uint32 {
@@ -11498,7 +12750,7 @@ type CheckpointTrial struct {
 
 func (x *CheckpointTrial) Reset() {
 	*x = CheckpointTrial{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[89]
+	mi := &file_muster_api_v1_job_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11511,7 +12763,7 @@ func (*CheckpointTrial) ProtoMessage() {}
 
 func (x *CheckpointTrial) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[89]
+	mi := &file_muster_api_v1_job_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11524,7 +12776,7 @@ func (x *CheckpointTrial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointTrial.ProtoReflect.Descriptor instead.
 func (*CheckpointTrial) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{89}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *CheckpointTrial) GetPhase() CheckpointTrial_Phase {
@@ -11561,7 +12813,7 @@ type StoppedGroup struct {
 
 func (x *StoppedGroup) Reset() {
 	*x = StoppedGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[90]
+	mi := &file_muster_api_v1_job_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11574,7 +12826,7 @@ func (*StoppedGroup) ProtoMessage() {}
 
 func (x *StoppedGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[90]
+	mi := &file_muster_api_v1_job_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11587,7 +12839,7 @@ func (x *StoppedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoppedGroup.ProtoReflect.Descriptor instead.
 func (*StoppedGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{90}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *StoppedGroup) GetIndex() uint32 {
@@ -11623,7 +12875,7 @@ type Intervention struct {
 
 func (x *Intervention) Reset() {
 	*x = Intervention{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[91]
+	mi := &file_muster_api_v1_job_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11636,7 +12888,7 @@ func (*Intervention) ProtoMessage() {}
 
 func (x *Intervention) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[91]
+	mi := &file_muster_api_v1_job_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11649,7 +12901,7 @@ func (x *Intervention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Intervention.ProtoReflect.Descriptor instead.
 func (*Intervention) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{91}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Intervention) GetKind() Intervention_Kind {
@@ -11702,7 +12954,7 @@ type ProgressSample struct {
 
 func (x *ProgressSample) Reset() {
 	*x = ProgressSample{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[92]
+	mi := &file_muster_api_v1_job_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11715,7 +12967,7 @@ func (*ProgressSample) ProtoMessage() {}
 
 func (x *ProgressSample) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[92]
+	mi := &file_muster_api_v1_job_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11728,7 +12980,7 @@ func (x *ProgressSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressSample.ProtoReflect.Descriptor instead.
 func (*ProgressSample) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ProgressSample) GetTime() *timestamppb.Timestamp {
@@ -11765,7 +13017,7 @@ type AttemptWarning struct {
 
 func (x *AttemptWarning) Reset() {
 	*x = AttemptWarning{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	mi := &file_muster_api_v1_job_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11778,7 +13030,7 @@ func (*AttemptWarning) ProtoMessage() {}
 
 func (x *AttemptWarning) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	mi := &file_muster_api_v1_job_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11791,7 +13043,7 @@ func (x *AttemptWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptWarning.ProtoReflect.Descriptor instead.
 func (*AttemptWarning) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *AttemptWarning) GetKind() AttemptWarning_Kind {
@@ -11823,7 +13075,7 @@ type BadOutput struct {
 
 func (x *BadOutput) Reset() {
 	*x = BadOutput{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[94]
+	mi := &file_muster_api_v1_job_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11836,7 +13088,7 @@ func (*BadOutput) ProtoMessage() {}
 
 func (x *BadOutput) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[94]
+	mi := &file_muster_api_v1_job_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11849,7 +13101,7 @@ func (x *BadOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BadOutput.ProtoReflect.Descriptor instead.
 func (*BadOutput) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{94}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *BadOutput) GetGoodStep() uint64 {
@@ -11890,7 +13142,7 @@ type GpuUsage struct {
 
 func (x *GpuUsage) Reset() {
 	*x = GpuUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[95]
+	mi := &file_muster_api_v1_job_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11903,7 +13155,7 @@ func (*GpuUsage) ProtoMessage() {}
 
 func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[95]
+	mi := &file_muster_api_v1_job_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11916,7 +13168,7 @@ func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GpuUsage.ProtoReflect.Descriptor instead.
 func (*GpuUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{95}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *GpuUsage) GetSampledMs() uint64 {
@@ -11970,13 +13222,15 @@ type HangReport struct {
 	Groups []*StackGroup `protobuf:"bytes,9,rep,name=groups,proto3" json:"groups,omitempty"`
 	// Why a node has no stacks, for the first such node.
 	NoStacksMessage string `protobuf:"bytes,10,opt,name=no_stacks_message,json=noStacksMessage,proto3" json:"no_stacks_message,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The ranks that NCCL shows the others to wait for, one for each node, by node name; at most 16 (feature level 11).
+	Lags          []*CollectiveLag `protobuf:"bytes,11,rep,name=lags,proto3" json:"lags,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HangReport) Reset() {
 	*x = HangReport{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[96]
+	mi := &file_muster_api_v1_job_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11989,7 +13243,7 @@ func (*HangReport) ProtoMessage() {}
 
 func (x *HangReport) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[96]
+	mi := &file_muster_api_v1_job_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12002,7 +13256,7 @@ func (x *HangReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HangReport.ProtoReflect.Descriptor instead.
 func (*HangReport) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{96}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *HangReport) GetDeadline() *timestamppb.Timestamp {
@@ -12075,6 +13329,78 @@ func (x *HangReport) GetNoStacksMessage() string {
 	return ""
 }
 
+func (x *HangReport) GetLags() []*CollectiveLag {
+	if x != nil {
+		return x.Lags
+	}
+	return nil
+}
+
+// CollectiveLag is a rank that has launched fewer collectives than another of its NCCL communicator, or does not answer NCCL.
+type CollectiveLag struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of its node.
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Its rank in the largest communicator that NCCL lists it in.
+	Rank uint32 `protobuf:"varint,2,opt,name=rank,proto3" json:"rank,omitempty"`
+	// The number of collectives by which it is behind; 0 if it does not answer.
+	Collectives   uint64 `protobuf:"varint,3,opt,name=collectives,proto3" json:"collectives,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CollectiveLag) Reset() {
+	*x = CollectiveLag{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[105]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CollectiveLag) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CollectiveLag) ProtoMessage() {}
+
+func (x *CollectiveLag) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[105]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CollectiveLag.ProtoReflect.Descriptor instead.
+func (*CollectiveLag) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{105}
+}
+
+func (x *CollectiveLag) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *CollectiveLag) GetRank() uint32 {
+	if x != nil {
+		return x.Rank
+	}
+	return 0
+}
+
+func (x *CollectiveLag) GetCollectives() uint64 {
+	if x != nil {
+		return x.Collectives
+	}
+	return 0
+}
+
 // RankProgress is the last heartbeat of a rank.
 type RankProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -12092,7 +13418,7 @@ type RankProgress struct {
 
 func (x *RankProgress) Reset() {
 	*x = RankProgress{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[97]
+	mi := &file_muster_api_v1_job_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12105,7 +13431,7 @@ func (*RankProgress) ProtoMessage() {}
 
 func (x *RankProgress) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[97]
+	mi := &file_muster_api_v1_job_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12118,7 +13444,7 @@ func (x *RankProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankProgress.ProtoReflect.Descriptor instead.
 func (*RankProgress) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{97}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *RankProgress) GetRank() uint32 {
@@ -12166,7 +13492,7 @@ type StackGroup struct {
 
 func (x *StackGroup) Reset() {
 	*x = StackGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[98]
+	mi := &file_muster_api_v1_job_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12179,7 +13505,7 @@ func (*StackGroup) ProtoMessage() {}
 
 func (x *StackGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[98]
+	mi := &file_muster_api_v1_job_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12192,7 +13518,7 @@ func (x *StackGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackGroup.ProtoReflect.Descriptor instead.
 func (*StackGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{98}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *StackGroup) GetNodes() []uint32 {
@@ -12238,7 +13564,7 @@ type Stack struct {
 
 func (x *Stack) Reset() {
 	*x = Stack{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[99]
+	mi := &file_muster_api_v1_job_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12251,7 +13577,7 @@ func (*Stack) ProtoMessage() {}
 
 func (x *Stack) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[99]
+	mi := &file_muster_api_v1_job_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12264,7 +13590,7 @@ func (x *Stack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stack.ProtoReflect.Descriptor instead.
 func (*Stack) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{99}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Stack) GetFrames() string {
@@ -12303,7 +13629,7 @@ type JobAnnotation struct {
 
 func (x *JobAnnotation) Reset() {
 	*x = JobAnnotation{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[100]
+	mi := &file_muster_api_v1_job_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12316,7 +13642,7 @@ func (*JobAnnotation) ProtoMessage() {}
 
 func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[100]
+	mi := &file_muster_api_v1_job_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12329,7 +13655,7 @@ func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAnnotation.ProtoReflect.Descriptor instead.
 func (*JobAnnotation) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{100}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *JobAnnotation) GetComment() string {
@@ -12366,7 +13692,7 @@ type SiteOptionValue struct {
 
 func (x *SiteOptionValue) Reset() {
 	*x = SiteOptionValue{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[101]
+	mi := &file_muster_api_v1_job_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12379,7 +13705,7 @@ func (*SiteOptionValue) ProtoMessage() {}
 
 func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[101]
+	mi := &file_muster_api_v1_job_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12392,7 +13718,7 @@ func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SiteOptionValue.ProtoReflect.Descriptor instead.
 func (*SiteOptionValue) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{101}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *SiteOptionValue) GetName() string {
@@ -12409,6 +13735,145 @@ func (x *SiteOptionValue) GetValue() string {
 	return ""
 }
 
+// Member is a node that takes part.
+type PairSearch_Member struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node number.
+	Node uint32 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Its latest answer; unset before the first.
+	Answer        *PairAnswer `protobuf:"bytes,2,opt,name=answer,proto3" json:"answer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PairSearch_Member) Reset() {
+	*x = PairSearch_Member{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[113]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PairSearch_Member) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PairSearch_Member) ProtoMessage() {}
+
+func (x *PairSearch_Member) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[113]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PairSearch_Member.ProtoReflect.Descriptor instead.
+func (*PairSearch_Member) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92, 0}
+}
+
+func (x *PairSearch_Member) GetNode() uint32 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *PairSearch_Member) GetAnswer() *PairAnswer {
+	if x != nil {
+		return x.Answer
+	}
+	return nil
+}
+
+// Test is one run of the check on two nodes.
+type PairSearch_Test struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of the node with rank 0.
+	First uint32 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
+	// Number of the node with rank 1.
+	Second uint32 `protobuf:"varint,2,opt,name=second,proto3" json:"second,omitempty"`
+	// Port of their rendezvous, on the first node.
+	Port uint32 `protobuf:"varint,3,opt,name=port,proto3" json:"port,omitempty"`
+	// Unspecified until the round is over.
+	Result PairAnswer_Result `protobuf:"varint,4,opt,name=result,proto3,enum=muster.api.v1.PairAnswer_Result" json:"result,omitempty"`
+	// Why it did not pass.
+	Message       string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PairSearch_Test) Reset() {
+	*x = PairSearch_Test{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[114]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PairSearch_Test) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PairSearch_Test) ProtoMessage() {}
+
+func (x *PairSearch_Test) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[114]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PairSearch_Test.ProtoReflect.Descriptor instead.
+func (*PairSearch_Test) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92, 1}
+}
+
+func (x *PairSearch_Test) GetFirst() uint32 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *PairSearch_Test) GetSecond() uint32 {
+	if x != nil {
+		return x.Second
+	}
+	return 0
+}
+
+func (x *PairSearch_Test) GetPort() uint32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
+}
+
+func (x *PairSearch_Test) GetResult() PairAnswer_Result {
+	if x != nil {
+		return x.Result
+	}
+	return PairAnswer_RESULT_UNSPECIFIED
+}
+
+func (x *PairSearch_Test) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 var File_muster_api_v1_job_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_job_proto_rawDesc = "" +
@@ -12417,13 +13882,67 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\fRecoveryRule\x125\n" +
 	"\afailure\x18\x01 \x01(\x0e2\x1b.muster.api.v1.FailureClassR\afailure\x125\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1d.muster.api.v1.RecoveryActionR\x06action\x12\x14\n" +
-	"\x05tries\x18\x03 \x01(\rR\x05tries\"\xbc\x01\n" +
+	"\x05tries\x18\x03 \x01(\rR\x05tries\"\xe8\x01\n" +
 	"\rHangDetection\x12\x1b\n" +
 	"\ttimeout_s\x18\x01 \x01(\rR\btimeoutS\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12&\n" +
 	"\x0fleast_timeout_s\x18\x03 \x01(\rR\rleastTimeoutS\x12)\n" +
 	"\x10progress_pattern\x18\x04 \x01(\tR\x0fprogressPattern\x12'\n" +
-	"\x0ffailure_pattern\x18\x05 \x01(\tR\x0efailurePattern\"\x93\x03\n" +
+	"\x0ffailure_pattern\x18\x05 \x01(\tR\x0efailurePattern\x12*\n" +
+	"\x11needs_two_signals\x18\x06 \x01(\bR\x0fneedsTwoSignals\"\x8e\b\n" +
+	"\rProgressWatch\x128\n" +
+	"\x05phase\x18\x01 \x01(\x0e2\".muster.api.v1.ProgressWatch.PhaseR\x05phase\x12B\n" +
+	"\x0ffirst_sign_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rfirstSignTime\x12@\n" +
+	"\x0elast_sign_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\flastSignTime\x12\x12\n" +
+	"\x04step\x18\x04 \x01(\x04R\x04step\x12=\n" +
+	"\fsilent_since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\vsilentSince\x12?\n" +
+	"\rwatched_since\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\fwatchedSince\x12;\n" +
+	"\vreview_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"reviewTime\x12,\n" +
+	"\x04work\x18\b \x01(\v2\x18.muster.api.v1.WorkSignsR\x04work\x12'\n" +
+	"\x0fwarning_message\x18\t \x01(\tR\x0ewarningMessage\x12!\n" +
+	"\fis_announced\x18\n" +
+	" \x01(\bR\visAnnounced\x12!\n" +
+	"\fneeds_person\x18\v \x01(\bR\vneedsPerson\x12&\n" +
+	"\x0flongest_still_s\x18\f \x01(\rR\rlongestStillS\x125\n" +
+	"\x06memory\x18\r \x01(\v2\x1d.muster.api.v1.ProgressMemoryR\x06memory\x12 \n" +
+	"\vinspections\x18\x0e \x01(\rR\vinspections\x122\n" +
+	"\aanswers\x18\x0f \x01(\v2\x18.muster.api.v1.WorkSignsR\aanswers\x12\x1a\n" +
+	"\breporter\x18\x10 \x01(\rR\breporter\x12*\n" +
+	"\x11reporter_has_loss\x18\x11 \x01(\bR\x0freporterHasLoss\x12!\n" +
+	"\fsuspended_ms\x18\x12 \x01(\x04R\vsuspendedMs\x12B\n" +
+	"\x0ftimed_out_since\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\rtimedOutSince\"k\n" +
+	"\x05Phase\x12\x15\n" +
+	"\x11PHASE_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0ePHASE_STARTING\x10\x01\x12\x12\n" +
+	"\x0ePHASE_TRAINING\x10\x02\x12\x0f\n" +
+	"\vPHASE_QUIET\x10\x03\x12\x12\n" +
+	"\x0ePHASE_FINISHED\x10\x04\"\xc9\x02\n" +
+	"\x0eProgressMemory\x12\x1b\n" +
+	"\tstartup_s\x18\x01 \x01(\rR\bstartupS\x12&\n" +
+	"\x0fstep_interval_s\x18\x02 \x01(\rR\rstepIntervalS\x12&\n" +
+	"\x0fsave_interval_s\x18\x03 \x01(\rR\rsaveIntervalS\x12&\n" +
+	"\x0flongest_quiet_s\x18\x04 \x01(\rR\rlongestQuietS\x12&\n" +
+	"\x0flongest_still_s\x18\x05 \x01(\rR\rlongestStillS\x129\n" +
+	"\n" +
+	"hung_start\x18\x06 \x01(\v2\x1a.muster.api.v1.HangVerdictR\thungStart\x12?\n" +
+	"\rhung_training\x18\a \x01(\v2\x1a.muster.api.v1.HangVerdictR\fhungTraining\"\x8a\x01\n" +
+	"\vHangVerdict\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x1b\n" +
+	"\ttrained_s\x18\x02 \x01(\rR\btrainedS\x12\"\n" +
+	"\rstill_limit_s\x18\x03 \x01(\rR\vstillLimitS\x12&\n" +
+	"\x0fworking_limit_s\x18\x04 \x01(\rR\rworkingLimitS\"\xd6\x02\n" +
+	"\tWorkSigns\x12:\n" +
+	"\averdict\x18\x01 \x01(\x0e2 .muster.api.v1.WorkSigns.VerdictR\averdict\x12\x17\n" +
+	"\astill_s\x18\x02 \x01(\rR\x06stillS\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12*\n" +
+	"\x11has_live_trainers\x18\x04 \x01(\bR\x0fhasLiveTrainers\x12.\n" +
+	"\x13has_exited_trainers\x18\x05 \x01(\bR\x11hasExitedTrainers\x122\n" +
+	"\x15nodes_without_storage\x18\x06 \x01(\rR\x13nodesWithoutStorage\"J\n" +
+	"\aVerdict\x12\x17\n" +
+	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fVERDICT_WORKING\x10\x01\x12\x11\n" +
+	"\rVERDICT_STILL\x10\x02\"\xcb\x03\n" +
 	"\x0eRecoveryPolicy\x121\n" +
 	"\x05rules\x18\x01 \x03(\v2\x1b.muster.api.v1.RecoveryRuleR\x05rules\x12#\n" +
 	"\rstalled_tries\x18\x02 \x01(\rR\fstalledTries\x12\x16\n" +
@@ -12435,7 +13954,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"group_size\x18\a \x01(\rR\tgroupSize\x12$\n" +
 	"\vauto_resume\x18\b \x01(\bH\x00R\n" +
 	"autoResume\x88\x01\x01\x120\n" +
-	"\x14ignore_step_failures\x18\t \x01(\bR\x12ignoreStepFailuresB\x0e\n" +
+	"\x14ignore_step_failures\x18\t \x01(\bR\x12ignoreStepFailures\x126\n" +
+	"\n" +
+	"exit_rules\x18\n" +
+	" \x03(\v2\x17.muster.api.v1.ExitRuleR\texitRulesB\x0e\n" +
 	"\f_auto_resume\"4\n" +
 	"\n" +
 	"Elasticity\x12&\n" +
@@ -12460,7 +13982,27 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"first_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tfirstTime\x127\n" +
 	"\tlast_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\blastTime\x12\x12\n" +
-	"\x04step\x18\x03 \x01(\x04R\x04step\"\xaf\x01\n" +
+	"\x04step\x18\x03 \x01(\x04R\x04step\"\xd2\x02\n" +
+	"\fProgramError\x12,\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x18.muster.api.v1.ErrorKindR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\x12\x1a\n" +
+	"\blocation\x18\x04 \x01(\tR\blocation\x12 \n" +
+	"\vfingerprint\x18\x05 \x01(\x06R\vfingerprint\x12.\n" +
+	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
+	"\x05nodes\x18\a \x03(\tR\x05nodes\x12\x1d\n" +
+	"\n" +
+	"node_count\x18\b \x01(\rR\tnodeCount\x12\x1f\n" +
+	"\vtask_failed\x18\t \x01(\bR\n" +
+	"taskFailed\x12(\n" +
+	"\x10worker_exit_code\x18\n" +
+	" \x01(\rR\x0eworkerExitCode\"\x93\x01\n" +
+	"\bExitRule\x12\x1d\n" +
+	"\n" +
+	"first_code\x18\x01 \x01(\rR\tfirstCode\x12\x1b\n" +
+	"\tlast_code\x18\x02 \x01(\rR\blastCode\x125\n" +
+	"\x06action\x18\x03 \x01(\x0e2\x1d.muster.api.v1.RecoveryActionR\x06action\x12\x14\n" +
+	"\x05tries\x18\x04 \x01(\rR\x05tries\"\xd2\x01\n" +
 	"\n" +
 	"FailedTask\x12\x12\n" +
 	"\x04rank\x18\x01 \x01(\rR\x04rank\x12\x12\n" +
@@ -12469,7 +14011,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x06signal\x18\x04 \x01(\rR\x06signal\x12.\n" +
 	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
 	"\n" +
-	"last_lines\x18\x06 \x01(\tR\tlastLines\"\xd7\f\n" +
+	"last_lines\x18\x06 \x01(\tR\tlastLines\x12!\n" +
+	"\ffollows_peer\x18\a \x01(\bR\vfollowsPeer\"\xd7\f\n" +
 	"\x0fResourceRequest\x12\x1b\n" +
 	"\tnodes_min\x18\x01 \x01(\rR\bnodesMin\x12\x1b\n" +
 	"\tnodes_max\x18\x02 \x01(\rR\bnodesMax\x12\x16\n" +
@@ -12834,7 +14377,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"batch_only\x18\x04 \x01(\bR\tbatchOnly\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04full\x12\"\n" +
 	"\fnotification\x18\x06 \x01(\tR\fnotificationB\a\n" +
-	"\x05_step\"\xbb\x17\n" +
+	"\x05_step\"\xe8\x19\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -12910,7 +14453,16 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\rdiverged_step\x187 \x01(\x04H\x01R\fdivergedStep\x88\x01\x01\x12:\n" +
 	"\vfinite_loss\x188 \x01(\v2\x19.muster.api.v1.FiniteLossR\n" +
 	"finiteLoss\x12@\n" +
-	"\rstorage_fault\x189 \x01(\v2\x1b.muster.api.v1.StorageFaultR\fstorageFaultB\x19\n" +
+	"\rstorage_fault\x189 \x01(\v2\x1b.muster.api.v1.StorageFaultR\fstorageFault\x12:\n" +
+	"\vpair_search\x18: \x01(\v2\x19.muster.api.v1.PairSearchR\n" +
+	"pairSearch\x12<\n" +
+	"\vfirst_error\x18; \x01(\v2\x1b.muster.api.v1.ProgramErrorR\n" +
+	"firstError\x122\n" +
+	"\x05watch\x18< \x01(\v2\x1c.muster.api.v1.ProgressWatchR\x05watch\x129\n" +
+	"\n" +
+	"inspection\x18= \x01(\v2\x19.muster.api.v1.HangReportR\n" +
+	"inspection\x12B\n" +
+	"\x0flast_inspection\x18> \x01(\v2\x19.muster.api.v1.HangReportR\x0elastInspectionB\x19\n" +
 	"\x17_unused_checkpoint_stepB\x10\n" +
 	"\x0e_diverged_step\"\xbc\x01\n" +
 	"\fObservations\x12.\n" +
@@ -13248,7 +14800,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\fmax_rss_node\x18\x06 \x01(\rR\n" +
 	"maxRssNode\x12 \n" +
 	"\ftotal_rss_kb\x18\a \x01(\x04R\n" +
-	"totalRssKb\"\x8c\v\n" +
+	"totalRssKb\"\xca\v\n" +
 	"\x04Step\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x18\n" +
@@ -13290,7 +14842,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x10progress_message\x18\xc1\x02 \x01(\tR\x0fprogressMessage\x122\n" +
 	"\x06resume\x18\x1a \x01(\v2\x1a.muster.api.v1.ResumePointR\x06resume\x126\n" +
 	"\tdiagnosis\x18\x1b \x01(\v2\x18.muster.api.v1.DiagnosisR\tdiagnosis\x123\n" +
-	"\bprogress\x18\x1c \x01(\v2\x17.muster.api.v1.ProgressR\bprogress\"\xd1\x01\n" +
+	"\bprogress\x18\x1c \x01(\v2\x17.muster.api.v1.ProgressR\bprogress\x12<\n" +
+	"\vfirst_error\x18\x1d \x01(\v2\x1b.muster.api.v1.ProgramErrorR\n" +
+	"firstError\"\xd1\x01\n" +
 	"\x11CreateStepRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x15\n" +
@@ -13359,7 +14913,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0fPreemptionTimes\x12?\n" +
 	"\religible_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\feligibleTime\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12@\n" +
-	"\x0egrace_end_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\fgraceEndTime\"\xe4\x05\n" +
+	"\x0egrace_end_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\fgraceEndTime\"\xce\x06\n" +
 	"\tDiagnosis\x125\n" +
 	"\asymptom\x18\x01 \x01(\x0e2\x1b.muster.api.v1.FailureClassR\asymptom\x123\n" +
 	"\bevidence\x18\x02 \x03(\v2\x17.muster.api.v1.EvidenceR\bevidence\x126\n" +
@@ -13375,17 +14929,20 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\adelay_s\x18\v \x01(\rR\x06delayS\x12\x1c\n" +
 	"\tabandoned\x18\f \x01(\bR\tabandoned\x12\x1f\n" +
 	"\vis_thorough\x18\r \x01(\bR\n" +
-	"isThorough\"\x8e\x01\n" +
+	"isThorough\x12\x1b\n" +
+	"\texit_code\x18\x0e \x01(\rR\bexitCode\x12!\n" +
+	"\fspecial_exit\x18\x0f \x01(\bR\vspecialExit\x12(\n" +
+	"\x10blames_by_output\x18\x10 \x01(\bR\x0eblamesByOutput\"\x8e\x01\n" +
 	"\x06Remedy\x12\x16\n" +
 	"\x12REMEDY_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15REMEDY_REPLACE_FAILED\x10\x01\x12\x1a\n" +
 	"\x16REMEDY_REPLACE_SUSPECT\x10\x02\x12\x1a\n" +
 	"\x16REMEDY_SKIP_CHECKPOINT\x10\x03\x12\x19\n" +
-	"\x15REMEDY_END_ALL_GROUPS\x10\x04\"\xb7\x02\n" +
+	"\x15REMEDY_END_ALL_GROUPS\x10\x04\"\xe4\x02\n" +
 	"\bEvidence\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.muster.api.v1.Evidence.KindR\x04kind\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"\xca\x01\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\xf7\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10KIND_NODE_FAILED\x10\x01\x12\x15\n" +
@@ -13395,7 +14952,41 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\vKIND_OUTAGE\x10\x05\x12\x15\n" +
 	"\x11KIND_FAILED_FIRST\x10\x06\x12\x16\n" +
 	"\x12KIND_STALLED_FIRST\x10\a\x12\x13\n" +
-	"\x0fKIND_BAD_OUTPUT\x10\b\"\x90\x03\n" +
+	"\x0fKIND_BAD_OUTPUT\x10\b\x12\x15\n" +
+	"\x11KIND_FAILED_PAIRS\x10\t\x12\x14\n" +
+	"\x10KIND_PAIR_SEARCH\x10\n" +
+	"\"\xe4\x03\n" +
+	"\n" +
+	"PairSearch\x12\x14\n" +
+	"\x05round\x18\x01 \x01(\rR\x05round\x12:\n" +
+	"\amembers\x18\x02 \x03(\v2 .muster.api.v1.PairSearch.MemberR\amembers\x128\n" +
+	"\arunning\x18\x03 \x03(\v2\x1e.muster.api.v1.PairSearch.TestR\arunning\x12:\n" +
+	"\bfinished\x18\x04 \x03(\v2\x1e.muster.api.v1.PairSearch.TestR\bfinished\x12\x1e\n" +
+	"\n" +
+	"unanswered\x18\x05 \x03(\rR\n" +
+	"unanswered\x1aO\n" +
+	"\x06Member\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\rR\x04node\x121\n" +
+	"\x06answer\x18\x02 \x01(\v2\x19.muster.api.v1.PairAnswerR\x06answer\x1a\x9c\x01\n" +
+	"\x04Test\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\rR\x05first\x12\x16\n" +
+	"\x06second\x18\x02 \x01(\rR\x06second\x12\x12\n" +
+	"\x04port\x18\x03 \x01(\rR\x04port\x128\n" +
+	"\x06result\x18\x04 \x01(\x0e2 .muster.api.v1.PairAnswer.ResultR\x06result\x12\x18\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\"\xa1\x02\n" +
+	"\n" +
+	"PairAnswer\x12\x14\n" +
+	"\x05round\x18\x01 \x01(\rR\x05round\x128\n" +
+	"\x06result\x18\x02 \x01(\x0e2 .muster.api.v1.PairAnswer.ResultR\x06result\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x129\n" +
+	"\n" +
+	"start_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x12\x12\n" +
+	"\x04port\x18\x05 \x01(\rR\x04port\"Z\n" +
+	"\x06Result\x12\x16\n" +
+	"\x12RESULT_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rRESULT_PASSED\x10\x01\x12\x11\n" +
+	"\rRESULT_FAILED\x10\x02\x12\x12\n" +
+	"\x0eRESULT_UNKNOWN\x10\x03\"\xf0\x03\n" +
 	"\rFailureStreak\x12\x18\n" +
 	"\astalled\x18\x01 \x01(\rR\astalled\x12\x18\n" +
 	"\aexcused\x18\x02 \x01(\rR\aexcused\x12+\n" +
@@ -13407,7 +14998,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x06pauses\x18\b \x01(\rR\x06pauses\x12D\n" +
 	"\x10first_pause_time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x0efirstPauseTime\x12&\n" +
 	"\x0flongest_start_s\x18\n" +
-	" \x01(\rR\rlongestStartS\"\x8f\x01\n" +
+	" \x01(\rR\rlongestStartS\x12/\n" +
+	"\x13successful_searches\x18\v \x01(\rR\x12successfulSearches\x12-\n" +
+	"\x12fruitless_searches\x18\f \x01(\rR\x11fruitlessSearches\"\x8f\x01\n" +
 	"\vAvoidedNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
 	"\aresumes\x18\x02 \x01(\rR\aresumes\x126\n" +
@@ -13430,13 +15023,13 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\rPHASE_SKIPPED\x10\x03\">\n" +
 	"\fStoppedGroup\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"\xe6\x02\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xfc\x02\n" +
 	"\fIntervention\x124\n" +
 	"\x04kind\x18\x01 \x01(\x0e2 .muster.api.v1.Intervention.KindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12.\n" +
 	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x18\n" +
 	"\aattempt\x18\x04 \x01(\rR\aattempt\x12\x14\n" +
-	"\x05nodes\x18\x05 \x03(\rR\x05nodes\"\xa5\x01\n" +
+	"\x05nodes\x18\x05 \x03(\rR\x05nodes\"\xbb\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_HELD\x10\x01\x12\x17\n" +
@@ -13444,23 +15037,27 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x12KIND_TOO_FEW_NODES\x10\x03\x12\x17\n" +
 	"\x13KIND_STOPPED_GROUPS\x10\x04\x12\x15\n" +
 	"\x11KIND_FULL_STORAGE\x10\x05\x12\x17\n" +
-	"\x13KIND_FAILING_STARTS\x10\x06\"\x8a\x01\n" +
+	"\x13KIND_FAILING_STARTS\x10\x06\x12\x14\n" +
+	"\x10KIND_NO_PROGRESS\x10\a\"\x8a\x01\n" +
 	"\x0eProgressSample\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\x04R\x04step\x12$\n" +
 	"\vloss_micros\x18\x03 \x01(\x12H\x00R\n" +
 	"lossMicros\x88\x01\x01B\x0e\n" +
-	"\f_loss_micros\"\x80\x02\n" +
+	"\f_loss_micros\"\xcb\x02\n" +
 	"\x0eAttemptWarning\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".muster.api.v1.AttemptWarning.KindR\x04kind\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"\x9b\x01\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xe6\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10KIND_FAILED_STEP\x10\x01\x12\x18\n" +
 	"\x14KIND_RESUMED_EARLIER\x10\x02\x12\x16\n" +
 	"\x12KIND_RESUMED_LATER\x10\x03\x12\x1a\n" +
 	"\x16KIND_SEVERAL_TRAININGS\x10\x04\x12\x19\n" +
-	"\x15KIND_DIVERGED_WEIGHTS\x10\x05\"{\n" +
+	"\x15KIND_DIVERGED_WEIGHTS\x10\x05\x12\x16\n" +
+	"\x12KIND_UNREAD_OUTPUT\x10\x06\x12\x18\n" +
+	"\x14KIND_LIKELY_DIVERGED\x10\a\x12\x17\n" +
+	"\x13KIND_UNCAUGHT_ERROR\x10\b\"{\n" +
 	"\tBadOutput\x12\x1b\n" +
 	"\tgood_step\x18\x01 \x01(\x04R\bgoodStep\x127\n" +
 	"\tgood_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bgoodTime\x12\x18\n" +
@@ -13470,7 +15067,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"sampled_ms\x18\x01 \x01(\x04R\tsampledMs\x12\x17\n" +
 	"\abusy_ms\x18\x02 \x01(\x04R\x06busyMs\x12\"\n" +
 	"\rmax_memory_mb\x18\x03 \x01(\x04R\vmaxMemoryMb\x12\x19\n" +
-	"\benergy_j\x18\x04 \x01(\x04R\aenergyJ\"\xb0\x03\n" +
+	"\benergy_j\x18\x04 \x01(\x04R\aenergyJ\"\xe2\x03\n" +
 	"\n" +
 	"HangReport\x126\n" +
 	"\bdeadline\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x12\x16\n" +
@@ -13485,9 +15082,14 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x06behind\x18\b \x03(\v2\x1b.muster.api.v1.RankProgressR\x06behind\x121\n" +
 	"\x06groups\x18\t \x03(\v2\x19.muster.api.v1.StackGroupR\x06groups\x12*\n" +
 	"\x11no_stacks_message\x18\n" +
-	" \x01(\tR\x0fnoStacksMessageB\n" +
+	" \x01(\tR\x0fnoStacksMessage\x120\n" +
+	"\x04lags\x18\v \x03(\v2\x1c.muster.api.v1.CollectiveLagR\x04lagsB\n" +
 	"\n" +
-	"\b_step_id\"z\n" +
+	"\b_step_id\"Y\n" +
+	"\rCollectiveLag\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
+	"\x04rank\x18\x02 \x01(\rR\x04rank\x12 \n" +
+	"\vcollectives\x18\x03 \x01(\x04R\vcollectives\"z\n" +
 	"\fRankProgress\x12\x12\n" +
 	"\x04rank\x18\x01 \x01(\rR\x04rank\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
@@ -13598,7 +15200,17 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x13NOTICE_CAUSE_RESIZE\x10\x04\x12\x1c\n" +
 	"\x18NOTICE_CAUSE_REPLACEMENT\x10\x05\x12\x18\n" +
 	"\x14NOTICE_CAUSE_RESTART\x10\x06\x12\x1b\n" +
-	"\x17NOTICE_CAUSE_TIME_LIMIT\x10\a*\x97\x01\n" +
+	"\x17NOTICE_CAUSE_TIME_LIMIT\x10\a*\xe1\x01\n" +
+	"\tErrorKind\x12\x1a\n" +
+	"\x16ERROR_KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fERROR_KIND_NODE\x10\x01\x12\x16\n" +
+	"\x12ERROR_KIND_SERVICE\x10\x02\x12\x15\n" +
+	"\x11ERROR_KIND_SCRIPT\x10\x03\x12\x16\n" +
+	"\x12ERROR_KIND_UNCLEAR\x10\x04\x12\x16\n" +
+	"\x12ERROR_KIND_TIMEOUT\x10\x05\x12\x18\n" +
+	"\x14ERROR_KIND_SECONDARY\x10\x06\x12\x13\n" +
+	"\x0fERROR_KIND_PEER\x10\a\x12\x15\n" +
+	"\x11ERROR_KIND_IGNORE\x10\b*\x97\x01\n" +
 	"\x11ContainerNameMode\x12#\n" +
 	"\x1fCONTAINER_NAME_MODE_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aCONTAINER_NAME_MODE_CREATE\x10\x01\x12\x1c\n" +
@@ -13692,8 +15304,8 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_job_proto_rawDescData
 }
 
-var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 23)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
+var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 27)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 115)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -13701,403 +15313,449 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(FailureClass)(0),              // 3: muster.api.v1.FailureClass
 	(RecoveryAction)(0),            // 4: muster.api.v1.RecoveryAction
 	(NoticeCause)(0),               // 5: muster.api.v1.NoticeCause
-	(ContainerNameMode)(0),         // 6: muster.api.v1.ContainerNameMode
-	(ContainerNamespace)(0),        // 7: muster.api.v1.ContainerNamespace
-	(ContainerMountKind)(0),        // 8: muster.api.v1.ContainerMountKind
-	(MailType)(0),                  // 9: muster.api.v1.MailType
-	(DependencyKind)(0),            // 10: muster.api.v1.DependencyKind
-	(AttemptState)(0),              // 11: muster.api.v1.AttemptState
-	(InfrastructureFaultKind)(0),   // 12: muster.api.v1.InfrastructureFaultKind
-	(StepState)(0),                 // 13: muster.api.v1.StepState
-	(RestoreHold)(0),               // 14: muster.api.v1.RestoreHold
-	(Obstacle_Kind)(0),             // 15: muster.api.v1.Obstacle.Kind
-	(Obstacle_Resource)(0),         // 16: muster.api.v1.Obstacle.Resource
-	(NodeChange_Cause)(0),          // 17: muster.api.v1.NodeChange.Cause
-	(Diagnosis_Remedy)(0),          // 18: muster.api.v1.Diagnosis.Remedy
-	(Evidence_Kind)(0),             // 19: muster.api.v1.Evidence.Kind
-	(CheckpointTrial_Phase)(0),     // 20: muster.api.v1.CheckpointTrial.Phase
-	(Intervention_Kind)(0),         // 21: muster.api.v1.Intervention.Kind
-	(AttemptWarning_Kind)(0),       // 22: muster.api.v1.AttemptWarning.Kind
-	(*RecoveryRule)(nil),           // 23: muster.api.v1.RecoveryRule
-	(*HangDetection)(nil),          // 24: muster.api.v1.HangDetection
-	(*RecoveryPolicy)(nil),         // 25: muster.api.v1.RecoveryPolicy
-	(*Elasticity)(nil),             // 26: muster.api.v1.Elasticity
-	(*Notice)(nil),                 // 27: muster.api.v1.Notice
-	(*ClassCount)(nil),             // 28: muster.api.v1.ClassCount
-	(*Progress)(nil),               // 29: muster.api.v1.Progress
-	(*FailedTask)(nil),             // 30: muster.api.v1.FailedTask
-	(*ResourceRequest)(nil),        // 31: muster.api.v1.ResourceRequest
-	(*LicenseRequest)(nil),         // 32: muster.api.v1.LicenseRequest
-	(*GresRequest)(nil),            // 33: muster.api.v1.GresRequest
-	(*TaskOptions)(nil),            // 34: muster.api.v1.TaskOptions
-	(*Container)(nil),              // 35: muster.api.v1.Container
-	(*ContainerMount)(nil),         // 36: muster.api.v1.ContainerMount
-	(*PinnedImage)(nil),            // 37: muster.api.v1.PinnedImage
-	(*RankProgram)(nil),            // 38: muster.api.v1.RankProgram
-	(*ResourceLimit)(nil),          // 39: muster.api.v1.ResourceLimit
-	(*WarnSignal)(nil),             // 40: muster.api.v1.WarnSignal
-	(*JobSpec)(nil),                // 41: muster.api.v1.JobSpec
-	(*Dependency)(nil),             // 42: muster.api.v1.Dependency
-	(*JobOwner)(nil),               // 43: muster.api.v1.JobOwner
-	(*JobStatus)(nil),              // 44: muster.api.v1.JobStatus
-	(*Obstacle)(nil),               // 45: muster.api.v1.Obstacle
-	(*JobInput)(nil),               // 46: muster.api.v1.JobInput
-	(*Job)(nil),                    // 47: muster.api.v1.Job
-	(*TraceContext)(nil),           // 48: muster.api.v1.TraceContext
-	(*NodeGroup)(nil),              // 49: muster.api.v1.NodeGroup
-	(*GresShare)(nil),              // 50: muster.api.v1.GresShare
-	(*Placement)(nil),              // 51: muster.api.v1.Placement
-	(*PreparedNode)(nil),           // 52: muster.api.v1.PreparedNode
-	(*SignalOrder)(nil),            // 53: muster.api.v1.SignalOrder
-	(*Attempt)(nil),                // 54: muster.api.v1.Attempt
-	(*Observations)(nil),           // 55: muster.api.v1.Observations
-	(*Straggler)(nil),              // 56: muster.api.v1.Straggler
-	(*NodeMembership)(nil),         // 57: muster.api.v1.NodeMembership
-	(*ReportedNode)(nil),           // 58: muster.api.v1.ReportedNode
-	(*JoinedNode)(nil),             // 59: muster.api.v1.JoinedNode
-	(*DrainDeadline)(nil),          // 60: muster.api.v1.DrainDeadline
-	(*NodeChange)(nil),             // 61: muster.api.v1.NodeChange
-	(*ReleasedResources)(nil),      // 62: muster.api.v1.ReleasedResources
-	(*InfrastructureFault)(nil),    // 63: muster.api.v1.InfrastructureFault
-	(*UnpreparedNode)(nil),         // 64: muster.api.v1.UnpreparedNode
-	(*Leftover)(nil),               // 65: muster.api.v1.Leftover
-	(*SubmitJobsRequest)(nil),      // 66: muster.api.v1.SubmitJobsRequest
-	(*JobSubmission)(nil),          // 67: muster.api.v1.JobSubmission
-	(*SubmitJobsResponse)(nil),     // 68: muster.api.v1.SubmitJobsResponse
-	(*SubmitResult)(nil),           // 69: muster.api.v1.SubmitResult
-	(*CancelJobsRequest)(nil),      // 70: muster.api.v1.CancelJobsRequest
-	(*CancelJobsResponse)(nil),     // 71: muster.api.v1.CancelJobsResponse
-	(*ArrayElements)(nil),          // 72: muster.api.v1.ArrayElements
-	(*JobFilter)(nil),              // 73: muster.api.v1.JobFilter
-	(*UpdateJobRequest)(nil),       // 74: muster.api.v1.UpdateJobRequest
-	(*JobEdit)(nil),                // 75: muster.api.v1.JobEdit
-	(*JobResize)(nil),              // 76: muster.api.v1.JobResize
-	(*NodeReport)(nil),             // 77: muster.api.v1.NodeReport
-	(*RestartRequest)(nil),         // 78: muster.api.v1.RestartRequest
-	(*ScriptArguments)(nil),        // 79: muster.api.v1.ScriptArguments
-	(*RequestedRestart)(nil),       // 80: muster.api.v1.RequestedRestart
-	(*StepTimeLimit)(nil),          // 81: muster.api.v1.StepTimeLimit
-	(*DependencyChange)(nil),       // 82: muster.api.v1.DependencyChange
-	(*UpdateJobResponse)(nil),      // 83: muster.api.v1.UpdateJobResponse
-	(*GetJobRequest)(nil),          // 84: muster.api.v1.GetJobRequest
-	(*GetJobResponse)(nil),         // 85: muster.api.v1.GetJobResponse
-	(*NodeShare)(nil),              // 86: muster.api.v1.NodeShare
-	(*ListJobsRequest)(nil),        // 87: muster.api.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),       // 88: muster.api.v1.ListJobsResponse
-	(*WatchJobsRequest)(nil),       // 89: muster.api.v1.WatchJobsRequest
-	(*WatchJobsResponse)(nil),      // 90: muster.api.v1.WatchJobsResponse
-	(*StepSpec)(nil),               // 91: muster.api.v1.StepSpec
-	(*StepGroup)(nil),              // 92: muster.api.v1.StepGroup
-	(*StepUsage)(nil),              // 93: muster.api.v1.StepUsage
-	(*Step)(nil),                   // 94: muster.api.v1.Step
-	(*CreateStepRequest)(nil),      // 95: muster.api.v1.CreateStepRequest
-	(*CreateStepResponse)(nil),     // 96: muster.api.v1.CreateStepResponse
-	(*GetStepRequest)(nil),         // 97: muster.api.v1.GetStepRequest
-	(*GetStepResponse)(nil),        // 98: muster.api.v1.GetStepResponse
-	(*PublishOutputsRequest)(nil),  // 99: muster.api.v1.PublishOutputsRequest
-	(*PublishOutputsResponse)(nil), // 100: muster.api.v1.PublishOutputsResponse
-	(*GetOutputsRequest)(nil),      // 101: muster.api.v1.GetOutputsRequest
-	(*GetOutputsResponse)(nil),     // 102: muster.api.v1.GetOutputsResponse
-	(*Suspension)(nil),             // 103: muster.api.v1.Suspension
-	(*JobStorage)(nil),             // 104: muster.api.v1.JobStorage
-	(*StorageFault)(nil),           // 105: muster.api.v1.StorageFault
-	(*PreemptionTimes)(nil),        // 106: muster.api.v1.PreemptionTimes
-	(*Diagnosis)(nil),              // 107: muster.api.v1.Diagnosis
-	(*Evidence)(nil),               // 108: muster.api.v1.Evidence
-	(*FailureStreak)(nil),          // 109: muster.api.v1.FailureStreak
-	(*AvoidedNode)(nil),            // 110: muster.api.v1.AvoidedNode
-	(*Suspicion)(nil),              // 111: muster.api.v1.Suspicion
-	(*CheckpointTrial)(nil),        // 112: muster.api.v1.CheckpointTrial
-	(*StoppedGroup)(nil),           // 113: muster.api.v1.StoppedGroup
-	(*Intervention)(nil),           // 114: muster.api.v1.Intervention
-	(*ProgressSample)(nil),         // 115: muster.api.v1.ProgressSample
-	(*AttemptWarning)(nil),         // 116: muster.api.v1.AttemptWarning
-	(*BadOutput)(nil),              // 117: muster.api.v1.BadOutput
-	(*GpuUsage)(nil),               // 118: muster.api.v1.GpuUsage
-	(*HangReport)(nil),             // 119: muster.api.v1.HangReport
-	(*RankProgress)(nil),           // 120: muster.api.v1.RankProgress
-	(*StackGroup)(nil),             // 121: muster.api.v1.StackGroup
-	(*Stack)(nil),                  // 122: muster.api.v1.Stack
-	(*JobAnnotation)(nil),          // 123: muster.api.v1.JobAnnotation
-	(*SiteOptionValue)(nil),        // 124: muster.api.v1.SiteOptionValue
-	nil,                            // 125: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 126: muster.api.v1.NodeShare.GresEntry
-	(*timestamppb.Timestamp)(nil),  // 127: google.protobuf.Timestamp
-	(*CheckpointOptions)(nil),      // 128: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 129: muster.api.v1.Revision
-	(*Fence)(nil),                  // 130: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 131: muster.api.v1.ResumePoint
-	(*FiniteLoss)(nil),             // 132: muster.api.v1.FiniteLoss
-	(*ErrorDetail)(nil),            // 133: muster.api.v1.ErrorDetail
-	(*ReadOptions)(nil),            // 134: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 135: muster.api.v1.ReadInfo
-	(*Page)(nil),                   // 136: muster.api.v1.Page
-	(*TaskExit)(nil),               // 137: muster.api.v1.TaskExit
+	(ErrorKind)(0),                 // 6: muster.api.v1.ErrorKind
+	(ContainerNameMode)(0),         // 7: muster.api.v1.ContainerNameMode
+	(ContainerNamespace)(0),        // 8: muster.api.v1.ContainerNamespace
+	(ContainerMountKind)(0),        // 9: muster.api.v1.ContainerMountKind
+	(MailType)(0),                  // 10: muster.api.v1.MailType
+	(DependencyKind)(0),            // 11: muster.api.v1.DependencyKind
+	(AttemptState)(0),              // 12: muster.api.v1.AttemptState
+	(InfrastructureFaultKind)(0),   // 13: muster.api.v1.InfrastructureFaultKind
+	(StepState)(0),                 // 14: muster.api.v1.StepState
+	(RestoreHold)(0),               // 15: muster.api.v1.RestoreHold
+	(ProgressWatch_Phase)(0),       // 16: muster.api.v1.ProgressWatch.Phase
+	(WorkSigns_Verdict)(0),         // 17: muster.api.v1.WorkSigns.Verdict
+	(Obstacle_Kind)(0),             // 18: muster.api.v1.Obstacle.Kind
+	(Obstacle_Resource)(0),         // 19: muster.api.v1.Obstacle.Resource
+	(NodeChange_Cause)(0),          // 20: muster.api.v1.NodeChange.Cause
+	(Diagnosis_Remedy)(0),          // 21: muster.api.v1.Diagnosis.Remedy
+	(Evidence_Kind)(0),             // 22: muster.api.v1.Evidence.Kind
+	(PairAnswer_Result)(0),         // 23: muster.api.v1.PairAnswer.Result
+	(CheckpointTrial_Phase)(0),     // 24: muster.api.v1.CheckpointTrial.Phase
+	(Intervention_Kind)(0),         // 25: muster.api.v1.Intervention.Kind
+	(AttemptWarning_Kind)(0),       // 26: muster.api.v1.AttemptWarning.Kind
+	(*RecoveryRule)(nil),           // 27: muster.api.v1.RecoveryRule
+	(*HangDetection)(nil),          // 28: muster.api.v1.HangDetection
+	(*ProgressWatch)(nil),          // 29: muster.api.v1.ProgressWatch
+	(*ProgressMemory)(nil),         // 30: muster.api.v1.ProgressMemory
+	(*HangVerdict)(nil),            // 31: muster.api.v1.HangVerdict
+	(*WorkSigns)(nil),              // 32: muster.api.v1.WorkSigns
+	(*RecoveryPolicy)(nil),         // 33: muster.api.v1.RecoveryPolicy
+	(*Elasticity)(nil),             // 34: muster.api.v1.Elasticity
+	(*Notice)(nil),                 // 35: muster.api.v1.Notice
+	(*ClassCount)(nil),             // 36: muster.api.v1.ClassCount
+	(*Progress)(nil),               // 37: muster.api.v1.Progress
+	(*ProgramError)(nil),           // 38: muster.api.v1.ProgramError
+	(*ExitRule)(nil),               // 39: muster.api.v1.ExitRule
+	(*FailedTask)(nil),             // 40: muster.api.v1.FailedTask
+	(*ResourceRequest)(nil),        // 41: muster.api.v1.ResourceRequest
+	(*LicenseRequest)(nil),         // 42: muster.api.v1.LicenseRequest
+	(*GresRequest)(nil),            // 43: muster.api.v1.GresRequest
+	(*TaskOptions)(nil),            // 44: muster.api.v1.TaskOptions
+	(*Container)(nil),              // 45: muster.api.v1.Container
+	(*ContainerMount)(nil),         // 46: muster.api.v1.ContainerMount
+	(*PinnedImage)(nil),            // 47: muster.api.v1.PinnedImage
+	(*RankProgram)(nil),            // 48: muster.api.v1.RankProgram
+	(*ResourceLimit)(nil),          // 49: muster.api.v1.ResourceLimit
+	(*WarnSignal)(nil),             // 50: muster.api.v1.WarnSignal
+	(*JobSpec)(nil),                // 51: muster.api.v1.JobSpec
+	(*Dependency)(nil),             // 52: muster.api.v1.Dependency
+	(*JobOwner)(nil),               // 53: muster.api.v1.JobOwner
+	(*JobStatus)(nil),              // 54: muster.api.v1.JobStatus
+	(*Obstacle)(nil),               // 55: muster.api.v1.Obstacle
+	(*JobInput)(nil),               // 56: muster.api.v1.JobInput
+	(*Job)(nil),                    // 57: muster.api.v1.Job
+	(*TraceContext)(nil),           // 58: muster.api.v1.TraceContext
+	(*NodeGroup)(nil),              // 59: muster.api.v1.NodeGroup
+	(*GresShare)(nil),              // 60: muster.api.v1.GresShare
+	(*Placement)(nil),              // 61: muster.api.v1.Placement
+	(*PreparedNode)(nil),           // 62: muster.api.v1.PreparedNode
+	(*SignalOrder)(nil),            // 63: muster.api.v1.SignalOrder
+	(*Attempt)(nil),                // 64: muster.api.v1.Attempt
+	(*Observations)(nil),           // 65: muster.api.v1.Observations
+	(*Straggler)(nil),              // 66: muster.api.v1.Straggler
+	(*NodeMembership)(nil),         // 67: muster.api.v1.NodeMembership
+	(*ReportedNode)(nil),           // 68: muster.api.v1.ReportedNode
+	(*JoinedNode)(nil),             // 69: muster.api.v1.JoinedNode
+	(*DrainDeadline)(nil),          // 70: muster.api.v1.DrainDeadline
+	(*NodeChange)(nil),             // 71: muster.api.v1.NodeChange
+	(*ReleasedResources)(nil),      // 72: muster.api.v1.ReleasedResources
+	(*InfrastructureFault)(nil),    // 73: muster.api.v1.InfrastructureFault
+	(*UnpreparedNode)(nil),         // 74: muster.api.v1.UnpreparedNode
+	(*Leftover)(nil),               // 75: muster.api.v1.Leftover
+	(*SubmitJobsRequest)(nil),      // 76: muster.api.v1.SubmitJobsRequest
+	(*JobSubmission)(nil),          // 77: muster.api.v1.JobSubmission
+	(*SubmitJobsResponse)(nil),     // 78: muster.api.v1.SubmitJobsResponse
+	(*SubmitResult)(nil),           // 79: muster.api.v1.SubmitResult
+	(*CancelJobsRequest)(nil),      // 80: muster.api.v1.CancelJobsRequest
+	(*CancelJobsResponse)(nil),     // 81: muster.api.v1.CancelJobsResponse
+	(*ArrayElements)(nil),          // 82: muster.api.v1.ArrayElements
+	(*JobFilter)(nil),              // 83: muster.api.v1.JobFilter
+	(*UpdateJobRequest)(nil),       // 84: muster.api.v1.UpdateJobRequest
+	(*JobEdit)(nil),                // 85: muster.api.v1.JobEdit
+	(*JobResize)(nil),              // 86: muster.api.v1.JobResize
+	(*NodeReport)(nil),             // 87: muster.api.v1.NodeReport
+	(*RestartRequest)(nil),         // 88: muster.api.v1.RestartRequest
+	(*ScriptArguments)(nil),        // 89: muster.api.v1.ScriptArguments
+	(*RequestedRestart)(nil),       // 90: muster.api.v1.RequestedRestart
+	(*StepTimeLimit)(nil),          // 91: muster.api.v1.StepTimeLimit
+	(*DependencyChange)(nil),       // 92: muster.api.v1.DependencyChange
+	(*UpdateJobResponse)(nil),      // 93: muster.api.v1.UpdateJobResponse
+	(*GetJobRequest)(nil),          // 94: muster.api.v1.GetJobRequest
+	(*GetJobResponse)(nil),         // 95: muster.api.v1.GetJobResponse
+	(*NodeShare)(nil),              // 96: muster.api.v1.NodeShare
+	(*ListJobsRequest)(nil),        // 97: muster.api.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),       // 98: muster.api.v1.ListJobsResponse
+	(*WatchJobsRequest)(nil),       // 99: muster.api.v1.WatchJobsRequest
+	(*WatchJobsResponse)(nil),      // 100: muster.api.v1.WatchJobsResponse
+	(*StepSpec)(nil),               // 101: muster.api.v1.StepSpec
+	(*StepGroup)(nil),              // 102: muster.api.v1.StepGroup
+	(*StepUsage)(nil),              // 103: muster.api.v1.StepUsage
+	(*Step)(nil),                   // 104: muster.api.v1.Step
+	(*CreateStepRequest)(nil),      // 105: muster.api.v1.CreateStepRequest
+	(*CreateStepResponse)(nil),     // 106: muster.api.v1.CreateStepResponse
+	(*GetStepRequest)(nil),         // 107: muster.api.v1.GetStepRequest
+	(*GetStepResponse)(nil),        // 108: muster.api.v1.GetStepResponse
+	(*PublishOutputsRequest)(nil),  // 109: muster.api.v1.PublishOutputsRequest
+	(*PublishOutputsResponse)(nil), // 110: muster.api.v1.PublishOutputsResponse
+	(*GetOutputsRequest)(nil),      // 111: muster.api.v1.GetOutputsRequest
+	(*GetOutputsResponse)(nil),     // 112: muster.api.v1.GetOutputsResponse
+	(*Suspension)(nil),             // 113: muster.api.v1.Suspension
+	(*JobStorage)(nil),             // 114: muster.api.v1.JobStorage
+	(*StorageFault)(nil),           // 115: muster.api.v1.StorageFault
+	(*PreemptionTimes)(nil),        // 116: muster.api.v1.PreemptionTimes
+	(*Diagnosis)(nil),              // 117: muster.api.v1.Diagnosis
+	(*Evidence)(nil),               // 118: muster.api.v1.Evidence
+	(*PairSearch)(nil),             // 119: muster.api.v1.PairSearch
+	(*PairAnswer)(nil),             // 120: muster.api.v1.PairAnswer
+	(*FailureStreak)(nil),          // 121: muster.api.v1.FailureStreak
+	(*AvoidedNode)(nil),            // 122: muster.api.v1.AvoidedNode
+	(*Suspicion)(nil),              // 123: muster.api.v1.Suspicion
+	(*CheckpointTrial)(nil),        // 124: muster.api.v1.CheckpointTrial
+	(*StoppedGroup)(nil),           // 125: muster.api.v1.StoppedGroup
+	(*Intervention)(nil),           // 126: muster.api.v1.Intervention
+	(*ProgressSample)(nil),         // 127: muster.api.v1.ProgressSample
+	(*AttemptWarning)(nil),         // 128: muster.api.v1.AttemptWarning
+	(*BadOutput)(nil),              // 129: muster.api.v1.BadOutput
+	(*GpuUsage)(nil),               // 130: muster.api.v1.GpuUsage
+	(*HangReport)(nil),             // 131: muster.api.v1.HangReport
+	(*CollectiveLag)(nil),          // 132: muster.api.v1.CollectiveLag
+	(*RankProgress)(nil),           // 133: muster.api.v1.RankProgress
+	(*StackGroup)(nil),             // 134: muster.api.v1.StackGroup
+	(*Stack)(nil),                  // 135: muster.api.v1.Stack
+	(*JobAnnotation)(nil),          // 136: muster.api.v1.JobAnnotation
+	(*SiteOptionValue)(nil),        // 137: muster.api.v1.SiteOptionValue
+	nil,                            // 138: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 139: muster.api.v1.NodeShare.GresEntry
+	(*PairSearch_Member)(nil),      // 140: muster.api.v1.PairSearch.Member
+	(*PairSearch_Test)(nil),        // 141: muster.api.v1.PairSearch.Test
+	(*timestamppb.Timestamp)(nil),  // 142: google.protobuf.Timestamp
+	(*CheckpointOptions)(nil),      // 143: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 144: muster.api.v1.Revision
+	(*Fence)(nil),                  // 145: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 146: muster.api.v1.ResumePoint
+	(*FiniteLoss)(nil),             // 147: muster.api.v1.FiniteLoss
+	(*ErrorDetail)(nil),            // 148: muster.api.v1.ErrorDetail
+	(*ReadOptions)(nil),            // 149: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 150: muster.api.v1.ReadInfo
+	(*Page)(nil),                   // 151: muster.api.v1.Page
+	(*TaskExit)(nil),               // 152: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
 	4,   // 1: muster.api.v1.RecoveryRule.action:type_name -> muster.api.v1.RecoveryAction
-	23,  // 2: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
-	24,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
-	26,  // 4: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
-	5,   // 5: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	127, // 6: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	127, // 7: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
-	3,   // 8: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	127, // 9: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	127, // 10: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
-	127, // 11: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
-	33,  // 12: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
-	32,  // 13: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
-	31,  // 14: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
-	38,  // 15: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
-	39,  // 16: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
-	35,  // 17: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
-	124, // 18: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
-	36,  // 19: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
-	6,   // 20: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
-	7,   // 21: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
-	8,   // 22: muster.api.v1.ContainerMount.kind:type_name -> muster.api.v1.ContainerMountKind
-	0,   // 23: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
-	31,  // 24: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	34,  // 25: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	127, // 26: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
-	40,  // 27: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	25,  // 28: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	128, // 29: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	42,  // 30: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	127, // 31: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
-	9,   // 32: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
-	35,  // 33: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
-	10,  // 34: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
-	1,   // 35: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
-	2,   // 36: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	127, // 37: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	127, // 38: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	127, // 39: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	127, // 40: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	127, // 41: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
-	28,  // 42: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
-	46,  // 43: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	103, // 44: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	129, // 45: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	104, // 46: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	105, // 47: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	106, // 48: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
-	14,  // 49: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
-	37,  // 50: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
-	35,  // 51: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
-	45,  // 52: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
-	61,  // 53: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
-	55,  // 54: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
-	109, // 55: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
-	110, // 56: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
-	112, // 57: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
-	127, // 58: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
-	114, // 59: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
-	1,   // 60: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
-	15,  // 61: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
-	16,  // 62: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	129, // 63: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
-	41,  // 64: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
-	43,  // 65: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
-	44,  // 66: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
-	48,  // 67: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
-	50,  // 68: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
-	49,  // 69: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	129, // 70: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	130, // 71: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
-	11,  // 72: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
-	51,  // 73: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
-	52,  // 74: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	127, // 75: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	127, // 76: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	127, // 77: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
-	3,   // 78: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
-	53,  // 79: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
-	1,   // 80: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	65,  // 81: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	64,  // 82: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	65,  // 83: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	127, // 84: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	131, // 85: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
-	4,   // 86: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	127, // 87: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
-	27,  // 88: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
-	29,  // 89: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	127, // 90: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	103, // 91: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	129, // 92: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
-	63,  // 93: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	131, // 94: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	57,  // 95: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
-	55,  // 96: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
-	107, // 97: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
-	113, // 98: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
-	119, // 99: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
-	115, // 100: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
-	117, // 101: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
-	118, // 102: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	80,  // 103: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
-	131, // 104: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
-	116, // 105: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
-	132, // 106: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	105, // 107: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
-	127, // 108: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
-	56,  // 109: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
-	127, // 110: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
-	61,  // 111: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
-	59,  // 112: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
-	60,  // 113: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
-	58,  // 114: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
-	127, // 115: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
-	17,  // 116: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	127, // 117: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	127, // 118: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	127, // 119: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
-	127, // 120: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
-	62,  // 121: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
-	12,  // 122: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	127, // 123: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	50,  // 124: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	67,  // 125: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	41,  // 126: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	125, // 127: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	69,  // 128: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	129, // 129: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	133, // 130: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	73,  // 131: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	133, // 132: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	129, // 133: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 134: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	127, // 135: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	127, // 136: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	72,  // 137: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	82,  // 138: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	127, // 139: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	127, // 140: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	31,  // 141: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	75,  // 142: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	81,  // 143: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	76,  // 144: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	77,  // 145: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
-	78,  // 146: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
-	123, // 147: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
-	72,  // 148: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	41,  // 149: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	79,  // 150: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
-	25,  // 151: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	128, // 152: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	78,  // 153: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
-	127, // 154: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
-	42,  // 155: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	133, // 156: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	129, // 157: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	134, // 158: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	47,  // 159: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	54,  // 160: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	94,  // 161: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	135, // 162: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	86,  // 163: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	126, // 164: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	73,  // 165: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	136, // 166: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	134, // 167: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	47,  // 168: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	94,  // 169: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	135, // 170: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	73,  // 171: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	129, // 172: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	47,  // 173: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	94,  // 174: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	129, // 175: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	31,  // 176: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	34,  // 177: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	91,  // 178: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	40,  // 179: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	92,  // 180: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	129, // 181: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	91,  // 182: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	13,  // 183: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	51,  // 184: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	137, // 185: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	127, // 186: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	127, // 187: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	127, // 188: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	52,  // 189: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	13,  // 190: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	93,  // 191: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	127, // 192: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	127, // 193: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	30,  // 194: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	48,  // 195: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	35,  // 196: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	131, // 197: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
-	107, // 198: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
-	29,  // 199: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
-	91,  // 200: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	94,  // 201: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	86,  // 202: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	129, // 203: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	134, // 204: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	94,  // 205: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	86,  // 206: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	135, // 207: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	129, // 208: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	134, // 209: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	135, // 210: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	127, // 211: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	127, // 212: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	127, // 213: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	127, // 214: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	3,   // 215: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
-	108, // 216: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
-	127, // 217: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
-	3,   // 218: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
-	4,   // 219: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
-	18,  // 220: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
-	109, // 221: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
-	19,  // 222: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
-	127, // 223: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
-	111, // 224: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
-	127, // 225: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
-	20,  // 226: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
-	21,  // 227: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
-	127, // 228: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
-	127, // 229: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
-	22,  // 230: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
-	127, // 231: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
-	127, // 232: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
-	127, // 233: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
-	120, // 234: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
-	121, // 235: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
-	127, // 236: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
-	122, // 237: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
-	66,  // 238: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	70,  // 239: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	74,  // 240: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	84,  // 241: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	87,  // 242: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	89,  // 243: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	95,  // 244: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	97,  // 245: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	99,  // 246: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	101, // 247: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	68,  // 248: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	71,  // 249: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	83,  // 250: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	85,  // 251: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	88,  // 252: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	90,  // 253: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	96,  // 254: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	98,  // 255: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	100, // 256: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	102, // 257: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	248, // [248:258] is the sub-list for method output_type
-	238, // [238:248] is the sub-list for method input_type
-	238, // [238:238] is the sub-list for extension type_name
-	238, // [238:238] is the sub-list for extension extendee
-	0,   // [0:238] is the sub-list for field type_name
+	16,  // 2: muster.api.v1.ProgressWatch.phase:type_name -> muster.api.v1.ProgressWatch.Phase
+	142, // 3: muster.api.v1.ProgressWatch.first_sign_time:type_name -> google.protobuf.Timestamp
+	142, // 4: muster.api.v1.ProgressWatch.last_sign_time:type_name -> google.protobuf.Timestamp
+	142, // 5: muster.api.v1.ProgressWatch.silent_since:type_name -> google.protobuf.Timestamp
+	142, // 6: muster.api.v1.ProgressWatch.watched_since:type_name -> google.protobuf.Timestamp
+	142, // 7: muster.api.v1.ProgressWatch.review_time:type_name -> google.protobuf.Timestamp
+	32,  // 8: muster.api.v1.ProgressWatch.work:type_name -> muster.api.v1.WorkSigns
+	30,  // 9: muster.api.v1.ProgressWatch.memory:type_name -> muster.api.v1.ProgressMemory
+	32,  // 10: muster.api.v1.ProgressWatch.answers:type_name -> muster.api.v1.WorkSigns
+	142, // 11: muster.api.v1.ProgressWatch.timed_out_since:type_name -> google.protobuf.Timestamp
+	31,  // 12: muster.api.v1.ProgressMemory.hung_start:type_name -> muster.api.v1.HangVerdict
+	31,  // 13: muster.api.v1.ProgressMemory.hung_training:type_name -> muster.api.v1.HangVerdict
+	17,  // 14: muster.api.v1.WorkSigns.verdict:type_name -> muster.api.v1.WorkSigns.Verdict
+	27,  // 15: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
+	28,  // 16: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
+	34,  // 17: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
+	39,  // 18: muster.api.v1.RecoveryPolicy.exit_rules:type_name -> muster.api.v1.ExitRule
+	5,   // 19: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
+	142, // 20: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	142, // 21: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	3,   // 22: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
+	142, // 23: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	142, // 24: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	6,   // 25: muster.api.v1.ProgramError.kind:type_name -> muster.api.v1.ErrorKind
+	142, // 26: muster.api.v1.ProgramError.time:type_name -> google.protobuf.Timestamp
+	4,   // 27: muster.api.v1.ExitRule.action:type_name -> muster.api.v1.RecoveryAction
+	142, // 28: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	43,  // 29: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
+	42,  // 30: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
+	41,  // 31: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
+	48,  // 32: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
+	49,  // 33: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
+	45,  // 34: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
+	137, // 35: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
+	46,  // 36: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
+	7,   // 37: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
+	8,   // 38: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
+	9,   // 39: muster.api.v1.ContainerMount.kind:type_name -> muster.api.v1.ContainerMountKind
+	0,   // 40: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
+	41,  // 41: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	44,  // 42: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	142, // 43: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	50,  // 44: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	33,  // 45: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	143, // 46: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	52,  // 47: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
+	142, // 48: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	10,  // 49: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
+	45,  // 50: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
+	11,  // 51: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
+	1,   // 52: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
+	2,   // 53: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
+	142, // 54: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	142, // 55: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	142, // 56: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	142, // 57: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	142, // 58: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	36,  // 59: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
+	56,  // 60: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
+	113, // 61: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	144, // 62: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	114, // 63: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	115, // 64: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	116, // 65: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	15,  // 66: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
+	47,  // 67: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
+	45,  // 68: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
+	55,  // 69: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
+	71,  // 70: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
+	65,  // 71: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
+	121, // 72: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
+	122, // 73: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
+	124, // 74: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
+	142, // 75: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
+	126, // 76: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
+	1,   // 77: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
+	18,  // 78: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
+	19,  // 79: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
+	144, // 80: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	51,  // 81: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
+	53,  // 82: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
+	54,  // 83: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
+	58,  // 84: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
+	60,  // 85: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
+	59,  // 86: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
+	144, // 87: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	145, // 88: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	12,  // 89: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
+	61,  // 90: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
+	62,  // 91: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
+	142, // 92: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	142, // 93: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	142, // 94: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	3,   // 95: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
+	63,  // 96: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
+	1,   // 97: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
+	75,  // 98: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	74,  // 99: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	75,  // 100: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	142, // 101: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	146, // 102: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	4,   // 103: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
+	142, // 104: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	35,  // 105: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
+	37,  // 106: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
+	142, // 107: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	113, // 108: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	144, // 109: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	73,  // 110: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
+	146, // 111: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	67,  // 112: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
+	65,  // 113: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
+	117, // 114: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
+	125, // 115: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
+	131, // 116: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
+	127, // 117: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
+	129, // 118: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
+	130, // 119: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	90,  // 120: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
+	146, // 121: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
+	128, // 122: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
+	147, // 123: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	115, // 124: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
+	119, // 125: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
+	38,  // 126: muster.api.v1.Attempt.first_error:type_name -> muster.api.v1.ProgramError
+	29,  // 127: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
+	131, // 128: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
+	131, // 129: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
+	142, // 130: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	66,  // 131: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
+	142, // 132: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	71,  // 133: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
+	69,  // 134: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
+	70,  // 135: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
+	68,  // 136: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
+	142, // 137: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	20,  // 138: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
+	142, // 139: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	142, // 140: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	142, // 141: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	142, // 142: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	72,  // 143: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
+	13,  // 144: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	142, // 145: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	60,  // 146: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	77,  // 147: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	51,  // 148: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	138, // 149: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	79,  // 150: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	144, // 151: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	148, // 152: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	83,  // 153: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	148, // 154: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	144, // 155: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 156: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	142, // 157: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	142, // 158: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	82,  // 159: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	92,  // 160: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	142, // 161: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	142, // 162: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	41,  // 163: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	85,  // 164: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	91,  // 165: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	86,  // 166: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	87,  // 167: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	88,  // 168: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
+	136, // 169: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
+	82,  // 170: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	51,  // 171: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	89,  // 172: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
+	33,  // 173: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	143, // 174: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	88,  // 175: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
+	142, // 176: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
+	52,  // 177: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	148, // 178: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	144, // 179: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	149, // 180: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	57,  // 181: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	64,  // 182: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	104, // 183: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	150, // 184: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	96,  // 185: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	139, // 186: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	83,  // 187: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	151, // 188: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	149, // 189: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	57,  // 190: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	104, // 191: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	150, // 192: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	83,  // 193: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	144, // 194: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	57,  // 195: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	104, // 196: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	144, // 197: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	41,  // 198: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	44,  // 199: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	101, // 200: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	50,  // 201: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	102, // 202: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	144, // 203: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	101, // 204: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	14,  // 205: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	61,  // 206: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	152, // 207: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	142, // 208: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	142, // 209: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	142, // 210: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	62,  // 211: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	14,  // 212: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	103, // 213: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	142, // 214: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	142, // 215: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	40,  // 216: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	58,  // 217: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	45,  // 218: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	146, // 219: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	117, // 220: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
+	37,  // 221: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
+	38,  // 222: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
+	101, // 223: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	104, // 224: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	96,  // 225: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	144, // 226: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	149, // 227: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	104, // 228: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	96,  // 229: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	150, // 230: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	144, // 231: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	149, // 232: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	150, // 233: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	142, // 234: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	142, // 235: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	142, // 236: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	142, // 237: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	3,   // 238: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
+	118, // 239: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
+	142, // 240: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	3,   // 241: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
+	4,   // 242: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
+	21,  // 243: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
+	121, // 244: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
+	22,  // 245: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
+	140, // 246: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
+	141, // 247: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
+	141, // 248: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
+	23,  // 249: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
+	142, // 250: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
+	142, // 251: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
+	123, // 252: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
+	142, // 253: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
+	24,  // 254: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
+	25,  // 255: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
+	142, // 256: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	142, // 257: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
+	26,  // 258: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
+	142, // 259: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
+	142, // 260: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
+	142, // 261: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
+	133, // 262: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
+	134, // 263: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
+	132, // 264: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
+	142, // 265: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
+	135, // 266: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
+	120, // 267: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
+	23,  // 268: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
+	76,  // 269: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	80,  // 270: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	84,  // 271: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	94,  // 272: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	97,  // 273: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	99,  // 274: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	105, // 275: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	107, // 276: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	109, // 277: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	111, // 278: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	78,  // 279: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	81,  // 280: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	93,  // 281: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	95,  // 282: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	98,  // 283: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	100, // 284: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	106, // 285: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	108, // 286: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	110, // 287: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	112, // 288: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	279, // [279:289] is the sub-list for method output_type
+	269, // [269:279] is the sub-list for method input_type
+	269, // [269:269] is the sub-list for extension type_name
+	269, // [269:269] is the sub-list for extension extendee
+	0,   // [0:269] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -14108,19 +15766,19 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_checkpoint_proto_init()
 	file_muster_api_v1_common_proto_init()
 	file_muster_api_v1_exit_proto_init()
-	file_muster_api_v1_job_proto_msgTypes[2].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[8].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[12].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[19].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[23].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[30].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[31].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[38].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[40].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[42].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[6].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[14].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[18].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[25].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[29].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[36].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[37].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[44].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[47].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[51].OneofWrappers = []any{
+	file_muster_api_v1_job_proto_msgTypes[46].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[48].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[50].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[53].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[57].OneofWrappers = []any{
 		(*UpdateJobRequest_Hold)(nil),
 		(*UpdateJobRequest_Requeue)(nil),
 		(*UpdateJobRequest_TimeLimitS)(nil),
@@ -14146,22 +15804,22 @@ func file_muster_api_v1_job_proto_init() {
 		(*UpdateJobRequest_Restart)(nil),
 		(*UpdateJobRequest_Annotation)(nil),
 	}
-	file_muster_api_v1_job_proto_msgTypes[55].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[57].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[58].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[74].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[78].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[88].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[92].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[61].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[63].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[64].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[80].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[84].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[96].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[100].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[104].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[109].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
-			NumEnums:      23,
-			NumMessages:   104,
+			NumEnums:      27,
+			NumMessages:   115,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

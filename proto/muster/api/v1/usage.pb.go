@@ -102,7 +102,11 @@ type GetUsageReportRequest struct {
 	// Only jobs of the users with these login names; empty means all.
 	Users []string `protobuf:"bytes,8,rep,name=users,proto3" json:"users,omitempty"`
 	// Consistency of the read; unset means linearizable.
-	Read          *ReadOptions `protobuf:"bytes,9,opt,name=read,proto3" json:"read,omitempty"`
+	Read *ReadOptions `protobuf:"bytes,9,opt,name=read,proto3" json:"read,omitempty"`
+	// Gives each partition rows of its own. A job counts for the partition in which it ran last.
+	ByPartition bool `protobuf:"varint,10,opt,name=by_partition,json=byPartition,proto3" json:"by_partition,omitempty"`
+	// Only jobs of these partitions; empty means all.
+	Partitions    []string `protobuf:"bytes,11,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -201,6 +205,20 @@ func (x *GetUsageReportRequest) GetRead() *ReadOptions {
 	return nil
 }
 
+func (x *GetUsageReportRequest) GetByPartition() bool {
+	if x != nil {
+		return x.ByPartition
+	}
+	return false
+}
+
+func (x *GetUsageReportRequest) GetPartitions() []string {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
 // UsageRow is the usage of one group of jobs in one period.
 type UsageRow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -229,7 +247,9 @@ type UsageRow struct {
 	// Highest memory use of one GPU, in MiB.
 	MaxGpuMemoryMb uint64 `protobuf:"varint,12,opt,name=max_gpu_memory_mb,json=maxGpuMemoryMb,proto3" json:"max_gpu_memory_mb,omitempty"`
 	// Energy of the GPUs in kilowatt-hours.
-	GpuEnergyKwh  float64 `protobuf:"fixed64,13,opt,name=gpu_energy_kwh,json=gpuEnergyKwh,proto3" json:"gpu_energy_kwh,omitempty"`
+	GpuEnergyKwh float64 `protobuf:"fixed64,13,opt,name=gpu_energy_kwh,json=gpuEnergyKwh,proto3" json:"gpu_energy_kwh,omitempty"`
+	// Partition; set with by_partition.
+	Partition     string `protobuf:"bytes,14,opt,name=partition,proto3" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -356,10 +376,17 @@ func (x *UsageRow) GetGpuEnergyKwh() float64 {
 	return 0
 }
 
+func (x *UsageRow) GetPartition() string {
+	if x != nil {
+		return x.Partition
+	}
+	return ""
+}
+
 // GetUsageReportResponse is the report.
 type GetUsageReportResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Rows by period, account and user, at most 50,000. A group without usage has no row.
+	// Rows by period, partition, account and user, at most 50,000. A group without usage has no row.
 	Rows []*UsageRow `protobuf:"bytes,1,rep,name=rows,proto3" json:"rows,omitempty"`
 	// The sum over the whole report, in which each job counts once.
 	Total *UsageRow `protobuf:"bytes,2,opt,name=total,proto3" json:"total,omitempty"`
@@ -368,9 +395,11 @@ type GetUsageReportResponse struct {
 	// Jobs are private, and the report covers only those that the caller may see.
 	Restricted bool `protobuf:"varint,4,opt,name=restricted,proto3" json:"restricted,omitempty"`
 	// Revision and age of the answer.
-	Info          *ReadInfo `protobuf:"bytes,5,opt,name=info,proto3" json:"info,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Info *ReadInfo `protobuf:"bytes,5,opt,name=info,proto3" json:"info,omitempty"`
+	// The request's by_partition or partitions was applied. Older controllers ignore both, and never set it.
+	PartitionsApplied bool `protobuf:"varint,6,opt,name=partitions_applied,json=partitionsApplied,proto3" json:"partitions_applied,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *GetUsageReportResponse) Reset() {
@@ -439,11 +468,18 @@ func (x *GetUsageReportResponse) GetInfo() *ReadInfo {
 	return nil
 }
 
+func (x *GetUsageReportResponse) GetPartitionsApplied() bool {
+	if x != nil {
+		return x.PartitionsApplied
+	}
+	return false
+}
+
 var File_muster_api_v1_usage_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_usage_proto_rawDesc = "" +
 	"\n" +
-	"\x19muster/api/v1/usage.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xf4\x02\n" +
+	"\x19muster/api/v1/usage.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xb7\x03\n" +
 	"\x15GetUsageReportRequest\x129\n" +
 	"\n" +
 	"start_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x125\n" +
@@ -455,7 +491,12 @@ const file_muster_api_v1_usage_proto_rawDesc = "" +
 	"\aby_user\x18\x06 \x01(\bR\x06byUser\x12\x1a\n" +
 	"\baccounts\x18\a \x03(\tR\baccounts\x12\x14\n" +
 	"\x05users\x18\b \x03(\tR\x05users\x12.\n" +
-	"\x04read\x18\t \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\"\xf5\x03\n" +
+	"\x04read\x18\t \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\x12!\n" +
+	"\fby_partition\x18\n" +
+	" \x01(\bR\vbyPartition\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\v \x03(\tR\n" +
+	"partitions\"\x93\x04\n" +
 	"\bUsageRow\x129\n" +
 	"\n" +
 	"start_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x125\n" +
@@ -471,8 +512,9 @@ const file_muster_api_v1_usage_proto_rawDesc = "" +
 	" \x01(\x01R\agoodput\x12,\n" +
 	"\x0fgpu_utilization\x18\v \x01(\x01H\x00R\x0egpuUtilization\x88\x01\x01\x12)\n" +
 	"\x11max_gpu_memory_mb\x18\f \x01(\x04R\x0emaxGpuMemoryMb\x12$\n" +
-	"\x0egpu_energy_kwh\x18\r \x01(\x01R\fgpuEnergyKwhB\x12\n" +
-	"\x10_gpu_utilization\"\xde\x01\n" +
+	"\x0egpu_energy_kwh\x18\r \x01(\x01R\fgpuEnergyKwh\x12\x1c\n" +
+	"\tpartition\x18\x0e \x01(\tR\tpartitionB\x12\n" +
+	"\x10_gpu_utilization\"\x8d\x02\n" +
 	"\x16GetUsageReportResponse\x12+\n" +
 	"\x04rows\x18\x01 \x03(\v2\x17.muster.api.v1.UsageRowR\x04rows\x12-\n" +
 	"\x05total\x18\x02 \x01(\v2\x17.muster.api.v1.UsageRowR\x05total\x12\x1b\n" +
@@ -480,7 +522,8 @@ const file_muster_api_v1_usage_proto_rawDesc = "" +
 	"\n" +
 	"restricted\x18\x04 \x01(\bR\n" +
 	"restricted\x12+\n" +
-	"\x04info\x18\x05 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info*p\n" +
+	"\x04info\x18\x05 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\x12-\n" +
+	"\x12partitions_applied\x18\x06 \x01(\bR\x11partitionsApplied*p\n" +
 	"\vUsagePeriod\x12\x1c\n" +
 	"\x18USAGE_PERIOD_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10USAGE_PERIOD_DAY\x10\x01\x12\x15\n" +

@@ -2834,6 +2834,8 @@ type TaskReport struct {
 	//	*TaskReport_BadOutput
 	//	*TaskReport_LocalReplicated
 	//	*TaskReport_UnusedCheckpointStep
+	//	*TaskReport_PairAnswer
+	//	*TaskReport_Warning
 	Event         isTaskReport_Event `protobuf_oneof:"event"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3005,6 +3007,24 @@ func (x *TaskReport) GetUnusedCheckpointStep() uint64 {
 	return 0
 }
 
+func (x *TaskReport) GetPairAnswer() *v1.PairAnswer {
+	if x != nil {
+		if x, ok := x.Event.(*TaskReport_PairAnswer); ok {
+			return x.PairAnswer
+		}
+	}
+	return nil
+}
+
+func (x *TaskReport) GetWarning() *v1.AttemptWarning {
+	if x != nil {
+		if x, ok := x.Event.(*TaskReport_Warning); ok {
+			return x.Warning
+		}
+	}
+	return nil
+}
+
 type isTaskReport_Event interface {
 	isTaskReport_Event()
 }
@@ -3069,6 +3089,16 @@ type TaskReport_UnusedCheckpointStep struct {
 	UnusedCheckpointStep uint64 `protobuf:"varint,13,opt,name=unused_checkpoint_step,json=unusedCheckpointStep,proto3,oneof"`
 }
 
+type TaskReport_PairAnswer struct {
+	// The node has done its part in a round of the attempt's search in pairs (feature level 11).
+	PairAnswer *v1.PairAnswer `protobuf:"bytes,14,opt,name=pair_answer,json=pairAnswer,proto3,oneof"`
+}
+
+type TaskReport_Warning struct {
+	// The node has observed something that the job's owner should know (feature level 11).
+	Warning *v1.AttemptWarning `protobuf:"bytes,15,opt,name=warning,proto3,oneof"`
+}
+
 func (*TaskReport_StepEnded) isTaskReport_Event() {}
 
 func (*TaskReport_AttemptReaped) isTaskReport_Event() {}
@@ -3092,6 +3122,10 @@ func (*TaskReport_BadOutput) isTaskReport_Event() {}
 func (*TaskReport_LocalReplicated) isTaskReport_Event() {}
 
 func (*TaskReport_UnusedCheckpointStep) isTaskReport_Event() {}
+
+func (*TaskReport_PairAnswer) isTaskReport_Event() {}
+
+func (*TaskReport_Warning) isTaskReport_Event() {}
 
 // CheckpointSeen reports a checkpoint that the agent found in a directory that the job declared. It is entered under the line's fence.
 type CheckpointSeen struct {
@@ -3156,7 +3190,10 @@ type Hung struct {
 	// Rank that was behind, if the heartbeats tell.
 	Rank *uint32 `protobuf:"varint,2,opt,name=rank,proto3,oneof" json:"rank,omitempty"`
 	// One sentence.
-	Sentence      string `protobuf:"bytes,3,opt,name=sentence,proto3" json:"sentence,omitempty"`
+	Sentence string `protobuf:"bytes,3,opt,name=sentence,proto3" json:"sentence,omitempty"`
+	// Start of the silence. If it is set, a later sign on another node or a save overrules the report, and the node repeats the
+	// report while the silence lasts (feature level 11).
+	SilentSince   *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=silent_since,json=silentSince,proto3" json:"silent_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3212,6 +3249,13 @@ func (x *Hung) GetSentence() string {
 	return ""
 }
 
+func (x *Hung) GetSilentSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.SilentSince
+	}
+	return nil
+}
+
 // Progressed reports signs of progress: the first of an attempt at once, later ones at most once in a minute.
 type Progressed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3225,7 +3269,13 @@ type Progressed struct {
 	// The attempt's first two training steps that the node has heard of, or fewer (feature level 11).
 	FirstSteps []uint64 `protobuf:"varint,4,rep,packed,name=first_steps,json=firstSteps,proto3" json:"first_steps,omitempty"`
 	// The last finite loss, which may be of an earlier step; unset if there was none (feature level 11).
-	FiniteLoss    *v1.FiniteLoss `protobuf:"bytes,5,opt,name=finite_loss,json=finiteLoss,proto3" json:"finite_loss,omitempty"`
+	FiniteLoss *v1.FiniteLoss `protobuf:"bytes,5,opt,name=finite_loss,json=finiteLoss,proto3" json:"finite_loss,omitempty"`
+	// The node's last sign of progress (feature level 11).
+	LastTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
+	// Usual seconds between its signs; 0 if unknown (feature level 11).
+	IntervalS uint32 `protobuf:"varint,7,opt,name=interval_s,json=intervalS,proto3" json:"interval_s,omitempty"`
+	// The last training step told, which a second training makes lower than step (feature level 11).
+	LastStep      uint64 `protobuf:"varint,8,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3295,6 +3345,27 @@ func (x *Progressed) GetFiniteLoss() *v1.FiniteLoss {
 	return nil
 }
 
+func (x *Progressed) GetLastTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastTime
+	}
+	return nil
+}
+
+func (x *Progressed) GetIntervalS() uint32 {
+	if x != nil {
+		return x.IntervalS
+	}
+	return 0
+}
+
+func (x *Progressed) GetLastStep() uint64 {
+	if x != nil {
+		return x.LastStep
+	}
+	return 0
+}
+
 // StepEnded reports all tasks of a step on one node.
 type StepEnded struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3324,8 +3395,10 @@ type StepEnded struct {
 	Publications []*v1.Revision `protobuf:"bytes,12,rep,name=publications,proto3" json:"publications,omitempty"`
 	// The batch script was not executed because of the agent's directory, so nothing of the job has run. Feature level 9.
 	ScriptUnusable bool `protobuf:"varint,410,opt,name=script_unusable,json=scriptUnusable,proto3" json:"script_unusable,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The first error among the tasks here. node_count is 1 if it is known to be from this node (feature level 11).
+	FirstError    *v1.ProgramError `protobuf:"bytes,13,opt,name=first_error,json=firstError,proto3" json:"first_error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StepEnded) Reset() {
@@ -3449,6 +3522,13 @@ func (x *StepEnded) GetScriptUnusable() bool {
 	return false
 }
 
+func (x *StepEnded) GetFirstError() *v1.ProgramError {
+	if x != nil {
+		return x.FirstError
+	}
+	return nil
+}
+
 // AttemptReaped reports that no process, mount or device of an attempt is left.
 type AttemptReaped struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3510,8 +3590,12 @@ type HangInspected struct {
 	Stacks []*v1.Stack `protobuf:"bytes,5,rep,name=stacks,proto3" json:"stacks,omitempty"`
 	// Why it has none.
 	NoStacksMessage string `protobuf:"bytes,6,opt,name=no_stacks_message,json=noStacksMessage,proto3" json:"no_stacks_message,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Its lowest rank that NCCL shows the others to wait for, without the node; unset if there is none (feature level 11).
+	Lag *v1.CollectiveLag `protobuf:"bytes,7,opt,name=lag,proto3" json:"lag,omitempty"`
+	// Whether its processes work; unset from agents that do not measure that (feature level 11).
+	Work          *v1.WorkSigns `protobuf:"bytes,8,opt,name=work,proto3" json:"work,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HangInspected) Reset() {
@@ -3584,6 +3668,20 @@ func (x *HangInspected) GetNoStacksMessage() string {
 		return x.NoStacksMessage
 	}
 	return ""
+}
+
+func (x *HangInspected) GetLag() *v1.CollectiveLag {
+	if x != nil {
+		return x.Lag
+	}
+	return nil
+}
+
+func (x *HangInspected) GetWork() *v1.WorkSigns {
+	if x != nil {
+		return x.Work
+	}
+	return nil
 }
 
 // ReviewRepair lets a node's repair go on.
@@ -5825,6 +5923,7 @@ type Entry struct {
 	//	*Entry_UserGroups
 	//	*Entry_ReservationUsage
 	//	*Entry_Incident
+	//	*Entry_NodeEvent
 	Item          isEntry_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6124,6 +6223,15 @@ func (x *Entry) GetIncident() *v1.Incident {
 	return nil
 }
 
+func (x *Entry) GetNodeEvent() *v1.NodeEvent {
+	if x != nil {
+		if x, ok := x.Item.(*Entry_NodeEvent); ok {
+			return x.NodeEvent
+		}
+	}
+	return nil
+}
+
 type isEntry_Item interface {
 	isEntry_Item()
 }
@@ -6264,6 +6372,11 @@ type Entry_Incident struct {
 	Incident *v1.Incident `protobuf:"bytes,10,opt,name=incident,proto3,oneof"`
 }
 
+type Entry_NodeEvent struct {
+	// Key "nodeevent/END/NUMBER", for an event that has ended, with the seconds since 1970 in 12 digits (feature level 11).
+	NodeEvent *v1.NodeEvent `protobuf:"bytes,93,opt,name=node_event,json=nodeEvent,proto3,oneof"`
+}
+
 func (*Entry_Account) isEntry_Item() {}
 
 func (*Entry_User) isEntry_Item() {}
@@ -6317,6 +6430,8 @@ func (*Entry_UserGroups) isEntry_Item() {}
 func (*Entry_ReservationUsage) isEntry_Item() {}
 
 func (*Entry_Incident) isEntry_Item() {}
+
+func (*Entry_NodeEvent) isEntry_Item() {}
 
 // RequestRecord remembers the answer to a request for 15 minutes of state time.
 type RequestRecord struct {
@@ -7551,7 +7666,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x05fence\x18\x03 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12.\n" +
 	"\x05state\x18\x04 \x01(\x0e2\x18.muster.api.v1.StepStateR\x05state\x12\x1a\n" +
 	"\bsentence\x18\x05 \x01(\tR\bsentence\x12\"\n" +
-	"\fnot_prepared\x18\xa4\x03 \x01(\bR\vnotPrepared\"\x95\a\n" +
+	"\fnot_prepared\x18\xa4\x03 \x01(\bR\vnotPrepared\"\x8e\b\n" +
 	"\n" +
 	"TaskReport\x12\x1d\n" +
 	"\n" +
@@ -7574,18 +7689,22 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"bad_output\x18\v \x01(\v2\x18.muster.api.v1.BadOutputH\x00R\tbadOutput\x12G\n" +
 	"\x10local_replicated\x18\f \x01(\v2\x1a.muster.api.v1.ResumePointH\x00R\x0flocalReplicated\x126\n" +
-	"\x16unused_checkpoint_step\x18\r \x01(\x04H\x00R\x14unusedCheckpointStepB\a\n" +
+	"\x16unused_checkpoint_step\x18\r \x01(\x04H\x00R\x14unusedCheckpointStep\x12<\n" +
+	"\vpair_answer\x18\x0e \x01(\v2\x19.muster.api.v1.PairAnswerH\x00R\n" +
+	"pairAnswer\x129\n" +
+	"\awarning\x18\x0f \x01(\v2\x1d.muster.api.v1.AttemptWarningH\x00R\awarningB\a\n" +
 	"\x05event\"a\n" +
 	"\x0eCheckpointSeen\x129\n" +
 	"\n" +
 	"checkpoint\x18\x01 \x01(\v2\x19.muster.api.v1.CheckpointR\n" +
 	"checkpoint\x12\x14\n" +
-	"\x05moved\x18\x02 \x01(\bR\x05moved\"_\n" +
+	"\x05moved\x18\x02 \x01(\bR\x05moved\"\x9e\x01\n" +
 	"\x04Hung\x12\x19\n" +
 	"\bsilent_s\x18\x01 \x01(\rR\asilentS\x12\x17\n" +
 	"\x04rank\x18\x02 \x01(\rH\x00R\x04rank\x88\x01\x01\x12\x1a\n" +
-	"\bsentence\x18\x03 \x01(\tR\bsentenceB\a\n" +
-	"\x05_rank\"\xd4\x01\n" +
+	"\bsentence\x18\x03 \x01(\tR\bsentence\x12=\n" +
+	"\fsilent_since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\vsilentSinceB\a\n" +
+	"\x05_rank\"\xc9\x02\n" +
 	"\n" +
 	"Progressed\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12$\n" +
@@ -7596,8 +7715,12 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\vfirst_steps\x18\x04 \x03(\x04R\n" +
 	"firstSteps\x12:\n" +
 	"\vfinite_loss\x18\x05 \x01(\v2\x19.muster.api.v1.FiniteLossR\n" +
-	"finiteLossB\x0e\n" +
-	"\f_loss_micros\"\xc4\x04\n" +
+	"finiteLoss\x127\n" +
+	"\tlast_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\blastTime\x12\x1d\n" +
+	"\n" +
+	"interval_s\x18\a \x01(\rR\tintervalS\x12\x1b\n" +
+	"\tlast_step\x18\b \x01(\x04R\blastStepB\x0e\n" +
+	"\f_loss_micros\"\x82\x05\n" +
 	"\tStepEnded\x12\x17\n" +
 	"\astep_id\x18\x01 \x01(\rR\x06stepId\x12-\n" +
 	"\x05exits\x18\x02 \x03(\v2\x17.muster.api.v1.TaskExitR\x05exits\x12\x1d\n" +
@@ -7614,16 +7737,20 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	" \x01(\v2\x1b.muster.api.v1.StorageFaultR\fstorageFault\x12'\n" +
 	"\x0fgrace_signalled\x18\v \x01(\bR\x0egraceSignalled\x12;\n" +
 	"\fpublications\x18\f \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\x12(\n" +
-	"\x0fscript_unusable\x18\x9a\x03 \x01(\bR\x0escriptUnusable\"E\n" +
+	"\x0fscript_unusable\x18\x9a\x03 \x01(\bR\x0escriptUnusable\x12<\n" +
+	"\vfirst_error\x18\r \x01(\v2\x1b.muster.api.v1.ProgramErrorR\n" +
+	"firstError\"E\n" +
 	"\rAttemptReaped\x124\n" +
-	"\tgpu_usage\x18\x01 \x01(\v2\x17.muster.api.v1.GpuUsageR\bgpuUsage\"\x90\x02\n" +
+	"\tgpu_usage\x18\x01 \x01(\v2\x17.muster.api.v1.GpuUsageR\bgpuUsage\"\xee\x02\n" +
 	"\rHangInspected\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x121\n" +
 	"\x05ranks\x18\x02 \x03(\v2\x1b.muster.api.v1.RankProgressR\x05ranks\x12!\n" +
 	"\fhighest_step\x18\x03 \x01(\x04R\vhighestStep\x127\n" +
 	"\tlast_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\blastTime\x12,\n" +
 	"\x06stacks\x18\x05 \x03(\v2\x14.muster.api.v1.StackR\x06stacks\x12*\n" +
-	"\x11no_stacks_message\x18\x06 \x01(\tR\x0fnoStacksMessage\"W\n" +
+	"\x11no_stacks_message\x18\x06 \x01(\tR\x0fnoStacksMessage\x12.\n" +
+	"\x03lag\x18\a \x01(\v2\x1c.muster.api.v1.CollectiveLagR\x03lag\x12,\n" +
+	"\x04work\x18\b \x01(\v2\x18.muster.api.v1.WorkSignsR\x04work\"W\n" +
 	"\fReviewRepair\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x123\n" +
 	"\x06result\x18\x02 \x01(\v2\x1b.muster.api.v1.RepairResultR\x06result\"\xb8\x01\n" +
@@ -7772,7 +7899,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x04host\x18\x01 \x01(\v2\x13.muster.api.v1.HostR\x04host\x12#\n" +
 	"\rrequire_trust\x18\x02 \x01(\bR\frequireTrust\"J\n" +
 	"\vChangeHosts\x12;\n" +
-	"\arequest\x18\x01 \x01(\v2!.muster.api.v1.ChangeHostsRequestR\arequest\"\xbc\r\n" +
+	"\arequest\x18\x01 \x01(\v2!.muster.api.v1.ChangeHostsRequestR\arequest\"\xf7\r\n" +
 	"\x05Entry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x122\n" +
@@ -7811,7 +7938,9 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"userGroups\x12N\n" +
 	"\x11reservation_usage\x18\t \x01(\v2\x1f.muster.api.v1.ReservationUsageH\x00R\x10reservationUsage\x125\n" +
 	"\bincident\x18\n" +
-	" \x01(\v2\x17.muster.api.v1.IncidentH\x00R\bincidentB\x06\n" +
+	" \x01(\v2\x17.muster.api.v1.IncidentH\x00R\bincident\x129\n" +
+	"\n" +
+	"node_event\x18] \x01(\v2\x18.muster.api.v1.NodeEventH\x00R\tnodeEventB\x06\n" +
 	"\x04item\"\xf9\x01\n" +
 	"\rRequestRecord\x12\x1d\n" +
 	"\n" +
@@ -8015,66 +8144,72 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*v1.PinnedImage)(nil),              // 106: muster.api.v1.PinnedImage
 	(*v1.InfrastructureFault)(nil),      // 107: muster.api.v1.InfrastructureFault
 	(*v1.BadOutput)(nil),                // 108: muster.api.v1.BadOutput
-	(*v1.Checkpoint)(nil),               // 109: muster.api.v1.Checkpoint
-	(*v1.FiniteLoss)(nil),               // 110: muster.api.v1.FiniteLoss
-	(*v1.TaskExit)(nil),                 // 111: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 112: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 113: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 114: muster.api.v1.StorageFault
-	(*v1.GpuUsage)(nil),                 // 115: muster.api.v1.GpuUsage
-	(*v1.RankProgress)(nil),             // 116: muster.api.v1.RankProgress
-	(*v1.Stack)(nil),                    // 117: muster.api.v1.Stack
-	(*v1.RepairResult)(nil),             // 118: muster.api.v1.RepairResult
-	(*v1.Instance)(nil),                 // 119: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 120: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 121: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 122: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 123: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 124: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 125: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 126: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 127: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 128: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 129: muster.api.v1.AcceptHardwareRequest
-	(*v1.RecordRepairRequest)(nil),      // 130: muster.api.v1.RecordRepairRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 131: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 132: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 133: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 134: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 135: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 136: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 137: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 138: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 139: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 140: muster.api.v1.Account
-	(*v1.User)(nil),                     // 141: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 142: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 143: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 144: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 145: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 146: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 147: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 148: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 149: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 150: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 151: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 152: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 153: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 154: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 155: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 156: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 157: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 158: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 159: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 160: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 161: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 162: muster.api.v1.PoolStatus
-	(*v1.ReservationUsage)(nil),         // 163: muster.api.v1.ReservationUsage
-	(*v1.Incident)(nil),                 // 164: muster.api.v1.Incident
-	(*v1.Job)(nil),                      // 165: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 166: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 167: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 168: muster.api.v1.Node
+	(*v1.PairAnswer)(nil),               // 109: muster.api.v1.PairAnswer
+	(*v1.AttemptWarning)(nil),           // 110: muster.api.v1.AttemptWarning
+	(*v1.Checkpoint)(nil),               // 111: muster.api.v1.Checkpoint
+	(*v1.FiniteLoss)(nil),               // 112: muster.api.v1.FiniteLoss
+	(*v1.TaskExit)(nil),                 // 113: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 114: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 115: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 116: muster.api.v1.StorageFault
+	(*v1.ProgramError)(nil),             // 117: muster.api.v1.ProgramError
+	(*v1.GpuUsage)(nil),                 // 118: muster.api.v1.GpuUsage
+	(*v1.RankProgress)(nil),             // 119: muster.api.v1.RankProgress
+	(*v1.Stack)(nil),                    // 120: muster.api.v1.Stack
+	(*v1.CollectiveLag)(nil),            // 121: muster.api.v1.CollectiveLag
+	(*v1.WorkSigns)(nil),                // 122: muster.api.v1.WorkSigns
+	(*v1.RepairResult)(nil),             // 123: muster.api.v1.RepairResult
+	(*v1.Instance)(nil),                 // 124: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 125: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 126: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 127: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 128: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 129: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 130: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 131: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 132: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 133: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 134: muster.api.v1.AcceptHardwareRequest
+	(*v1.RecordRepairRequest)(nil),      // 135: muster.api.v1.RecordRepairRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 136: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 137: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 138: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 139: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 140: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 141: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 142: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 143: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 144: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 145: muster.api.v1.Account
+	(*v1.User)(nil),                     // 146: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 147: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 148: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 149: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 150: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 151: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 152: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 153: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 154: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 155: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 156: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 157: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 158: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 159: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 160: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 161: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 162: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 163: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 164: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 165: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 166: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 167: muster.api.v1.PoolStatus
+	(*v1.ReservationUsage)(nil),         // 168: muster.api.v1.ReservationUsage
+	(*v1.Incident)(nil),                 // 169: muster.api.v1.Incident
+	(*v1.NodeEvent)(nil),                // 170: muster.api.v1.NodeEvent
+	(*v1.Job)(nil),                      // 171: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 172: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 173: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 174: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
@@ -8190,124 +8325,132 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	27,  // 110: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
 	108, // 111: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
 	102, // 112: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
-	109, // 113: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	110, // 114: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	111, // 115: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	72,  // 116: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	112, // 117: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	113, // 118: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	114, // 119: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	91,  // 120: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	115, // 121: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	116, // 122: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
-	72,  // 123: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
-	117, // 124: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
-	118, // 125: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
-	114, // 126: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	119, // 127: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	21,  // 128: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	119, // 129: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	120, // 130: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	118, // 131: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
-	121, // 132: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	119, // 133: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	37,  // 134: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	91,  // 135: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	122, // 136: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	72,  // 137: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	72,  // 138: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	109, // 139: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	123, // 140: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	87,  // 141: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	124, // 142: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	125, // 143: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	126, // 144: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	127, // 145: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	128, // 146: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	129, // 147: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	130, // 148: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
-	93,  // 149: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	91,  // 150: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	131, // 151: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	132, // 152: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	133, // 153: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	52,  // 154: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	51,  // 155: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	87,  // 156: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	134, // 157: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	135, // 158: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	72,  // 159: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	131, // 160: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	136, // 161: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	91,  // 162: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	137, // 163: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	138, // 164: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	139, // 165: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	91,  // 166: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	140, // 167: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	141, // 168: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	142, // 169: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	143, // 170: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	144, // 171: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	145, // 172: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	146, // 173: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	138, // 174: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	147, // 175: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	148, // 176: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	149, // 177: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	150, // 178: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	151, // 179: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	152, // 180: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	153, // 181: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	154, // 182: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	155, // 183: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	156, // 184: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	157, // 185: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	158, // 186: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	159, // 187: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	160, // 188: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	161, // 189: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	162, // 190: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	56,  // 191: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	163, // 192: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	164, // 193: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
-	73,  // 194: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 195: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	72,  // 196: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	72,  // 197: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	91,  // 198: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	72,  // 199: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
-	93,  // 200: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	91,  // 201: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	72,  // 202: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	91,  // 203: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	72,  // 204: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	7,   // 205: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	9,   // 206: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	38,  // 207: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	64,  // 208: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
-	69,  // 209: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	65,  // 210: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	165, // 211: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	166, // 212: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	167, // 213: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	168, // 214: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	133, // 215: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	63,  // 216: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	62,  // 217: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	70,  // 218: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	68,  // 219: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	67,  // 220: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	61,  // 221: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	91,  // 222: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	109, // 223: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	91,  // 224: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	91,  // 225: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	226, // [226:226] is the sub-list for method output_type
-	226, // [226:226] is the sub-list for method input_type
-	226, // [226:226] is the sub-list for extension type_name
-	226, // [226:226] is the sub-list for extension extendee
-	0,   // [0:226] is the sub-list for field type_name
+	109, // 113: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
+	110, // 114: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
+	111, // 115: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	72,  // 116: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
+	112, // 117: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	72,  // 118: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
+	113, // 119: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	72,  // 120: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	114, // 121: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	115, // 122: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	116, // 123: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	91,  // 124: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	117, // 125: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
+	118, // 126: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	119, // 127: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
+	72,  // 128: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
+	120, // 129: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
+	121, // 130: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
+	122, // 131: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
+	123, // 132: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
+	116, // 133: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	124, // 134: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	21,  // 135: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	124, // 136: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	125, // 137: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	123, // 138: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
+	126, // 139: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	124, // 140: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	37,  // 141: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	91,  // 142: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	127, // 143: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	72,  // 144: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	72,  // 145: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	111, // 146: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	128, // 147: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	87,  // 148: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	129, // 149: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	130, // 150: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	131, // 151: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	132, // 152: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	133, // 153: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	134, // 154: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	135, // 155: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
+	93,  // 156: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	91,  // 157: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	136, // 158: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	137, // 159: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	138, // 160: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	52,  // 161: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	51,  // 162: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	87,  // 163: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	139, // 164: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	140, // 165: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	72,  // 166: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	136, // 167: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	141, // 168: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	91,  // 169: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	142, // 170: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	143, // 171: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	144, // 172: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	91,  // 173: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	145, // 174: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	146, // 175: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	147, // 176: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	148, // 177: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	149, // 178: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	150, // 179: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	151, // 180: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	143, // 181: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	152, // 182: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	153, // 183: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	154, // 184: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	155, // 185: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	156, // 186: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	157, // 187: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	158, // 188: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	159, // 189: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	160, // 190: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	161, // 191: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	162, // 192: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	163, // 193: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	164, // 194: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	165, // 195: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	166, // 196: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	167, // 197: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	56,  // 198: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	168, // 199: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	169, // 200: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
+	170, // 201: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
+	73,  // 202: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 203: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	72,  // 204: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	72,  // 205: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	91,  // 206: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	72,  // 207: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
+	93,  // 208: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	91,  // 209: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	72,  // 210: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	91,  // 211: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	72,  // 212: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	7,   // 213: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	9,   // 214: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	38,  // 215: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	64,  // 216: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
+	69,  // 217: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	65,  // 218: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	171, // 219: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	172, // 220: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	173, // 221: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	174, // 222: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	138, // 223: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	63,  // 224: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	62,  // 225: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	70,  // 226: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	68,  // 227: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	67,  // 228: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	61,  // 229: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	91,  // 230: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	111, // 231: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	91,  // 232: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	91,  // 233: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	234, // [234:234] is the sub-list for method output_type
+	234, // [234:234] is the sub-list for method input_type
+	234, // [234:234] is the sub-list for extension type_name
+	234, // [234:234] is the sub-list for extension extendee
+	0,   // [0:234] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -8397,6 +8540,8 @@ func file_muster_log_v1_log_proto_init() {
 		(*TaskReport_BadOutput)(nil),
 		(*TaskReport_LocalReplicated)(nil),
 		(*TaskReport_UnusedCheckpointStep)(nil),
+		(*TaskReport_PairAnswer)(nil),
+		(*TaskReport_Warning)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[23].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[24].OneofWrappers = []any{}
@@ -8441,6 +8586,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Entry_UserGroups)(nil),
 		(*Entry_ReservationUsage)(nil),
 		(*Entry_Incident)(nil),
+		(*Entry_NodeEvent)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[66].OneofWrappers = []any{
 		(*Record_Header)(nil),

@@ -1677,6 +1677,97 @@ func (x *DesiredComponent) GetNumTasks() uint32 {
 	return 0
 }
 
+// DesiredPairTest is a node's part in the current round of a PairSearch (feature level 11).
+type DesiredPairTest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node's answer to the round is missing. Otherwise it only waits, and no other field is set.
+	WantsAnswer bool `protobuf:"varint,1,opt,name=wants_answer,json=wantsAnswer,proto3" json:"wants_answer,omitempty"`
+	// PairSearch.round.
+	Round uint32 `protobuf:"varint,2,opt,name=round,proto3" json:"round,omitempty"`
+	// Names of the pair's nodes in rank order; empty in round 0.
+	Nodes []string `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// This node's position among them.
+	Rank uint32 `protobuf:"varint,4,opt,name=rank,proto3" json:"rank,omitempty"`
+	// Task address of the first of them.
+	MasterAddress string `protobuf:"bytes,5,opt,name=master_address,json=masterAddress,proto3" json:"master_address,omitempty"`
+	// Port of their rendezvous.
+	MasterPort    uint32 `protobuf:"varint,6,opt,name=master_port,json=masterPort,proto3" json:"master_port,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DesiredPairTest) Reset() {
+	*x = DesiredPairTest{}
+	mi := &file_muster_node_v1_node_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DesiredPairTest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DesiredPairTest) ProtoMessage() {}
+
+func (x *DesiredPairTest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_node_v1_node_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DesiredPairTest.ProtoReflect.Descriptor instead.
+func (*DesiredPairTest) Descriptor() ([]byte, []int) {
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *DesiredPairTest) GetWantsAnswer() bool {
+	if x != nil {
+		return x.WantsAnswer
+	}
+	return false
+}
+
+func (x *DesiredPairTest) GetRound() uint32 {
+	if x != nil {
+		return x.Round
+	}
+	return 0
+}
+
+func (x *DesiredPairTest) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *DesiredPairTest) GetRank() uint32 {
+	if x != nil {
+		return x.Rank
+	}
+	return 0
+}
+
+func (x *DesiredPairTest) GetMasterAddress() string {
+	if x != nil {
+		return x.MasterAddress
+	}
+	return ""
+}
+
+func (x *DesiredPairTest) GetMasterPort() uint32 {
+	if x != nil {
+		return x.MasterPort
+	}
+	return 0
+}
+
 // DesiredAttempt is an attempt as it shall be.
 type DesiredAttempt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1783,14 +1874,18 @@ type DesiredAttempt struct {
 	Ledger *v11.Ledger `protobuf:"bytes,48,opt,name=ledger,proto3" json:"ledger,omitempty"`
 	// Path, size and fence of the job's last complete checkpoint, which say how much space a save needs. Only while it runs, on its first
 	// node, and if the job recovers automatically (feature level 11).
-	LastSave      *v1.Checkpoint `protobuf:"bytes,49,opt,name=last_save,json=lastSave,proto3" json:"last_save,omitempty"`
+	LastSave *v1.Checkpoint `protobuf:"bytes,49,opt,name=last_save,json=lastSave,proto3" json:"last_save,omitempty"`
+	// With wants_evidence: the nodes are tested in pairs, and confirm cleanup only once this is unset (feature level 11).
+	PairTest *DesiredPairTest `protobuf:"bytes,50,opt,name=pair_test,json=pairTest,proto3" json:"pair_test,omitempty"`
+	// The node's part in hang detection; unset if the controllers do not watch the attempt (feature level 11).
+	Watch         *DesiredWatch `protobuf:"bytes,51,opt,name=watch,proto3" json:"watch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DesiredAttempt) Reset() {
 	*x = DesiredAttempt{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[15]
+	mi := &file_muster_node_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1802,7 +1897,7 @@ func (x *DesiredAttempt) String() string {
 func (*DesiredAttempt) ProtoMessage() {}
 
 func (x *DesiredAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[15]
+	mi := &file_muster_node_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1815,7 +1910,7 @@ func (x *DesiredAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DesiredAttempt.ProtoReflect.Descriptor instead.
 func (*DesiredAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DesiredAttempt) GetJob() *v1.Job {
@@ -2168,6 +2263,102 @@ func (x *DesiredAttempt) GetLastSave() *v1.Checkpoint {
 	return nil
 }
 
+func (x *DesiredAttempt) GetPairTest() *DesiredPairTest {
+	if x != nil {
+		return x.PairTest
+	}
+	return nil
+}
+
+func (x *DesiredAttempt) GetWatch() *DesiredWatch {
+	if x != nil {
+		return x.Watch
+	}
+	return nil
+}
+
+// DesiredWatch is what a node needs of a ProgressWatch.
+type DesiredWatch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The last known sign of progress on any node, saves included; unset if there was none.
+	LastSignTime *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=last_sign_time,json=lastSignTime,proto3" json:"last_sign_time,omitempty"`
+	// The attempt is silent, so the node measures whether its processes work.
+	MeasuresWork bool `protobuf:"varint,2,opt,name=measures_work,json=measuresWork,proto3" json:"measures_work,omitempty"`
+	// Another node reports the attempt's steps.
+	OtherReportsSteps bool `protobuf:"varint,3,opt,name=other_reports_steps,json=otherReportsSteps,proto3" json:"other_reports_steps,omitempty"`
+	// That node also reports the loss.
+	OtherReportsLoss bool `protobuf:"varint,4,opt,name=other_reports_loss,json=otherReportsLoss,proto3" json:"other_reports_loss,omitempty"`
+	// inspects_hang asks about a silence that may be sound.
+	MayBeSound    bool `protobuf:"varint,5,opt,name=may_be_sound,json=mayBeSound,proto3" json:"may_be_sound,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DesiredWatch) Reset() {
+	*x = DesiredWatch{}
+	mi := &file_muster_node_v1_node_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DesiredWatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DesiredWatch) ProtoMessage() {}
+
+func (x *DesiredWatch) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_node_v1_node_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DesiredWatch.ProtoReflect.Descriptor instead.
+func (*DesiredWatch) Descriptor() ([]byte, []int) {
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *DesiredWatch) GetLastSignTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastSignTime
+	}
+	return nil
+}
+
+func (x *DesiredWatch) GetMeasuresWork() bool {
+	if x != nil {
+		return x.MeasuresWork
+	}
+	return false
+}
+
+func (x *DesiredWatch) GetOtherReportsSteps() bool {
+	if x != nil {
+		return x.OtherReportsSteps
+	}
+	return false
+}
+
+func (x *DesiredWatch) GetOtherReportsLoss() bool {
+	if x != nil {
+		return x.OtherReportsLoss
+	}
+	return false
+}
+
+func (x *DesiredWatch) GetMayBeSound() bool {
+	if x != nil {
+		return x.MayBeSound
+	}
+	return false
+}
+
 // DesiredRetention is what an attempt's first node is told about retention.
 type DesiredRetention struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2182,7 +2373,7 @@ type DesiredRetention struct {
 
 func (x *DesiredRetention) Reset() {
 	*x = DesiredRetention{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[16]
+	mi := &file_muster_node_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2194,7 +2385,7 @@ func (x *DesiredRetention) String() string {
 func (*DesiredRetention) ProtoMessage() {}
 
 func (x *DesiredRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[16]
+	mi := &file_muster_node_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2207,7 +2398,7 @@ func (x *DesiredRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DesiredRetention.ProtoReflect.Descriptor instead.
 func (*DesiredRetention) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DesiredRetention) GetPrunable() []*v1.Checkpoint {
@@ -2283,7 +2474,7 @@ type SyncResponse struct {
 
 func (x *SyncResponse) Reset() {
 	*x = SyncResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[17]
+	mi := &file_muster_node_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2295,7 +2486,7 @@ func (x *SyncResponse) String() string {
 func (*SyncResponse) ProtoMessage() {}
 
 func (x *SyncResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[17]
+	mi := &file_muster_node_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2308,7 +2499,7 @@ func (x *SyncResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncResponse.ProtoReflect.Descriptor instead.
 func (*SyncResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SyncResponse) GetRevision() *v1.Revision {
@@ -2507,7 +2698,7 @@ type ReadOutputRequest struct {
 
 func (x *ReadOutputRequest) Reset() {
 	*x = ReadOutputRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[18]
+	mi := &file_muster_node_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2519,7 +2710,7 @@ func (x *ReadOutputRequest) String() string {
 func (*ReadOutputRequest) ProtoMessage() {}
 
 func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[18]
+	mi := &file_muster_node_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2532,7 +2723,7 @@ func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputRequest.ProtoReflect.Descriptor instead.
 func (*ReadOutputRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReadOutputRequest) GetJobId() uint32 {
@@ -2613,7 +2804,7 @@ type OutputOffset struct {
 
 func (x *OutputOffset) Reset() {
 	*x = OutputOffset{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[19]
+	mi := &file_muster_node_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2625,7 +2816,7 @@ func (x *OutputOffset) String() string {
 func (*OutputOffset) ProtoMessage() {}
 
 func (x *OutputOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[19]
+	mi := &file_muster_node_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2638,7 +2829,7 @@ func (x *OutputOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputOffset.ProtoReflect.Descriptor instead.
 func (*OutputOffset) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *OutputOffset) GetRank() uint32 {
@@ -2688,7 +2879,7 @@ type ReadOutputResponse struct {
 
 func (x *ReadOutputResponse) Reset() {
 	*x = ReadOutputResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[20]
+	mi := &file_muster_node_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2700,7 +2891,7 @@ func (x *ReadOutputResponse) String() string {
 func (*ReadOutputResponse) ProtoMessage() {}
 
 func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[20]
+	mi := &file_muster_node_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2713,7 +2904,7 @@ func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputResponse.ProtoReflect.Descriptor instead.
 func (*ReadOutputResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReadOutputResponse) GetRank() uint32 {
@@ -2793,7 +2984,7 @@ type WriteInputRequest struct {
 
 func (x *WriteInputRequest) Reset() {
 	*x = WriteInputRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[21]
+	mi := &file_muster_node_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2805,7 +2996,7 @@ func (x *WriteInputRequest) String() string {
 func (*WriteInputRequest) ProtoMessage() {}
 
 func (x *WriteInputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[21]
+	mi := &file_muster_node_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2818,7 +3009,7 @@ func (x *WriteInputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteInputRequest.ProtoReflect.Descriptor instead.
 func (*WriteInputRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WriteInputRequest) GetJobId() uint32 {
@@ -2874,7 +3065,7 @@ type WriteInputResponse struct {
 
 func (x *WriteInputResponse) Reset() {
 	*x = WriteInputResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[22]
+	mi := &file_muster_node_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2886,7 +3077,7 @@ func (x *WriteInputResponse) String() string {
 func (*WriteInputResponse) ProtoMessage() {}
 
 func (x *WriteInputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[22]
+	mi := &file_muster_node_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2899,7 +3090,7 @@ func (x *WriteInputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteInputResponse.ProtoReflect.Descriptor instead.
 func (*WriteInputResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WriteInputResponse) GetOffset() uint64 {
@@ -2918,7 +3109,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[23]
+	mi := &file_muster_node_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2930,7 +3121,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[23]
+	mi := &file_muster_node_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2943,7 +3134,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 // StatusResponse is what an agent knows of itself.
@@ -2967,7 +3158,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[24]
+	mi := &file_muster_node_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2979,7 +3170,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[24]
+	mi := &file_muster_node_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2992,7 +3183,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StatusResponse) GetNode() string {
@@ -3056,7 +3247,7 @@ type ResizeTerminalRequest struct {
 
 func (x *ResizeTerminalRequest) Reset() {
 	*x = ResizeTerminalRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[25]
+	mi := &file_muster_node_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3068,7 +3259,7 @@ func (x *ResizeTerminalRequest) String() string {
 func (*ResizeTerminalRequest) ProtoMessage() {}
 
 func (x *ResizeTerminalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[25]
+	mi := &file_muster_node_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3081,7 +3272,7 @@ func (x *ResizeTerminalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResizeTerminalRequest.ProtoReflect.Descriptor instead.
 func (*ResizeTerminalRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ResizeTerminalRequest) GetJobId() uint32 {
@@ -3128,7 +3319,7 @@ type ResizeTerminalResponse struct {
 
 func (x *ResizeTerminalResponse) Reset() {
 	*x = ResizeTerminalResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[26]
+	mi := &file_muster_node_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3140,7 +3331,7 @@ func (x *ResizeTerminalResponse) String() string {
 func (*ResizeTerminalResponse) ProtoMessage() {}
 
 func (x *ResizeTerminalResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[26]
+	mi := &file_muster_node_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3153,7 +3344,7 @@ func (x *ResizeTerminalResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResizeTerminalResponse.ProtoReflect.Descriptor instead.
 func (*ResizeTerminalResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 // PutFileRequest is a piece of a file that a user sends to the nodes of a job (sbcast). It is written as the job's user to a hidden name
@@ -3190,7 +3381,7 @@ type PutFileRequest struct {
 
 func (x *PutFileRequest) Reset() {
 	*x = PutFileRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[27]
+	mi := &file_muster_node_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3202,7 +3393,7 @@ func (x *PutFileRequest) String() string {
 func (*PutFileRequest) ProtoMessage() {}
 
 func (x *PutFileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[27]
+	mi := &file_muster_node_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3215,7 +3406,7 @@ func (x *PutFileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutFileRequest.ProtoReflect.Descriptor instead.
 func (*PutFileRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PutFileRequest) GetJobId() uint32 {
@@ -3313,7 +3504,7 @@ type PutFileResponse struct {
 
 func (x *PutFileResponse) Reset() {
 	*x = PutFileResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[28]
+	mi := &file_muster_node_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3325,7 +3516,7 @@ func (x *PutFileResponse) String() string {
 func (*PutFileResponse) ProtoMessage() {}
 
 func (x *PutFileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[28]
+	mi := &file_muster_node_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3338,7 +3529,7 @@ func (x *PutFileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutFileResponse.ProtoReflect.Descriptor instead.
 func (*PutFileResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PutFileResponse) GetOffset() uint64 {
@@ -3361,7 +3552,7 @@ type GetUsageRequest struct {
 
 func (x *GetUsageRequest) Reset() {
 	*x = GetUsageRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[29]
+	mi := &file_muster_node_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3373,7 +3564,7 @@ func (x *GetUsageRequest) String() string {
 func (*GetUsageRequest) ProtoMessage() {}
 
 func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[29]
+	mi := &file_muster_node_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3386,7 +3577,7 @@ func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetUsageRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetUsageRequest) GetJobId() uint32 {
@@ -3436,7 +3627,7 @@ type TaskUsage struct {
 
 func (x *TaskUsage) Reset() {
 	*x = TaskUsage{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[30]
+	mi := &file_muster_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3448,7 +3639,7 @@ func (x *TaskUsage) String() string {
 func (*TaskUsage) ProtoMessage() {}
 
 func (x *TaskUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[30]
+	mi := &file_muster_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3461,7 +3652,7 @@ func (x *TaskUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskUsage.ProtoReflect.Descriptor instead.
 func (*TaskUsage) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *TaskUsage) GetStepId() uint32 {
@@ -3561,7 +3752,7 @@ type GetUsageResponse struct {
 
 func (x *GetUsageResponse) Reset() {
 	*x = GetUsageResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[31]
+	mi := &file_muster_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3573,7 +3764,7 @@ func (x *GetUsageResponse) String() string {
 func (*GetUsageResponse) ProtoMessage() {}
 
 func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[31]
+	mi := &file_muster_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3586,7 +3777,7 @@ func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetUsageResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetUsageResponse) GetTasks() []*TaskUsage {
@@ -3612,7 +3803,7 @@ type LeaseRequest struct {
 
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[32]
+	mi := &file_muster_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3624,7 +3815,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[32]
+	mi := &file_muster_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3637,7 +3828,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 // LeaseResponse says it.
@@ -3653,7 +3844,7 @@ type LeaseResponse struct {
 
 func (x *LeaseResponse) Reset() {
 	*x = LeaseResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[33]
+	mi := &file_muster_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3665,7 +3856,7 @@ func (x *LeaseResponse) String() string {
 func (*LeaseResponse) ProtoMessage() {}
 
 func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[33]
+	mi := &file_muster_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3678,7 +3869,7 @@ func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseResponse.ProtoReflect.Descriptor instead.
 func (*LeaseResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LeaseResponse) GetLeftMs() uint64 {
@@ -3716,7 +3907,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[34]
+	mi := &file_muster_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3728,7 +3919,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[34]
+	mi := &file_muster_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3741,7 +3932,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *HeartbeatRequest) GetJobId() uint32 {
@@ -3797,7 +3988,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[35]
+	mi := &file_muster_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3809,7 +4000,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[35]
+	mi := &file_muster_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3822,7 +4013,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *HeartbeatResponse) GetNotice() *v1.Notice {
@@ -3841,7 +4032,7 @@ type VouchRequest struct {
 
 func (x *VouchRequest) Reset() {
 	*x = VouchRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[36]
+	mi := &file_muster_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3853,7 +4044,7 @@ func (x *VouchRequest) String() string {
 func (*VouchRequest) ProtoMessage() {}
 
 func (x *VouchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[36]
+	mi := &file_muster_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3866,7 +4057,7 @@ func (x *VouchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VouchRequest.ProtoReflect.Descriptor instead.
 func (*VouchRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 // VouchResponse is all a client needs to talk to the cluster.
@@ -3894,7 +4085,7 @@ type VouchResponse struct {
 
 func (x *VouchResponse) Reset() {
 	*x = VouchResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[37]
+	mi := &file_muster_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3906,7 +4097,7 @@ func (x *VouchResponse) String() string {
 func (*VouchResponse) ProtoMessage() {}
 
 func (x *VouchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[37]
+	mi := &file_muster_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3919,7 +4110,7 @@ func (x *VouchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VouchResponse.ProtoReflect.Descriptor instead.
 func (*VouchResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *VouchResponse) GetToken() string {
@@ -4003,7 +4194,7 @@ type UserToken struct {
 
 func (x *UserToken) Reset() {
 	*x = UserToken{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[38]
+	mi := &file_muster_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4015,7 +4206,7 @@ func (x *UserToken) String() string {
 func (*UserToken) ProtoMessage() {}
 
 func (x *UserToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[38]
+	mi := &file_muster_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4028,7 +4219,7 @@ func (x *UserToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserToken.ProtoReflect.Descriptor instead.
 func (*UserToken) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *UserToken) GetUid() uint32 {
@@ -4102,7 +4293,7 @@ type SignedToken struct {
 
 func (x *SignedToken) Reset() {
 	*x = SignedToken{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[39]
+	mi := &file_muster_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4114,7 +4305,7 @@ func (x *SignedToken) String() string {
 func (*SignedToken) ProtoMessage() {}
 
 func (x *SignedToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[39]
+	mi := &file_muster_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4127,7 +4318,7 @@ func (x *SignedToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedToken.ProtoReflect.Descriptor instead.
 func (*SignedToken) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SignedToken) GetToken() []byte {
@@ -4162,7 +4353,7 @@ type SyncsRequest struct {
 
 func (x *SyncsRequest) Reset() {
 	*x = SyncsRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[40]
+	mi := &file_muster_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4174,7 +4365,7 @@ func (x *SyncsRequest) String() string {
 func (*SyncsRequest) ProtoMessage() {}
 
 func (x *SyncsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[40]
+	mi := &file_muster_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4187,7 +4378,7 @@ func (x *SyncsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncsRequest.ProtoReflect.Descriptor instead.
 func (*SyncsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SyncsRequest) GetSync() *SyncRequest {
@@ -4210,7 +4401,7 @@ type SyncsResponse struct {
 
 func (x *SyncsResponse) Reset() {
 	*x = SyncsResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[41]
+	mi := &file_muster_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4222,7 +4413,7 @@ func (x *SyncsResponse) String() string {
 func (*SyncsResponse) ProtoMessage() {}
 
 func (x *SyncsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[41]
+	mi := &file_muster_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4235,7 +4426,7 @@ func (x *SyncsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncsResponse.ProtoReflect.Descriptor instead.
 func (*SyncsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SyncsResponse) GetSync() *SyncResponse {
@@ -4389,7 +4580,15 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tnode_list\x18\x01 \x01(\tR\bnodeList\x12\"\n" +
 	"\rcpus_per_node\x18\x02 \x01(\tR\vcpusPerNode\x12$\n" +
 	"\x0etasks_per_node\x18\x03 \x01(\tR\ftasksPerNode\x12\x1b\n" +
-	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\x83\x12\n" +
+	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\xbc\x01\n" +
+	"\x0fDesiredPairTest\x12!\n" +
+	"\fwants_answer\x18\x01 \x01(\bR\vwantsAnswer\x12\x14\n" +
+	"\x05round\x18\x02 \x01(\rR\x05round\x12\x14\n" +
+	"\x05nodes\x18\x03 \x03(\tR\x05nodes\x12\x12\n" +
+	"\x04rank\x18\x04 \x01(\rR\x04rank\x12%\n" +
+	"\x0emaster_address\x18\x05 \x01(\tR\rmasterAddress\x12\x1f\n" +
+	"\vmaster_port\x18\x06 \x01(\rR\n" +
+	"masterPort\"\xf5\x12\n" +
 	"\x0eDesiredAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12-\n" +
@@ -4451,7 +4650,16 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x17skips_local_checkpoints\x18. \x01(\bR\x15skipsLocalCheckpoints\x12%\n" +
 	"\x0eskipped_hashes\x18/ \x03(\tR\rskippedHashes\x12-\n" +
 	"\x06ledger\x180 \x01(\v2\x15.muster.log.v1.LedgerR\x06ledger\x126\n" +
-	"\tlast_save\x181 \x01(\v2\x19.muster.api.v1.CheckpointR\blastSave\"y\n" +
+	"\tlast_save\x181 \x01(\v2\x19.muster.api.v1.CheckpointR\blastSave\x12<\n" +
+	"\tpair_test\x182 \x01(\v2\x1f.muster.node.v1.DesiredPairTestR\bpairTest\x122\n" +
+	"\x05watch\x183 \x01(\v2\x1c.muster.node.v1.DesiredWatchR\x05watch\"\xf5\x01\n" +
+	"\fDesiredWatch\x12@\n" +
+	"\x0elast_sign_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\flastSignTime\x12#\n" +
+	"\rmeasures_work\x18\x02 \x01(\bR\fmeasuresWork\x12.\n" +
+	"\x13other_reports_steps\x18\x03 \x01(\bR\x11otherReportsSteps\x12,\n" +
+	"\x12other_reports_loss\x18\x04 \x01(\bR\x10otherReportsLoss\x12 \n" +
+	"\fmay_be_sound\x18\x05 \x01(\bR\n" +
+	"mayBeSound\"y\n" +
 	"\x10DesiredRetention\x125\n" +
 	"\bprunable\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\bprunable\x12.\n" +
 	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\xe7\b\n" +
@@ -4667,7 +4875,7 @@ func file_muster_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_muster_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_muster_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_muster_node_v1_node_proto_goTypes = []any{
 	(WorkState)(0),                 // 0: muster.node.v1.WorkState
 	(OutputStream)(0),              // 1: muster.node.v1.OutputStream
@@ -4687,189 +4895,194 @@ var file_muster_node_v1_node_proto_goTypes = []any{
 	(*Grant)(nil),                  // 15: muster.node.v1.Grant
 	(*DesiredStep)(nil),            // 16: muster.node.v1.DesiredStep
 	(*DesiredComponent)(nil),       // 17: muster.node.v1.DesiredComponent
-	(*DesiredAttempt)(nil),         // 18: muster.node.v1.DesiredAttempt
-	(*DesiredRetention)(nil),       // 19: muster.node.v1.DesiredRetention
-	(*SyncResponse)(nil),           // 20: muster.node.v1.SyncResponse
-	(*ReadOutputRequest)(nil),      // 21: muster.node.v1.ReadOutputRequest
-	(*OutputOffset)(nil),           // 22: muster.node.v1.OutputOffset
-	(*ReadOutputResponse)(nil),     // 23: muster.node.v1.ReadOutputResponse
-	(*WriteInputRequest)(nil),      // 24: muster.node.v1.WriteInputRequest
-	(*WriteInputResponse)(nil),     // 25: muster.node.v1.WriteInputResponse
-	(*StatusRequest)(nil),          // 26: muster.node.v1.StatusRequest
-	(*StatusResponse)(nil),         // 27: muster.node.v1.StatusResponse
-	(*ResizeTerminalRequest)(nil),  // 28: muster.node.v1.ResizeTerminalRequest
-	(*ResizeTerminalResponse)(nil), // 29: muster.node.v1.ResizeTerminalResponse
-	(*PutFileRequest)(nil),         // 30: muster.node.v1.PutFileRequest
-	(*PutFileResponse)(nil),        // 31: muster.node.v1.PutFileResponse
-	(*GetUsageRequest)(nil),        // 32: muster.node.v1.GetUsageRequest
-	(*TaskUsage)(nil),              // 33: muster.node.v1.TaskUsage
-	(*GetUsageResponse)(nil),       // 34: muster.node.v1.GetUsageResponse
-	(*LeaseRequest)(nil),           // 35: muster.node.v1.LeaseRequest
-	(*LeaseResponse)(nil),          // 36: muster.node.v1.LeaseResponse
-	(*HeartbeatRequest)(nil),       // 37: muster.node.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),      // 38: muster.node.v1.HeartbeatResponse
-	(*VouchRequest)(nil),           // 39: muster.node.v1.VouchRequest
-	(*VouchResponse)(nil),          // 40: muster.node.v1.VouchResponse
-	(*UserToken)(nil),              // 41: muster.node.v1.UserToken
-	(*SignedToken)(nil),            // 42: muster.node.v1.SignedToken
-	(*SyncsRequest)(nil),           // 43: muster.node.v1.SyncsRequest
-	(*SyncsResponse)(nil),          // 44: muster.node.v1.SyncsResponse
-	(*v1.NodeSpec)(nil),            // 45: muster.api.v1.NodeSpec
-	(*v1.Instance)(nil),            // 46: muster.api.v1.Instance
-	(*v11.Position)(nil),           // 47: muster.log.v1.Position
-	(*v1.Settings)(nil),            // 48: muster.api.v1.Settings
-	(*v1.Revision)(nil),            // 49: muster.api.v1.Revision
-	(*v1.Member)(nil),              // 50: muster.api.v1.Member
-	(*v1.Fence)(nil),               // 51: muster.api.v1.Fence
-	(*v11.ResumeCheck)(nil),        // 52: muster.log.v1.ResumeCheck
-	(*v1.JobStorage)(nil),          // 53: muster.api.v1.JobStorage
-	(*v1.ResumePoint)(nil),         // 54: muster.api.v1.ResumePoint
-	(*v11.TaskReport)(nil),         // 55: muster.log.v1.TaskReport
-	(*v1.Condition)(nil),           // 56: muster.api.v1.Condition
-	(*v11.Inventory)(nil),          // 57: muster.log.v1.Inventory
-	(*v1.NodeLoad)(nil),            // 58: muster.api.v1.NodeLoad
-	(*WitnessReport)(nil),          // 59: muster.node.v1.WitnessReport
-	(*v1.RepairResult)(nil),        // 60: muster.api.v1.RepairResult
-	(*v1.Step)(nil),                // 61: muster.api.v1.Step
-	(*v1.Job)(nil),                 // 62: muster.api.v1.Job
-	(*v1.SignalOrder)(nil),         // 63: muster.api.v1.SignalOrder
-	(*v1.GresShare)(nil),           // 64: muster.api.v1.GresShare
-	(*v1.Checkpoint)(nil),          // 65: muster.api.v1.Checkpoint
-	(*v1.Notice)(nil),              // 66: muster.api.v1.Notice
-	(v1.FailureClass)(0),           // 67: muster.api.v1.FailureClass
-	(*v1.Progress)(nil),            // 68: muster.api.v1.Progress
-	(*v1.Suspension)(nil),          // 69: muster.api.v1.Suspension
-	(*v1.NodeChange)(nil),          // 70: muster.api.v1.NodeChange
-	(*v11.Ledger)(nil),             // 71: muster.log.v1.Ledger
-	(*timestamppb.Timestamp)(nil),  // 72: google.protobuf.Timestamp
-	(*v1.HostAccess)(nil),          // 73: muster.api.v1.HostAccess
-	(*v11.Restore)(nil),            // 74: muster.log.v1.Restore
-	(*WitnessList)(nil),            // 75: muster.node.v1.WitnessList
-	(*v1.NodeRepair)(nil),          // 76: muster.api.v1.NodeRepair
-	(*v1.TaskExit)(nil),            // 77: muster.api.v1.TaskExit
-	(v1.CredentialOrigin)(0),       // 78: muster.api.v1.CredentialOrigin
+	(*DesiredPairTest)(nil),        // 18: muster.node.v1.DesiredPairTest
+	(*DesiredAttempt)(nil),         // 19: muster.node.v1.DesiredAttempt
+	(*DesiredWatch)(nil),           // 20: muster.node.v1.DesiredWatch
+	(*DesiredRetention)(nil),       // 21: muster.node.v1.DesiredRetention
+	(*SyncResponse)(nil),           // 22: muster.node.v1.SyncResponse
+	(*ReadOutputRequest)(nil),      // 23: muster.node.v1.ReadOutputRequest
+	(*OutputOffset)(nil),           // 24: muster.node.v1.OutputOffset
+	(*ReadOutputResponse)(nil),     // 25: muster.node.v1.ReadOutputResponse
+	(*WriteInputRequest)(nil),      // 26: muster.node.v1.WriteInputRequest
+	(*WriteInputResponse)(nil),     // 27: muster.node.v1.WriteInputResponse
+	(*StatusRequest)(nil),          // 28: muster.node.v1.StatusRequest
+	(*StatusResponse)(nil),         // 29: muster.node.v1.StatusResponse
+	(*ResizeTerminalRequest)(nil),  // 30: muster.node.v1.ResizeTerminalRequest
+	(*ResizeTerminalResponse)(nil), // 31: muster.node.v1.ResizeTerminalResponse
+	(*PutFileRequest)(nil),         // 32: muster.node.v1.PutFileRequest
+	(*PutFileResponse)(nil),        // 33: muster.node.v1.PutFileResponse
+	(*GetUsageRequest)(nil),        // 34: muster.node.v1.GetUsageRequest
+	(*TaskUsage)(nil),              // 35: muster.node.v1.TaskUsage
+	(*GetUsageResponse)(nil),       // 36: muster.node.v1.GetUsageResponse
+	(*LeaseRequest)(nil),           // 37: muster.node.v1.LeaseRequest
+	(*LeaseResponse)(nil),          // 38: muster.node.v1.LeaseResponse
+	(*HeartbeatRequest)(nil),       // 39: muster.node.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),      // 40: muster.node.v1.HeartbeatResponse
+	(*VouchRequest)(nil),           // 41: muster.node.v1.VouchRequest
+	(*VouchResponse)(nil),          // 42: muster.node.v1.VouchResponse
+	(*UserToken)(nil),              // 43: muster.node.v1.UserToken
+	(*SignedToken)(nil),            // 44: muster.node.v1.SignedToken
+	(*SyncsRequest)(nil),           // 45: muster.node.v1.SyncsRequest
+	(*SyncsResponse)(nil),          // 46: muster.node.v1.SyncsResponse
+	(*v1.NodeSpec)(nil),            // 47: muster.api.v1.NodeSpec
+	(*v1.Instance)(nil),            // 48: muster.api.v1.Instance
+	(*v11.Position)(nil),           // 49: muster.log.v1.Position
+	(*v1.Settings)(nil),            // 50: muster.api.v1.Settings
+	(*v1.Revision)(nil),            // 51: muster.api.v1.Revision
+	(*v1.Member)(nil),              // 52: muster.api.v1.Member
+	(*v1.Fence)(nil),               // 53: muster.api.v1.Fence
+	(*v11.ResumeCheck)(nil),        // 54: muster.log.v1.ResumeCheck
+	(*v1.JobStorage)(nil),          // 55: muster.api.v1.JobStorage
+	(*v1.ResumePoint)(nil),         // 56: muster.api.v1.ResumePoint
+	(*v11.TaskReport)(nil),         // 57: muster.log.v1.TaskReport
+	(*v1.Condition)(nil),           // 58: muster.api.v1.Condition
+	(*v11.Inventory)(nil),          // 59: muster.log.v1.Inventory
+	(*v1.NodeLoad)(nil),            // 60: muster.api.v1.NodeLoad
+	(*WitnessReport)(nil),          // 61: muster.node.v1.WitnessReport
+	(*v1.RepairResult)(nil),        // 62: muster.api.v1.RepairResult
+	(*v1.Step)(nil),                // 63: muster.api.v1.Step
+	(*v1.Job)(nil),                 // 64: muster.api.v1.Job
+	(*v1.SignalOrder)(nil),         // 65: muster.api.v1.SignalOrder
+	(*v1.GresShare)(nil),           // 66: muster.api.v1.GresShare
+	(*v1.Checkpoint)(nil),          // 67: muster.api.v1.Checkpoint
+	(*v1.Notice)(nil),              // 68: muster.api.v1.Notice
+	(v1.FailureClass)(0),           // 69: muster.api.v1.FailureClass
+	(*v1.Progress)(nil),            // 70: muster.api.v1.Progress
+	(*v1.Suspension)(nil),          // 71: muster.api.v1.Suspension
+	(*v1.NodeChange)(nil),          // 72: muster.api.v1.NodeChange
+	(*v11.Ledger)(nil),             // 73: muster.log.v1.Ledger
+	(*timestamppb.Timestamp)(nil),  // 74: google.protobuf.Timestamp
+	(*v1.HostAccess)(nil),          // 75: muster.api.v1.HostAccess
+	(*v11.Restore)(nil),            // 76: muster.log.v1.Restore
+	(*WitnessList)(nil),            // 77: muster.node.v1.WitnessList
+	(*v1.NodeRepair)(nil),          // 78: muster.api.v1.NodeRepair
+	(*v1.TaskExit)(nil),            // 79: muster.api.v1.TaskExit
+	(v1.CredentialOrigin)(0),       // 80: muster.api.v1.CredentialOrigin
 }
 var file_muster_node_v1_node_proto_depIdxs = []int32{
-	45,  // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
-	46,  // 1: muster.node.v1.JoinRequest.instance:type_name -> muster.api.v1.Instance
-	47,  // 2: muster.node.v1.JoinRequest.position:type_name -> muster.log.v1.Position
+	47,  // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
+	48,  // 1: muster.node.v1.JoinRequest.instance:type_name -> muster.api.v1.Instance
+	49,  // 2: muster.node.v1.JoinRequest.position:type_name -> muster.log.v1.Position
 	4,   // 3: muster.node.v1.JoinRequest.reboot_failure:type_name -> muster.node.v1.RebootFailure
-	48,  // 4: muster.node.v1.JoinResponse.settings:type_name -> muster.api.v1.Settings
-	49,  // 5: muster.node.v1.JoinResponse.revision:type_name -> muster.api.v1.Revision
-	50,  // 6: muster.node.v1.JoinResponse.members:type_name -> muster.api.v1.Member
-	47,  // 7: muster.node.v1.JoinResponse.position:type_name -> muster.log.v1.Position
+	50,  // 4: muster.node.v1.JoinResponse.settings:type_name -> muster.api.v1.Settings
+	51,  // 5: muster.node.v1.JoinResponse.revision:type_name -> muster.api.v1.Revision
+	52,  // 6: muster.node.v1.JoinResponse.members:type_name -> muster.api.v1.Member
+	49,  // 7: muster.node.v1.JoinResponse.position:type_name -> muster.log.v1.Position
 	0,   // 8: muster.node.v1.ActualStep.state:type_name -> muster.node.v1.WorkState
 	7,   // 9: muster.node.v1.ActualStep.failure:type_name -> muster.node.v1.StepFailure
-	51,  // 10: muster.node.v1.ActualAttempt.fence:type_name -> muster.api.v1.Fence
+	53,  // 10: muster.node.v1.ActualAttempt.fence:type_name -> muster.api.v1.Fence
 	0,   // 11: muster.node.v1.ActualAttempt.state:type_name -> muster.node.v1.WorkState
 	6,   // 12: muster.node.v1.ActualAttempt.steps:type_name -> muster.node.v1.ActualStep
-	52,  // 13: muster.node.v1.ActualAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	53,  // 14: muster.node.v1.ActualAttempt.storage:type_name -> muster.api.v1.JobStorage
-	54,  // 15: muster.node.v1.ActualAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	51,  // 16: muster.node.v1.PeerQuestion.fence:type_name -> muster.api.v1.Fence
-	51,  // 17: muster.node.v1.PeerFinding.fence:type_name -> muster.api.v1.Fence
+	54,  // 13: muster.node.v1.ActualAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	55,  // 14: muster.node.v1.ActualAttempt.storage:type_name -> muster.api.v1.JobStorage
+	56,  // 15: muster.node.v1.ActualAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	53,  // 16: muster.node.v1.PeerQuestion.fence:type_name -> muster.api.v1.Fence
+	53,  // 17: muster.node.v1.PeerFinding.fence:type_name -> muster.api.v1.Fence
 	12,  // 18: muster.node.v1.PeerBook.peers:type_name -> muster.node.v1.Peer
-	46,  // 19: muster.node.v1.SyncRequest.instance:type_name -> muster.api.v1.Instance
-	49,  // 20: muster.node.v1.SyncRequest.seen:type_name -> muster.api.v1.Revision
-	49,  // 21: muster.node.v1.SyncRequest.holds:type_name -> muster.api.v1.Revision
+	48,  // 19: muster.node.v1.SyncRequest.instance:type_name -> muster.api.v1.Instance
+	51,  // 20: muster.node.v1.SyncRequest.seen:type_name -> muster.api.v1.Revision
+	51,  // 21: muster.node.v1.SyncRequest.holds:type_name -> muster.api.v1.Revision
 	8,   // 22: muster.node.v1.SyncRequest.actual:type_name -> muster.node.v1.ActualAttempt
-	55,  // 23: muster.node.v1.SyncRequest.reports:type_name -> muster.log.v1.TaskReport
-	56,  // 24: muster.node.v1.SyncRequest.conditions:type_name -> muster.api.v1.Condition
+	57,  // 23: muster.node.v1.SyncRequest.reports:type_name -> muster.log.v1.TaskReport
+	58,  // 24: muster.node.v1.SyncRequest.conditions:type_name -> muster.api.v1.Condition
 	10,  // 25: muster.node.v1.SyncRequest.findings:type_name -> muster.node.v1.PeerFinding
-	47,  // 26: muster.node.v1.SyncRequest.position:type_name -> muster.log.v1.Position
-	57,  // 27: muster.node.v1.SyncRequest.inventory:type_name -> muster.log.v1.Inventory
-	58,  // 28: muster.node.v1.SyncRequest.load:type_name -> muster.api.v1.NodeLoad
-	59,  // 29: muster.node.v1.SyncRequest.witnesses:type_name -> muster.node.v1.WitnessReport
+	49,  // 26: muster.node.v1.SyncRequest.position:type_name -> muster.log.v1.Position
+	59,  // 27: muster.node.v1.SyncRequest.inventory:type_name -> muster.log.v1.Inventory
+	60,  // 28: muster.node.v1.SyncRequest.load:type_name -> muster.api.v1.NodeLoad
+	61,  // 29: muster.node.v1.SyncRequest.witnesses:type_name -> muster.node.v1.WitnessReport
 	14,  // 30: muster.node.v1.SyncRequest.activities:type_name -> muster.node.v1.Activity
-	60,  // 31: muster.node.v1.SyncRequest.repair:type_name -> muster.api.v1.RepairResult
-	61,  // 32: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
+	62,  // 31: muster.node.v1.SyncRequest.repair:type_name -> muster.api.v1.RepairResult
+	63,  // 32: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
 	0,   // 33: muster.node.v1.DesiredStep.want:type_name -> muster.node.v1.WorkState
-	62,  // 34: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
-	51,  // 35: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
+	64,  // 34: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
+	53,  // 35: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
 	0,   // 36: muster.node.v1.DesiredAttempt.want:type_name -> muster.node.v1.WorkState
 	16,  // 37: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
-	63,  // 38: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
-	64,  // 39: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
-	65,  // 40: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
-	54,  // 41: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
-	66,  // 42: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
-	67,  // 43: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
-	65,  // 44: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
-	68,  // 45: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
+	65,  // 38: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
+	66,  // 39: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
+	67,  // 40: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
+	56,  // 41: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
+	68,  // 42: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
+	69,  // 43: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
+	67,  // 44: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
+	70,  // 45: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
 	17,  // 46: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
-	69,  // 47: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
-	67,  // 48: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
-	19,  // 49: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
-	49,  // 50: muster.node.v1.DesiredAttempt.publications:type_name -> muster.api.v1.Revision
-	65,  // 51: muster.node.v1.DesiredAttempt.committed:type_name -> muster.api.v1.Checkpoint
+	71,  // 47: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
+	69,  // 48: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
+	21,  // 49: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
+	51,  // 50: muster.node.v1.DesiredAttempt.publications:type_name -> muster.api.v1.Revision
+	67,  // 51: muster.node.v1.DesiredAttempt.committed:type_name -> muster.api.v1.Checkpoint
 	12,  // 52: muster.node.v1.DesiredAttempt.watched_peers:type_name -> muster.node.v1.Peer
-	54,  // 53: muster.node.v1.DesiredAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	70,  // 54: muster.node.v1.DesiredAttempt.last_change:type_name -> muster.api.v1.NodeChange
-	66,  // 55: muster.node.v1.DesiredAttempt.limit_notice:type_name -> muster.api.v1.Notice
-	71,  // 56: muster.node.v1.DesiredAttempt.ledger:type_name -> muster.log.v1.Ledger
-	65,  // 57: muster.node.v1.DesiredAttempt.last_save:type_name -> muster.api.v1.Checkpoint
-	65,  // 58: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
-	49,  // 59: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
-	18,  // 60: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
-	15,  // 61: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
-	50,  // 62: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
-	48,  // 63: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
-	72,  // 64: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
-	9,   // 65: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
-	11,  // 66: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
-	47,  // 67: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
-	73,  // 68: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
-	74,  // 69: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
-	75,  // 70: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
-	72,  // 71: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
-	76,  // 72: muster.node.v1.SyncResponse.repair:type_name -> muster.api.v1.NodeRepair
-	1,   // 73: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	22,  // 74: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,   // 75: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,   // 76: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	77,  // 77: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	77,  // 78: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	8,   // 79: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	46,  // 80: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	72,  // 81: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	33,  // 82: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	66,  // 83: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	72,  // 84: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	72,  // 85: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	72,  // 86: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,   // 87: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	78,  // 88: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
-	13,  // 89: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	20,  // 90: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	3,   // 91: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	13,  // 92: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	43,  // 93: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	35,  // 94: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	37,  // 95: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	21,  // 96: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	24,  // 97: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	26,  // 98: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	28,  // 99: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	30,  // 100: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	32,  // 101: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	39,  // 102: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	5,   // 103: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	20,  // 104: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	44,  // 105: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	36,  // 106: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	38,  // 107: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	23,  // 108: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	25,  // 109: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	27,  // 110: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	29,  // 111: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	31,  // 112: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	34,  // 113: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	40,  // 114: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	103, // [103:115] is the sub-list for method output_type
-	91,  // [91:103] is the sub-list for method input_type
-	91,  // [91:91] is the sub-list for extension type_name
-	91,  // [91:91] is the sub-list for extension extendee
-	0,   // [0:91] is the sub-list for field type_name
+	56,  // 53: muster.node.v1.DesiredAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	72,  // 54: muster.node.v1.DesiredAttempt.last_change:type_name -> muster.api.v1.NodeChange
+	68,  // 55: muster.node.v1.DesiredAttempt.limit_notice:type_name -> muster.api.v1.Notice
+	73,  // 56: muster.node.v1.DesiredAttempt.ledger:type_name -> muster.log.v1.Ledger
+	67,  // 57: muster.node.v1.DesiredAttempt.last_save:type_name -> muster.api.v1.Checkpoint
+	18,  // 58: muster.node.v1.DesiredAttempt.pair_test:type_name -> muster.node.v1.DesiredPairTest
+	20,  // 59: muster.node.v1.DesiredAttempt.watch:type_name -> muster.node.v1.DesiredWatch
+	74,  // 60: muster.node.v1.DesiredWatch.last_sign_time:type_name -> google.protobuf.Timestamp
+	67,  // 61: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
+	51,  // 62: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
+	19,  // 63: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
+	15,  // 64: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
+	52,  // 65: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
+	50,  // 66: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
+	74,  // 67: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
+	9,   // 68: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
+	11,  // 69: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
+	49,  // 70: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
+	75,  // 71: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
+	76,  // 72: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
+	77,  // 73: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
+	74,  // 74: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
+	78,  // 75: muster.node.v1.SyncResponse.repair:type_name -> muster.api.v1.NodeRepair
+	1,   // 76: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	24,  // 77: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,   // 78: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,   // 79: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	79,  // 80: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	79,  // 81: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	8,   // 82: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	48,  // 83: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	74,  // 84: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	35,  // 85: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	68,  // 86: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	74,  // 87: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	74,  // 88: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	74,  // 89: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,   // 90: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	80,  // 91: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
+	13,  // 92: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	22,  // 93: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	3,   // 94: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	13,  // 95: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	45,  // 96: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	37,  // 97: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	39,  // 98: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	23,  // 99: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	26,  // 100: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	28,  // 101: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	30,  // 102: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	32,  // 103: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	34,  // 104: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	41,  // 105: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	5,   // 106: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	22,  // 107: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	46,  // 108: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	38,  // 109: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	40,  // 110: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	25,  // 111: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	27,  // 112: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	29,  // 113: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	31,  // 114: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	33,  // 115: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	36,  // 116: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	42,  // 117: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	106, // [106:118] is the sub-list for method output_type
+	94,  // [94:106] is the sub-list for method input_type
+	94,  // [94:94] is the sub-list for extension type_name
+	94,  // [94:94] is the sub-list for extension extendee
+	0,   // [0:94] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }
@@ -4879,15 +5092,15 @@ func file_muster_node_v1_node_proto_init() {
 	}
 	file_muster_node_v1_witness_proto_init()
 	file_muster_node_v1_node_proto_msgTypes[0].OneofWrappers = []any{}
-	file_muster_node_v1_node_proto_msgTypes[29].OneofWrappers = []any{}
-	file_muster_node_v1_node_proto_msgTypes[34].OneofWrappers = []any{}
+	file_muster_node_v1_node_proto_msgTypes[31].OneofWrappers = []any{}
+	file_muster_node_v1_node_proto_msgTypes[36].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_node_v1_node_proto_rawDesc), len(file_muster_node_v1_node_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   42,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   5,
 		},

@@ -1403,7 +1403,11 @@ type TaskState struct {
 	// How it ended.
 	Exit *v1.TaskExit `protobuf:"bytes,4,opt,name=exit,proto3" json:"exit,omitempty"`
 	// What it used until it ended; unset while it runs, and where no group counts it.
-	Usage         *TaskUsage `protobuf:"bytes,5,opt,name=usage,proto3" json:"usage,omitempty"`
+	Usage *TaskUsage `protobuf:"bytes,5,opt,name=usage,proto3" json:"usage,omitempty"`
+	// Bytes that the file of its standard output had before the step; unset from older supervisors.
+	StdoutOffset *uint64 `protobuf:"varint,6,opt,name=stdout_offset,json=stdoutOffset,proto3,oneof" json:"stdout_offset,omitempty"`
+	// The same for its standard error.
+	StderrOffset  *uint64 `protobuf:"varint,7,opt,name=stderr_offset,json=stderrOffset,proto3,oneof" json:"stderr_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1471,6 +1475,20 @@ func (x *TaskState) GetUsage() *TaskUsage {
 		return x.Usage
 	}
 	return nil
+}
+
+func (x *TaskState) GetStdoutOffset() uint64 {
+	if x != nil && x.StdoutOffset != nil {
+		return *x.StdoutOffset
+	}
+	return 0
+}
+
+func (x *TaskState) GetStderrOffset() uint64 {
+	if x != nil && x.StderrOffset != nil {
+		return *x.StderrOffset
+	}
+	return 0
 }
 
 // TaskUsage is what the processes of a task used, as its control group counted.
@@ -3527,13 +3545,17 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\araw_env\x18\r \x03(\fR\x06rawEnv\x12\x1e\n" +
 	"\n" +
 	"unbuffered\x18\x0e \x01(\bR\n" +
-	"unbuffered\"\xab\x01\n" +
+	"unbuffered\"\xa3\x02\n" +
 	"\tTaskState\x12\x12\n" +
 	"\x04rank\x18\x01 \x01(\rR\x04rank\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\rR\x03pid\x12\x14\n" +
 	"\x05ended\x18\x03 \x01(\bR\x05ended\x12+\n" +
 	"\x04exit\x18\x04 \x01(\v2\x17.muster.api.v1.TaskExitR\x04exit\x125\n" +
-	"\x05usage\x18\x05 \x01(\v2\x1f.muster.supervisor.v1.TaskUsageR\x05usage\"\xa7\x01\n" +
+	"\x05usage\x18\x05 \x01(\v2\x1f.muster.supervisor.v1.TaskUsageR\x05usage\x12(\n" +
+	"\rstdout_offset\x18\x06 \x01(\x04H\x00R\fstdoutOffset\x88\x01\x01\x12(\n" +
+	"\rstderr_offset\x18\a \x01(\x04H\x01R\fstderrOffset\x88\x01\x01B\x10\n" +
+	"\x0e_stdout_offsetB\x10\n" +
+	"\x0e_stderr_offset\"\xa7\x01\n" +
 	"\tTaskUsage\x12\x17\n" +
 	"\auser_ns\x18\x01 \x01(\x04R\x06userNs\x12\x1b\n" +
 	"\tsystem_ns\x18\x02 \x01(\x04R\bsystemNs\x12\x1d\n" +
@@ -3817,6 +3839,7 @@ func file_muster_supervisor_v1_supervisor_proto_init() {
 	}
 	file_muster_supervisor_v1_pmix_proto_init()
 	file_muster_supervisor_v1_supervisor_proto_msgTypes[0].OneofWrappers = []any{}
+	file_muster_supervisor_v1_supervisor_proto_msgTypes[11].OneofWrappers = []any{}
 	file_muster_supervisor_v1_supervisor_proto_msgTypes[16].OneofWrappers = []any{
 		(*Request_Watch)(nil),
 		(*Request_Start)(nil),
