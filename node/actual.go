@@ -22,10 +22,12 @@ func (a *Agent) actual() []*nodev1.ActualAttempt {
 			JobId: key.job, Fence: at.record.GetFence(), State: at.state(orders[key]), Address: a.cfg.Spec.GetTaskAddress(),
 		}
 		actual.Storage = at.storageToReport(orders[key])
-		var looked, isDecided bool
-		actual.Resume, looked = a.resumable(at, orders[key])
-		actual.LocalResume, isDecided = a.localChoice(orders[key])
-		actual.FetchesLocalCheckpoint = !isDecided && a.localSets.IsFetching(key.job, at.record.GetFence())
+		looked, isDecided := true, true
+		if order := orders[key]; order.GetWant() == nodev1.WorkState_WORK_STATE_PREPARED {
+			actual.Resume, looked = a.checkpoints.CheckResume(at.describe(order, a.control.settings))
+			actual.LocalResume, isDecided = a.checkpoints.ChooseLocal(order)
+		}
+		actual.FetchesLocalCheckpoint = !isDecided && a.checkpoints.Local().IsFetching(key.job, at.record.GetFence())
 		if looked = looked && isDecided; !looked && actual.State == nodev1.WorkState_WORK_STATE_PREPARED {
 			actual.State = nodev1.WorkState_WORK_STATE_PREPARING
 		}

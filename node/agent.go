@@ -15,6 +15,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/binding"
 	"github.com/muster-hpc/muster/node/internal/blobs"
 	"github.com/muster-hpc/muster/node/internal/blockname"
+	"github.com/muster-hpc/muster/node/internal/checkpoints"
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/contact"
 	"github.com/muster-hpc/muster/node/internal/extension"
@@ -26,7 +27,6 @@ import (
 	"github.com/muster-hpc/muster/node/internal/imageholds"
 	"github.com/muster-hpc/muster/node/internal/jobwatch"
 	"github.com/muster-hpc/muster/node/internal/lease"
-	"github.com/muster-hpc/muster/node/internal/localsets"
 	"github.com/muster-hpc/muster/node/internal/membership"
 	"github.com/muster-hpc/muster/node/internal/peers"
 	"github.com/muster-hpc/muster/node/internal/reboot"
@@ -165,7 +165,7 @@ type Agent struct {
 	register      *witness.Register
 	extensionFile *extension.File
 
-	// Launching steps and watching jobs. ledger is nil if the agent does not look at checkpoints.
+	// Launching steps and watching jobs.
 	blobs       *blobs.Fetcher
 	paths       jobPaths
 	binder      binding.Binder
@@ -173,9 +173,8 @@ type Agent struct {
 	isolation   confine.Node
 	sessions    sessions.Manager
 	supervisors *run.Pool
-	ledger      *ledger.Keeper
 	watcher     *jobwatch.Watcher
-	localSets   *localsets.Manager
+	checkpoints *checkpoints.Manager
 	hooks       hook.List
 
 	// images and imageHolds are nil if the node runs no containers. attachingHelper is held while a fetch gets its cgroup.
@@ -265,8 +264,6 @@ type attempt struct {
 	slowPrologs int
 	// storageWaits counts the steps that wait for a file system that does not answer.
 	storageWaits int
-	// unchecked: it was reported that its checkpoints cannot be looked at here.
-	unchecked bool
 	// faultLines has the journal's last line about each kind of infrastructure fault.
 	faultLines map[apiv1.InfrastructureFaultKind]uint64
 	// shownGeneration is that of the members file; nil before this agent has written it.
@@ -299,7 +296,7 @@ func (a *Agent) Run(ctx context.Context) error {
 // serve is Run without the handover between agent and lease keeper.
 func (a *Agent) serve(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	defer a.localSets.Close()
+	defer a.checkpoints.Close()
 	defer a.wg.Wait()
 	defer a.stopTimers()
 	defer cancel()
@@ -351,14 +348,8 @@ func (a *Agent) serve(ctx context.Context) error {
 		start(a.health.repairs.Run)
 		start(a.expireNamedContainers)
 		start(a.sweepJobContainers)
-		start(a.localSets.Run)
+		start(a.checkpoints.Local().Run)
 		a.wg.Go(func() { a.health.retest.Run(ctx, a.health.checkAfterFailure, a.news.Notify) })
-	}
-	if a.ledger != nil {
-		a.wg.Go(func() {
-			<-ctx.Done()
-			a.ledger.Wait()
-		})
 	}
 	var inventoryChanged atomic.Bool
 	if a.cfg.Accelerators != nil {

@@ -118,7 +118,7 @@ func (a *Agent) planContainer(order *nodev1.DesiredAttempt, who account, portion
 		User: order.GetJob().GetOwner().GetUser(), Home: who.home, Commands: a.cfg.Commands,
 		ReadOnlyPaths: []string{a.cfg.Dir}, WritableDirs: a.paths.checkpointDirs(order),
 	}
-	if dir := a.localDirOf(order); dir != "" {
+	if dir := a.checkpoints.LocalDir(order); dir != "" {
 		plan.WritableDirs = append(plan.WritableDirs, dir)
 	}
 	for _, gpu := range a.cfg.Spec.GetGpus() {

@@ -17,13 +17,13 @@ func (a *Agent) listHooks() hook.List {
 		a.noticeHook(),
 		// What a script has trained is reported ahead of the last scan for what it has saved.
 		a.watcher.Hook(),
-		a.checkpointHook(),
+		a.checkpoints.Hook(),
 	}
 }
 
 // attend passes on the orders of the attempts that are to prepare or to run. a.mu is held.
 func (a *Agent) attend(ctx context.Context) {
-	a.followLocalSets(ctx)
+	a.checkpoints.FollowLocal(ctx, a.control.desired, a.control.settings, prepareTimeout(a.control.settings))
 	for _, order := range a.control.desired {
 		at := a.attempts[keyOf(order.GetJob().GetId(), order.GetFence())]
 		if !at.isLive() || order.GetWant() == nodev1.WorkState_WORK_STATE_ENDED {

@@ -134,10 +134,12 @@ func (a *Agent) open() error {
 	if err := a.load(); err != nil {
 		return err
 	}
-	a.openRecovery()
+	if a.checkpoints, err = openCheckpoints(a); err != nil {
+		return err
+	}
 	a.watcher = newWatcher(a)
 	a.hooks = a.listHooks()
-	return a.openLocalSets()
+	return nil
 }
 
 // openContact creates the parts that call controllers and other nodes. It starts nothing.

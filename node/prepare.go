@@ -23,6 +23,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/internal/taskdefaults"
 	"github.com/muster-hpc/muster/node/journal"
+	"github.com/muster-hpc/muster/node/rights"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -67,6 +68,10 @@ func prepareFailure(dir string, err error) *prepareError {
 	return &prepareError{sentence: "the step could not be prepared: " + err.Error()}
 }
 
+func prepareTimeout(settings *apiv1.Settings) time.Duration {
+	return cmp.Or(time.Duration(settings.GetPrepareTimeoutMs())*time.Millisecond, defaultPrepareTimeout)
+}
+
 // beginPrepare makes the step known and prepares it in its own goroutine. a.mu is held.
 func (a *Agent) beginPrepare(ctx context.Context, at *attempt, action Action) {
 	order := proto.Clone(action.Order).(*nodev1.DesiredAttempt)
@@ -79,8 +84,7 @@ func (a *Agent) beginPrepare(ctx context.Context, at *attempt, action Action) {
 	s.stages.mark(stageOrdered)
 	s.orderedAt = a.boot()
 	at.steps[s.id] = s
-	timeout := cmp.Or(time.Duration(a.control.settings.GetPrepareTimeoutMs())*time.Millisecond, defaultPrepareTimeout)
-	s.prepareTime = timeout + a.fetchTime(order)
+	s.prepareTime = prepareTimeout(a.control.settings) + a.fetchTime(order)
 	prepareCtx, cancel := context.WithCancel(ctx)
 	s.stop = cancel
 	a.wg.Go(func() {
@@ -175,7 +179,7 @@ func (a *Agent) prepare(ctx context.Context, s *step) (*run.Handle, error) {
 	s.readyBy = time.Now().Add(s.prepareTime) // The prolog and the wait for storage have time limits of their own.
 	ctx, cancel := context.WithDeadline(ctx, s.readyBy)
 	defer cancel()
-	if err := a.makeLocalDir(order, who); err != nil {
+	if err := a.checkpoints.MakeLocalDir(order, rights.User{UID: who.uid, GID: who.gid}); err != nil {
 		return nil, err
 	}
 	if src.workDirAbsent {
@@ -406,7 +410,7 @@ func (a *Agent) plan(s *step, src source, who account, l *binding.Layout, in env
 		NoticeFile: a.records.noticeFile(order.GetJob().GetId(), order.GetFence().GetAttempt()),
 		Order:      order, Step: order.GetSteps()[0], Commands: a.cfg.Commands, OutputsFile: in.OutputsFile, OutputValues: in.OutputValues,
 		Bindings: l.Bindings, GPUs: a.cfg.Spec.GetGpus(), Reachable: a.binder.Reachable(gpus), GPUFailed: a.cfg.SharesGPUs || a.health.hasFailedGPU(),
-		LocalDir: a.localDirOf(order), Trace: traceOfStep(order).Launch,
+		LocalDir: a.checkpoints.LocalDir(order), Trace: traceOfStep(order).Launch,
 		User: taskdefaults.Apply(taskdefaults.Apply(in.User, a.cfg.TaskDefaults), recoveryVariables(order, a.Settings())),
 	})
 	a.mu.Lock()

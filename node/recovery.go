@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -17,53 +16,8 @@ import (
 	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/internal/jobwatch"
 	"github.com/muster-hpc/muster/node/internal/members"
-	"github.com/muster-hpc/muster/node/internal/storage"
-	"github.com/muster-hpc/muster/node/ledger"
 	"github.com/muster-hpc/muster/node/notice"
-	"github.com/muster-hpc/muster/node/rights"
 )
-
-// openRecovery creates the keeper of checkpoints. It starts nothing yet.
-func (a *Agent) openRecovery() {
-	if a.cfg.Checkpoints != nil {
-		a.ledger = ledger.New(ledger.Config{
-			Dir: filepath.Join(a.reportsDir(), "ledger"), Files: a.cfg.Checkpoints, Report: a.append, Fault: a.fault, Log: a.log,
-			Unsent:  func() []*logv1.TaskReport { return a.journal.Waiting(a.journal.Count()) },
-			Changed: func() { a.work.Notify(); a.news.Notify() },
-		})
-		a.ledger.Clean(func(name string) bool {
-			for _, at := range a.attempts {
-				if attemptFile(at.record) == name {
-					return !at.record.GetReaped()
-				}
-			}
-			return false
-		})
-	}
-}
-
-// checkpoints is an attempt as package ledger sees it.
-func (a *Agent) checkpoints(at hook.Attempt) ledger.Attempt {
-	order, job := at.Order, at.Order.GetJob()
-	return ledger.Attempt{
-		Name: at.Name, Order: order, Started: at.IsStarted,
-		Interval:    time.Duration(at.Settings.GetCheckpointScanS()) * time.Second,
-		User:        func() (rights.User, error) { return a.userOf(job.GetOwner()) },
-		Directories: a.paths.checkpointDirs(order),
-		Storage: func(ctx context.Context, dir string, need storage.Need) error {
-			return a.checkCheckpointStorage(ctx, order, dir, need)
-		},
-	}
-}
-
-// resumable is what was found of the checkpoints to resume from, and whether nothing is left to look at. a.mu is held.
-func (a *Agent) resumable(at *attempt, order *nodev1.DesiredAttempt) (*logv1.ResumeCheck, bool) {
-	if a.ledger == nil || order == nil || order.GetNodeIndex() != 0 || order.GetWant() != nodev1.WorkState_WORK_STATE_PREPARED {
-		return nil, true
-	}
-	check, ready, err := a.ledger.Checked(a.checkpoints(at.describe(order, a.control.settings)))
-	return check, ready && err == nil
-}
 
 // showMembers keeps the members file of a job with replica groups current. a.mu is held.
 func (a *Agent) showMembers(at *attempt, order *nodev1.DesiredAttempt) {
@@ -158,36 +112,5 @@ func (a *Agent) noticeHook() hook.Hook {
 				return errors.Join(notice.Withdraw(path), notice.Withdraw(path+environ.MembersSuffix), notice.Withdraw(path+jobwatch.OffsetsSuffix))
 			})
 		},
-	}
-}
-
-func (a *Agent) checkpointHook() hook.Hook {
-	if a.ledger == nil {
-		return hook.Hook{}
-	}
-	lastLook := func(ctx context.Context, at hook.Attempt) {
-		if at.Order.GetJob() != nil && at.Order.GetNodeIndex() == 0 {
-			a.ledger.Last(ctx, a.checkpoints(at))
-		}
-	}
-	return hook.Hook{
-		Ordered: func(ctx context.Context, event hook.Attempt) {
-			if event.Order.GetNodeIndex() != 0 || !event.HasStorage {
-				return
-			}
-			at, entries := a.attempts[keyOf(event.Job, event.Fence)], a.checkpoints(event)
-			a.ledger.Tend(ctx, entries)
-			if _, _, err := a.ledger.Checked(entries); err != nil && !at.unchecked {
-				at.unchecked = true
-				a.wg.Go(func() { a.unprepared(ctx, event.Order, err) })
-			}
-		},
-		BeforeStepReport: func(ctx context.Context, s hook.Step) {
-			if s.IsScript() && !s.HasFailed && s.IsJudged() {
-				lastLook(ctx, s.Attempt)
-			}
-		},
-		AfterCleanup: lastLook,
-		Forgotten:    func(at hook.Attempt) { a.ledger.Forget(at.Name) },
 	}
 }

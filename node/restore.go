@@ -73,8 +73,8 @@ func (a *Agent) followRestore(open *logv1.Restore, position *logv1.Position) {
 		a.news.Notify()
 	}
 	a.restore.open = open
-	if open == nil && a.restore.retell && a.ledger != nil {
-		a.ledger.Retell()
+	if open == nil && a.restore.retell {
+		a.checkpoints.Retell()
 	}
 	a.restore.retell = a.restore.retell && open != nil
 }

@@ -34,8 +34,8 @@ func (a *Agent) keepForAdoption(kept []attemptKey) {
 	if slices.EqualFunc(kept, a.restore.kept, sameJob) {
 		return
 	}
-	if len(kept) < len(a.restore.kept) && a.ledger != nil {
-		a.ledger.Retell() // the controllers dropped what was reported before the adoption
+	if len(kept) < len(a.restore.kept) {
+		a.checkpoints.Retell() // the controllers dropped what was reported before the adoption
 	}
 	a.restore.kept, a.restore.reported = kept, 0
 	a.news.Notify()

@@ -88,7 +88,7 @@ func (a *Agent) newSync(address string) contact.Sync {
 	req.Inventory = a.inventoryIfDue()
 	req.Activities = a.activities()
 	req.ImageJobs = a.imageJobs()
-	req.LocalDirJobs = a.localSets.IdleJobs(a.hasUnreapedAttempt)
+	req.LocalDirJobs = a.checkpoints.Local().IdleJobs(a.hasUnreapedAttempt)
 	a.health.addTo(req)
 	req.HostAccess = a.hostAccess.version()
 	if a.usesWitnesses() {

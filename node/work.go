@@ -112,7 +112,7 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 		s.phase, s.orderedAt = PhaseStarting, a.boot()
 		a.touchedAt = s.orderedAt
 		s.start = startOf(action)
-		s.start.Env = append(s.start.Env, a.localResumeVariables(action.Order)...)
+		s.start.Env = append(s.start.Env, a.checkpoints.LocalResumeVariables(action.Order)...)
 		a.noteSuspendedBefore(s, action.Order)
 		s.kick.Notify()
 	case ActionEnd:
