@@ -237,8 +237,6 @@ type attempt struct {
 	admitted *nodev1.DesiredAttempt
 	// started is the order with which it was started; nil if that was in an earlier life of the agent.
 	started *nodev1.DesiredAttempt
-	// limitTimer wakes the agent for the notice of its time limit; nil if it gets none.
-	limitTimer *time.Timer
 	// reaping: a goroutine makes sure that nothing is left.
 	reaping bool
 	// reapingSince is on the boot-time clock.
@@ -251,10 +249,6 @@ type attempt struct {
 	settled time.Duration
 	// noted is when processes of it that nothing ends were noted, by the boot-time clock; 0 if none were.
 	noted time.Duration
-	// notice is the one that its tasks were given last; signalAt is when its warning signal is due because of it, by the boot-time clock, 0 if there
-	// never was one.
-	notice   *apiv1.Notice
-	signalAt time.Duration
 	// storage is where the job's directories were found before the start; nil before that, and after a restart of the agent.
 	storage *apiv1.JobStorage
 	// vetted: what a site wants before a job was done, though no step begins here with the job. stopVetting ends that and waits; nil if it has not begun.
@@ -266,10 +260,9 @@ type attempt struct {
 	storageWaits int
 	// faultLines has the journal's last line about each kind of infrastructure fault.
 	faultLines map[apiv1.InfrastructureFaultKind]uint64
-	// shownGeneration is that of the members file; nil before this agent has written it.
-	shownGeneration *uint32
-	meter           activity.Meter
-	gpuMeter        gpuusage.Meter
+	notices    noticeState
+	meter      activity.Meter
+	gpuMeter   gpuusage.Meter
 }
 
 // Run serves until ctx ends, which returns nil and leaves all work running, or until the agent cannot be admitted.

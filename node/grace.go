@@ -27,8 +27,8 @@ type graceOrder struct {
 	untold bool
 }
 
-// orderGrace has the supervisors of an attempt told when its notice changes. a.mu is held.
-func (a *Agent) orderGrace(at *attempt, n *apiv1.Notice) {
+// orderGrace has the supervisors of an attempt told when its notice changes. Agent.mu is held.
+func (at *attempt) orderGrace(n *apiv1.Notice) {
 	for _, s := range at.steps {
 		if s.phase.over() || (s.grace.known && proto.Equal(s.grace.notice, n)) {
 			continue
@@ -90,9 +90,9 @@ func (a *Agent) noteExitOnNotice(s *step) bool {
 		return false
 	}
 	// Below feature level 8 a notice has no grace period, and the report must not mention one.
-	hasGracePeriod := at.notice.GetGraceS() > 0
-	isPreemption := at.notice.GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_PREEMPTION
-	if hasGracePeriod && (isPreemption || at.notice.GetSaved() || at.gotOwnSignalOfNotice()) {
+	hasGracePeriod := at.notices.given.GetGraceS() > 0
+	isPreemption := at.notices.given.GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_PREEMPTION
+	if hasGracePeriod && (isPreemption || at.notices.given.GetSaved() || at.gotOwnSignalOfNotice()) {
 		at.record.LeftOnNotice = true
 	}
 	return at.record.GetLeftOnNotice()

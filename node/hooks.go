@@ -14,7 +14,7 @@ import (
 // listHooks returns the features that follow attempts, in the order in which they get each event.
 func (a *Agent) listHooks() hook.List {
 	return hook.List{
-		a.noticeHook(),
+		newNoticeHook(a),
 		// What a script has trained is reported ahead of the last scan for what it has saved.
 		a.watcher.Hook(),
 		a.checkpoints.Hook(),

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/node/health"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
@@ -107,4 +108,11 @@ func (a *Agent) afterJob(ctx context.Context, at *attempt, order *nodev1.Desired
 	}
 	a.health.gpus.JobEnded()
 	return over && ctx.Err() == nil
+}
+
+// unprepared reports that the node can't take part in an attempt, for a reason that is not a step's.
+func (a *Agent) unprepared(ctx context.Context, order *nodev1.DesiredAttempt, why error) {
+	a.append(ctx, &logv1.TaskReport{JobId: order.GetJob().GetId(), Fence: order.GetFence(),
+		Event: &logv1.TaskReport_PrepareFailed{PrepareFailed: &logv1.PrepareFailed{Sentence: clip(why.Error()), StorageFault: faultToReport(order, why)}}})
+	a.news.Notify()
 }

@@ -263,7 +263,7 @@ func (a *Agent) observe(s *step, state *supervisorv1.StepState) (final bool) {
 		if s.grace.untold && was != PhaseRunning {
 			s.kick.Notify()
 		}
-		if limit, _ := a.timing(s); s.phase != was && ((limit-s.toldLimit).Abs() >= limitSlack || a.noticeWarning(s) != nil) {
+		if limit, _ := a.timing(s); s.phase != was && ((limit-s.toldLimit).Abs() >= limitSlack || a.attempts[s.key].noticeWarning(s) != nil) {
 			s.newLimit = true // it was reckoned when nobody knew when the step would start
 			s.kick.Notify()
 		}

@@ -36,7 +36,7 @@ func (a *Agent) tellHalt(ctx context.Context, s *step, handle *run.Handle) {
 	if s.halt.wanted == h.wanted {
 		s.halt.untold, s.halt.done = false, h.wanted
 	}
-	if a.noticeWarning(s) != nil { // Its time did not stand still.
+	if a.attempts[s.key].noticeWarning(s) != nil { // Its time did not stand still.
 		s.newLimit = true
 		s.kick.Notify()
 	}

@@ -127,9 +127,9 @@ func (a *Agent) timing(s *step) (limit time.Duration, warnings []*supervisorv1.W
 	if !batch {
 		warn(stepsWarning, spec.GetWarnSignal(), limit)
 	}
-	if w := a.noticeWarning(s); w != nil {
+	if w := at.noticeWarning(s); w != nil {
 		warnings = append(warnings, w)
-	} else if later && at.signalAt != 0 && at.signalAt <= a.boot() && order.GetJob().GetSpec().GetWarnSignal() != nil {
+	} else if later && at.notices.signalAt != 0 && at.notices.signalAt <= a.boot() && order.GetJob().GetSpec().GetWarnSignal() != nil {
 		warnings = append(warnings, &supervisorv1.Warning{Number: noticesWarning, Passed: true})
 	}
 	return limit, warnings
