@@ -18,13 +18,12 @@ import (
 	"github.com/muster-hpc/muster/node/internal/checkpoints"
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/contact"
+	"github.com/muster-hpc/muster/node/internal/containers"
 	"github.com/muster-hpc/muster/node/internal/extension"
 	"github.com/muster-hpc/muster/node/internal/flock"
 	"github.com/muster-hpc/muster/node/internal/gpuusage"
 	"github.com/muster-hpc/muster/node/internal/handover"
 	"github.com/muster-hpc/muster/node/internal/hook"
-	"github.com/muster-hpc/muster/node/internal/imagecache"
-	"github.com/muster-hpc/muster/node/internal/imageholds"
 	"github.com/muster-hpc/muster/node/internal/jobwatch"
 	"github.com/muster-hpc/muster/node/internal/lease"
 	"github.com/muster-hpc/muster/node/internal/membership"
@@ -175,14 +174,8 @@ type Agent struct {
 	supervisors *run.Pool
 	watcher     *jobwatch.Watcher
 	checkpoints *checkpoints.Manager
+	containers  *containers.Manager
 	hooks       hook.List
-
-	// images and imageHolds are nil if the node runs no containers. attachingHelper is held while a fetch gets its cgroup.
-	images          *imagecache.Cache
-	imageHolds      *imageholds.Holds
-	attachingHelper sync.Mutex
-	// attemptReaped wakes the removal of the named containers that end with their job.
-	attemptReaped wake.Signal
 
 	// work wakes the loop that reconciles; reconciled is notified after each of its rounds; news asks for a Sync.
 	work, reconciled, news wake.Signal
@@ -339,8 +332,8 @@ func (a *Agent) serve(ctx context.Context) error {
 	if !a.isKeeper() {
 		start(a.health.site.Run)
 		start(a.health.repairs.Run)
-		start(a.expireNamedContainers)
-		start(a.sweepJobContainers)
+		start(a.containers.ExpireNamed)
+		start(a.containers.SweepJobs)
 		start(a.checkpoints.Local().Run)
 		a.wg.Go(func() { a.health.retest.Run(ctx, a.health.checkAfterFailure, a.news.Notify) })
 	}

@@ -18,6 +18,7 @@ func (a *Agent) listHooks() hook.List {
 		// What a script has trained is reported ahead of the last scan for what it has saved.
 		a.watcher.Hook(),
 		a.checkpoints.Hook(),
+		a.containers.Hook(),
 	}
 }
 

@@ -68,3 +68,32 @@ func TestAFetchRunsInTheJobsCgroupAndEndsWithTheJob(t *testing.T) {
 	f.want(8, ended)
 	f.eventually("the job is cleaned up", func() bool { return f.reaped(8) })
 }
+
+func TestARestartReportsAnOutageForAHungFetchOrABrokenRuntime(t *testing.T) {
+	for cause, c := range map[string]struct {
+		helper  string
+		timeout time.Duration
+	}{
+		"was not fetched within":         {"exec /bin/sleep 600", time.Second},
+		"/no/such/runtime does not work": {`read request; echo '{"resolved":{},"fetched":{}}'`, time.Hour},
+	} {
+		t.Run(cause, func(t *testing.T) {
+			f, dir := newFake(t), visible(t)
+			program := filepath.Join(dir, "muster-container")
+			if err := os.WriteFile(program, []byte("#!/bin/sh\n"+c.helper+"\n"), 0o755); err != nil {
+				t.Fatal(err)
+			}
+			f.begin(filepath.Join(dir, "agent"), func(config *Config) {
+				config.Containers = &ContainerSetup{Program: program, Runtime: "/no/such/runtime", CacheDir: filepath.Join(dir, "images"), FetchTimeout: c.timeout}
+			})
+			f.batch(5, dir, "#!/bin/sh\n", func(d *nodev1.DesiredAttempt) {
+				inContainer(d)
+				d.FeatureLevel, d.Job.Status.Restarts = containersLevel, 1
+			})
+			f.eventually("the preparation fails", func() bool { return f.failed(5) != nil })
+			if failure := f.failed(5); failure.GetUsersFault() || !strings.Contains(failure.GetStorageFault().GetMessage(), cause) {
+				t.Errorf("the node reports %v", failure)
+			}
+		})
+	}
+}

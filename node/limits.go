@@ -12,6 +12,9 @@ const (
 	repeatAfter = 5 * time.Second
 	// maxPasses bounds the passes of one reconciliation, which takes a handful. More is a bug, and is logged.
 	maxPasses = 64
+	// progressDelay keeps a short prolog or the start of a cached image silent. It is below the shortest prepare
+	// timeout, which progress suspends.
+	progressDelay = 500 * time.Millisecond
 	// defaultPrepareTimeout bounds a prepare until a controller has told the cluster's.
 	defaultPrepareTimeout = 60 * time.Second
 	// appendRetryMin and appendRetryMax bound the back-off while the journal cannot be written.

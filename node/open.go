@@ -70,11 +70,9 @@ func newAgent(cfg Config) *Agent {
 		news:        wake.NewSignal(),
 		outageEnded: wake.NewSignal(),
 		reconciled:  wake.NewSignal(),
-
-		attemptReaped: wake.NewSignal(),
-		attempts:      make(map[attemptKey]*attempt),
-		index:         newAttemptIndex(),
-		changed:       make(chan struct{}),
+		attempts:    make(map[attemptKey]*attempt),
+		index:       newAttemptIndex(),
+		changed:     make(chan struct{}),
 	}
 	if a.boot == nil {
 		a.boot = func() time.Duration { return time.Duration(run.BootNow()) }
@@ -127,14 +125,14 @@ func (a *Agent) open() error {
 	a.rebooter = reboot.New(reboot.Config{
 		Program: a.cfg.RebootProgram, Dir: dir, Node: a.cfg.Spec.GetName(), BootID: a.instance.GetBootId(), Log: a.log,
 	})
-	if err := a.openImages(); err != nil {
-		return err
-	}
 	a.lease = lease.New(a.boot, a.handover)
 	if err := a.load(); err != nil {
 		return err
 	}
 	if a.checkpoints, err = openCheckpoints(a); err != nil {
+		return err
+	}
+	if a.containers, err = openContainers(a); err != nil {
 		return err
 	}
 	a.watcher = newWatcher(a)

@@ -19,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/binding"
 	"github.com/muster-hpc/muster/node/internal/confine"
+	"github.com/muster-hpc/muster/node/internal/containers"
 	"github.com/muster-hpc/muster/node/internal/mpi"
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/internal/taskdefaults"
@@ -84,7 +85,7 @@ func (a *Agent) beginPrepare(ctx context.Context, at *attempt, action Action) {
 	s.stages.mark(stageOrdered)
 	s.orderedAt = a.boot()
 	at.steps[s.id] = s
-	s.prepareTime = prepareTimeout(a.control.settings) + a.fetchTime(order)
+	s.prepareTime = prepareTimeout(a.control.settings) + a.containers.FetchTime(order)
 	prepareCtx, cancel := context.WithCancel(ctx)
 	s.stop = cancel
 	a.wg.Go(func() {
@@ -222,12 +223,16 @@ func (a *Agent) prepare(ctx context.Context, s *step) (*run.Handle, error) {
 	if err != nil {
 		return nil, userError(err)
 	}
-	containers, err := a.planContainers(ctx, s, who, l, environ.Split(environment))
+	containerPlans, err := a.containers.Plan(ctx, containers.Step{
+		Order: order, IsJobsProgram: jobsProgram(order, order.GetSteps()[0]),
+		User: rights.User{UID: who.uid, GID: who.gid, Groups: who.groups}, Home: who.home,
+		Environment: environ.Split(environment), Layout: l, Progress: &s.imageProgress,
+	})
 	if err != nil {
 		return nil, err
 	}
 	plan := a.plan(s, src, who, l, environ.Request{User: environ.Split(environment), OutputsFile: outputs, OutputValues: environ.OutputValues(published)})
-	plan.Containers = containers
+	plan.Containers = containerPlans
 	if err := a.planIsolation(plan, order, src.options, l); err != nil {
 		return nil, err
 	}

@@ -94,7 +94,6 @@ func (a *Agent) reportReaped(ctx context.Context, at *attempt, order *nodev1.Des
 	at.record.Acknowledged = !a.journal.IsWaiting(id) // the controllers may have been faster
 	a.reopenAttempt(at)
 	a.hooks.Forgotten(at.describe(order, a.control.settings))
-	a.attemptReaped.Notify()
 	a.records.saveAttempt(at)
 	a.announce()
 }

@@ -11,6 +11,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
+	"github.com/muster-hpc/muster/node/internal/containers"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/ops/wake"
 )
@@ -47,7 +48,7 @@ type step struct {
 	prepareTime time.Duration
 	readyBy     time.Time
 	// imageProgress is ActualStep.image_progress.
-	imageProgress string
+	imageProgress containers.Progress
 	// port is the listener that keeps the rendezvous port until the start.
 	port net.Listener
 

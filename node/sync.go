@@ -87,7 +87,9 @@ func (a *Agent) newSync(address string) contact.Sync {
 	}
 	req.Inventory = a.inventoryIfDue()
 	req.Activities = a.activities()
-	req.ImageJobs = a.imageJobs()
+	if a.control.joinLevel >= containersLevel {
+		req.ImageJobs = a.containers.ImageJobs()
+	}
 	req.LocalDirJobs = a.checkpoints.Local().IdleJobs(a.hasUnreapedAttempt)
 	a.health.addTo(req)
 	req.HostAccess = a.hostAccess.version()
@@ -177,9 +179,7 @@ func (a *Agent) applyOrders(res *nodev1.SyncResponse) (changed bool) {
 	}
 	c.seen = revision
 	a.hostAccess.update(res.GetHostAccess(), res.GetControllerTime().AsTime())
-	if a.imageHolds != nil {
-		a.imageHolds.Release(res.GetEndedImageJobs())
-	}
+	a.containers.ReleaseImages(res.GetEndedImageJobs())
 	a.releaseLocalDirs(res.GetReleasedJobs())
 	if !wasOvertaken(res) {
 		a.followRestore(res.GetRestore(), res.GetPosition())

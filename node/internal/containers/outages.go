@@ -1,4 +1,4 @@
-package node
+package containers
 
 import (
 	"context"
@@ -61,50 +61,50 @@ func shouldWaitForImage(order *nodev1.DesiredAttempt, reference imageref.Referen
 }
 
 // awaitImage repeats fetch during an outage. It leaves the waiting to the controllers if that frees the job's nodes or finds better ones.
-func (a *Agent) awaitImage(ctx context.Context, order *nodev1.DesiredAttempt, reference imageref.Reference, progress *imageProgress,
+func (m *Manager) awaitImage(ctx context.Context, order *nodev1.DesiredAttempt, reference imageref.Reference, progress *fetchProgress,
 	fetch func() (imagespec.Image, error)) (imagespec.Image, error) {
 	for delay := firstImageRetry; ; delay = min(2*delay, maxImageRetry) {
 		image, err := fetch()
 		if err == nil {
 			return image, nil
 		}
-		failure := a.imageFailure(ctx, reference.String(), err)
+		failure := m.imageFailure(ctx, reference.String(), err)
 		if failure == nil {
 			return imagespec.Image{}, err
 		}
 		if !shouldWaitForImage(order, reference, failure) {
 			// An image, its registry or a full cache would fail on other nodes too, and must not drain them one after the other.
-			return imagespec.Image{}, &prepareError{sentence: failure.Message, usersFault: failure.Cause != imagespec.CauseNode}
+			return imagespec.Image{}, m.cfg.NewFailure(failure.Message, failure.Cause != imagespec.CauseNode)
 		}
 		canMove := isLocalFailure(failure) && order.GetJob().GetSpec().GetAutomaticRecovery()
 		if isAttemptPreparing(order) || canMove {
-			return imagespec.Image{}, a.imageFault(order, failure)
+			return imagespec.Image{}, m.imageFault(order, failure)
 		}
 		progress.setFailure(failure.Message)
 		if !wake.Sleep(ctx, delay) {
-			return imagespec.Image{}, a.imageFault(order, failure)
+			return imagespec.Image{}, m.imageFault(order, failure)
 		}
 	}
 }
 
 // imageFailure returns why a fetch failed; nil if the step was ended, or if the error is not about the image.
-func (a *Agent) imageFailure(ctx context.Context, reference string, err error) *imagespec.Failure {
+func (m *Manager) imageFailure(ctx context.Context, reference string, err error) *imagespec.Failure {
 	if errors.Is(context.Cause(ctx), errFetchTimeout) {
 		return &imagespec.Failure{Cause: imagespec.CauseUnreachable, Temporary: true, Message: fmt.Sprintf(
 			"image %s was not fetched within %v; check its registry or file system, or raise the agents' image-fetch-timeout",
-			reference, a.cfg.Containers.FetchTimeout)}
+			reference, m.cfg.Setup.FetchTimeout)}
 	}
 	failure, _ := errors.AsType[*imagespec.Failure](err)
 	return failure
 }
 
 // imageFault returns the outage to report for a failed fetch.
-func (a *Agent) imageFault(order *nodev1.DesiredAttempt, failure *imagespec.Failure) error {
+func (m *Manager) imageFault(order *nodev1.DesiredAttempt, failure *imagespec.Failure) error {
 	switch {
 	case isLocalFailure(failure):
-		return a.health.storage.Hinder(nodeLacksContainers, failure.Message)
+		return m.cfg.Hinder(nodeLacksContainers, failure.Message)
 	case order.GetJob().GetStatus().GetStorageFailures() >= sourceFailuresBeforeAvoiding:
-		return a.health.storage.Hinder(nodeLacksImage, failure.Message)
+		return m.cfg.Hinder(nodeLacksImage, failure.Message)
 	default:
 		return storage.NewFault(failure.Message)
 	}
@@ -112,17 +112,17 @@ func (a *Agent) imageFault(order *nodev1.DesiredAttempt, failure *imagespec.Fail
 
 // checkRuntimeForRestart finds a runtime that broke after the agent's start. Once the tasks are started, that would look like an error
 // of the job.
-func (a *Agent) checkRuntimeForRestart(ctx context.Context, order *nodev1.DesiredAttempt) error {
+func (m *Manager) checkRuntimeForRestart(ctx context.Context, order *nodev1.DesiredAttempt) error {
 	if !isRestart(order) {
 		return nil
 	}
-	runtime := a.cfg.Containers.Runtime
+	runtime := m.cfg.Setup.Runtime
 	err := oci.Check(runtime)
 	if err == nil {
 		err = exec.CommandContext(ctx, runtime, "--version").Run()
 	}
 	if err != nil {
-		return a.health.storage.Hinder(nodeLacksContainers, fmt.Sprintf("the container runtime %s does not work: %v", runtime, err))
+		return m.cfg.Hinder(nodeLacksContainers, fmt.Sprintf("the container runtime %s does not work: %v", runtime, err))
 	}
 	return nil
 }

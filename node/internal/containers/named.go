@@ -1,4 +1,4 @@
-package node
+package containers
 
 import (
 	"context"
@@ -12,11 +12,11 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
 	"github.com/muster-hpc/muster/node/run/container/named"
 	"github.com/muster-hpc/muster/ops/wake"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // maxImageRecordBytes bounds what the agent reads of a user's file. A record is mostly the environment of an image.
@@ -25,47 +25,48 @@ const maxImageRecordBytes = 1 << 20
 // expiryInterval is how often idle named containers are looked for. They last for days.
 const expiryInterval = time.Hour
 
-// makeNamedDir returns the directory in which an order's step finds its named containers.
-func (a *Agent) makeNamedDir(order *nodev1.DesiredAttempt, who account) (string, error) {
-	ofUsers, ofJobs := named.Roots(a.cfg.Dir)
-	if !a.cfg.Containers.EndWithJob {
-		return named.UserDir(ofUsers, who.uid, who.gid)
+// makeNamedDir returns the directory in which a step finds its named containers.
+func (m *Manager) makeNamedDir(s Step) (string, error) {
+	ofUsers, ofJobs := named.Roots(m.cfg.Dir)
+	if !m.cfg.Setup.EndWithJob {
+		return named.UserDir(ofUsers, s.User.UID, s.User.GID)
 	}
-	dir := named.JobDir(ofJobs, order.GetJob().GetId(), order.GetFence())
-	return dir, named.MakeUserDir(dir, who.uid, who.gid)
+	dir := named.JobDir(ofJobs, s.Order.GetJob().GetId(), s.Order.GetFence())
+	return dir, named.MakeUserDir(dir, s.User.UID, s.User.GID)
 }
 
-// expireNamedContainers removes idle named containers until ctx ends.
-func (a *Agent) expireNamedContainers(ctx context.Context) {
-	ofUsers, _ := named.Roots(a.cfg.Dir)
+// ExpireNamed removes idle named containers until ctx ends.
+func (m *Manager) ExpireNamed(ctx context.Context) {
+	ofUsers, _ := named.Roots(m.cfg.Dir)
 	for wake.Sleep(ctx, expiryInterval) {
 		if err := named.Expire(ofUsers, time.Now()); err != nil {
-			a.log.Warn("idle named containers could not be removed", "err", err)
+			m.cfg.Log.Warn("idle named containers could not be removed", "err", err)
 		}
 	}
 }
 
-// sweepJobContainers removes the named containers of attempts that are over, until ctx ends. They may be large, so no report waits
+// SweepJobs removes the named containers of attempts that are over, until ctx ends. They may be large, so no report waits
 // for that. The first round finds what a crash, a reboot or another setting has left.
-func (a *Agent) sweepJobContainers(ctx context.Context) {
-	_, ofJobs := named.Roots(a.cfg.Dir)
+func (m *Manager) SweepJobs(ctx context.Context) {
+	_, ofJobs := named.Roots(m.cfg.Dir)
 	for {
-		if err := a.removeJobContainers(ofJobs); err != nil {
-			a.log.Warn("the named containers of a finished job could not be removed", "err", err)
+		if err := m.removeJobContainers(ofJobs); err != nil {
+			m.cfg.Log.Warn("the named containers of a finished job could not be removed", "err", err)
 		}
-		if !wake.SleepOrWake(ctx, expiryInterval, a.attemptReaped) {
+		if !wake.SleepOrWake(ctx, expiryInterval, m.attemptReaped) {
 			return
 		}
 	}
 }
 
-func (a *Agent) removeJobContainers(root string) error {
+func (m *Manager) removeJobContainers(root string) error {
 	// The listing comes first: an attempt is known before it has a directory.
 	entries, err := os.ReadDir(root)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	live := a.liveJobDirs(root)
+	live := map[string]bool{}
+	m.cfg.VisitLive(func(job uint32, fence *apiv1.Fence) { live[named.JobDir(root, job, fence)] = true })
 	for _, entry := range entries {
 		if !live[filepath.Join(root, entry.Name())] {
 			err = errors.Join(err, named.RemoveTree(root, entry.Name()))
@@ -74,21 +75,8 @@ func (a *Agent) removeJobContainers(root string) error {
 	return err
 }
 
-// liveJobDirs returns the directories of the attempts that may still have processes.
-func (a *Agent) liveJobDirs(root string) map[string]bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	live := map[string]bool{}
-	for key, at := range a.openAttempts() {
-		if !at.record.GetReaped() && !a.ofEarlierBoot(at) {
-			live[named.JobDir(root, key.job, at.record.GetFence())] = true
-		}
-	}
-	return live
-}
-
 // canReuseContainer reports whether a plan names a container that exists on this node, and whose image has not left the cache.
-func (a *Agent) canReuseContainer(plan *supervisorv1.ContainerPlan) bool {
+func (m *Manager) canReuseContainer(plan *supervisorv1.ContainerPlan) bool {
 	if plan.GetNamedDir() == "" {
 		return false
 	}
@@ -96,11 +84,11 @@ func (a *Agent) canReuseContainer(plan *supervisorv1.ContainerPlan) bool {
 	if imageRoot == "" {
 		return false
 	}
-	inCache, err := filepath.Rel(a.cfg.Containers.CacheDir, imageRoot)
+	inCache, err := filepath.Rel(m.cfg.Setup.CacheDir, imageRoot)
 	if err != nil || !filepath.IsLocal(inCache) { // A directory that is used in place; muster-container opens it as the user.
 		return true
 	}
-	cache, err := os.OpenRoot(a.cfg.Containers.CacheDir)
+	cache, err := os.OpenRoot(m.cfg.Setup.CacheDir)
 	if err != nil {
 		return false
 	}
