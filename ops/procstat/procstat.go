@@ -23,6 +23,8 @@ type Stat struct {
 	State byte
 	// Parent is the PID of the parent.
 	Parent int
+	// MinorFaults counts the page faults that needed no storage.
+	MinorFaults uint64
 	// MajorFaults counts the page faults that needed storage.
 	MajorFaults uint64
 	// UserTicks and SystemTicks are the CPU time of the process itself.
@@ -129,6 +131,7 @@ func normalizeGone(err error) error {
 const (
 	fieldState            = 3
 	fieldParent           = 4
+	fieldMinorFaults      = 10
 	fieldMajorFaults      = 12
 	fieldUserTime         = 14
 	fieldSystemTime       = 15
@@ -165,6 +168,7 @@ func parse(text string) (Stat, error) {
 		Name:             rest[:nameEnd],
 		State:            fields[0][0],
 		Parent:           int(number(fieldParent)),
+		MinorFaults:      number(fieldMinorFaults),
 		MajorFaults:      number(fieldMajorFaults),
 		UserTicks:        number(fieldUserTime),
 		SystemTicks:      number(fieldSystemTime),

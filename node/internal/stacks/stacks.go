@@ -52,6 +52,8 @@ type Request struct {
 	User  rights.User
 	// Program is Settings.stack_program.
 	Program []string
+	// SkipsFlightRecorder is set for a job that may be sound.
+	SkipsFlightRecorder bool
 }
 
 type process struct {
@@ -97,7 +99,9 @@ func Collect(ctx context.Context, r Request) (stacks []*apiv1.Stack, whyNone str
 	processes := listProcesses(r.Tasks)
 	var recorder sync.WaitGroup
 	defer recorder.Wait()
-	recorder.Go(func() { r.triggerFlightRecorders(ctx, processes) })
+	if !r.SkipsFlightRecorder {
+		recorder.Go(func() { r.triggerFlightRecorders(ctx, processes) })
+	}
 
 	chosen := slices.DeleteFunc(slices.Clone(processes), func(p process) bool { return len(r.Program) == 0 && !p.isPython() })
 	chosen = chosen[:min(len(chosen), maxProcesses)]

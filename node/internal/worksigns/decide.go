@@ -1,0 +1,217 @@
+package worksigns
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+// floors are the least activities that are work. Shares are of one CPU, and the others are per second.
+type floors struct {
+	mainShare, threadShare, childShare float64
+	read, written, transferred, faults float64
+}
+
+var (
+	// programFloors lie above the threads that log, draw progress bars and send keep-alives.
+	programFloors = floors{
+		mainShare: 0.001, threadShare: 0.01, childShare: 0.01,
+		read: 32 << 10, written: 4 << 10, transferred: 1 << 10, faults: 100,
+	}
+	// bystanderFloors lie above monitors and idle servers, and below a process that uploads or evaluates for the program.
+	bystanderFloors = floors{
+		mainShare: 0.1, threadShare: 0.1, childShare: 0.2,
+		read: 1 << 20, written: 32 << 10, transferred: 32 << 10, faults: 5000,
+	}
+)
+
+const (
+	// fabricFloor, in bytes per second, lies above the subnet manager's queries and the pings of file systems.
+	fabricFloor = 256 << 10
+
+	// A thread that polls uses less than pollTime whenever it wakes, and less than pollShare of a CPU in total.
+	pollTime, pollShare = time.Millisecond, 0.1
+	// A thread that wants a CPU for busyShare of the time may be spinning.
+	busyShare = 0.5
+	// A loop that waits changes at most loopBlocks of its stack.
+	loopBlocks = 16
+	// A profile needs leastLooks, and shows a spin if spinShare of them do.
+	leastLooks, spinShare = 100, 0.98
+)
+
+// interval is the time between two samples.
+type interval struct{ before, now sample }
+
+func (i interval) seconds() float64 { return i.now.time.Sub(i.before.time).Seconds() }
+
+func (i interval) rate(before, now uint64) float64 { return float64(rise(before, now)) / i.seconds() }
+
+func (i interval) share(before, now time.Duration) float64 {
+	return rise(before, now).Seconds() / i.seconds()
+}
+
+func found(verdict Verdict, message string) Finding {
+	return Finding{Verdict: verdict, Message: message}
+}
+
+var still = found(Still, "stacks, I/O and network counters stand still")
+
+// outweighs reports whether f replaces another finding: any work counts, and else any doubt.
+func (f Finding) outweighs(other Finding) bool {
+	weights := [...]int{Still: 0, Unknown: 1, Working: 2}
+	return weights[f.Verdict] > weights[other.Verdict]
+}
+
+// decide says what a job did between two samples.
+func decide(r roles, before, now sample) Finding {
+	finding := interval{before, now}.judgeJob(r.findProgram(now))
+	trainers := r.findTrainers(now)
+	finding.SawTrainers = len(trainers) > 0
+	finding.TrainersExited = finding.SawTrainers && now.countAlive(trainers) == 0
+	return finding
+}
+
+func (i interval) judgeJob(program processSet) Finding {
+	if i.before.time.IsZero() {
+		return found(Unknown, "the job's processes have been sampled only once")
+	}
+	if i.before.collectives > 0 && i.now.collectives > i.before.collectives {
+		return found(Working, "NCCL launches collectives")
+	}
+	for counter, before := range i.before.fabric {
+		if i.rate(before, i.now.fabric[counter]) >= fabricFloor {
+			return found(Working, "the node's RDMA ports carry data")
+		}
+	}
+	result := still
+	if i.now.gap != "" {
+		result = found(Unknown, i.now.gap)
+	}
+	byPID := func(a, b processID) int { return cmp.Compare(a.pid, b.pid) }
+	for _, id := range slices.SortedFunc(maps.Keys(i.now.processes), byPID) {
+		if f := i.judgeProcess(id, program[id]); f.outweighs(result) {
+			result = found(f.Verdict, fmt.Sprintf("process %d %s", id.pid, f.Message))
+		}
+	}
+	return result
+}
+
+func (i interval) judgeProcess(id processID, isProgram bool) Finding {
+	before, now := i.before.processes[id], i.now.processes[id]
+	least := bystanderFloors
+	if isProgram {
+		least = programFloors
+	}
+	if sign := i.findCounterSign(before, now, least); sign != "" {
+		return found(Working, sign)
+	}
+	// Loggers have threads of their own, so whatever the main thread writes is the program's result.
+	isEstablished := isProgram && i.before.has(id)
+	writesThroughChildren := len(now.threads) == 1 && now.written > before.written // A shell does.
+	if isEstablished && (now.mainWritten > before.mainWritten || writesThroughChildren) {
+		return found(Working, "writes")
+	}
+	result := still
+	for _, tid := range slices.Sorted(maps.Keys(now.threads)) {
+		leastShare := least.threadShare
+		if isEstablished && tid == id.pid {
+			leastShare = least.mainShare
+		}
+		if f := i.judgeThread(before.threads[tid], now.threads[tid], leastShare, isProgram); f.outweighs(result) {
+			result = f
+		}
+	}
+	return result
+}
+
+func (i interval) findCounterSign(before, now process, least floors) string {
+	// The keep-alives of a thousand ranks add up, so each connection counts alone.
+	var transferred float64
+	for inode, bytes := range now.connections {
+		transferred = max(transferred, i.rate(before.connections[inode], bytes))
+	}
+	endedThreadsShare := i.share(before.cpu, now.cpu)
+	for tid, t := range now.threads {
+		endedThreadsShare -= i.share(before.threads[tid].cpu, t.cpu)
+	}
+	switch {
+	case i.rate(before.written, now.written) >= least.written:
+		return "writes"
+	case i.rate(before.read, now.read) >= least.read:
+		return "reads"
+	case i.rate(before.paged, now.paged) >= least.read:
+		return "uses storage"
+	case transferred >= least.transferred:
+		return "sends or receives data"
+	case i.rate(before.faults, now.faults) >= least.faults:
+		return "touches new memory"
+	case i.share(before.childCPU, now.childCPU) >= least.childShare:
+		return "runs programs that compute"
+	case endedThreadsShare >= pollShare:
+		return "runs threads that compute"
+	}
+	return ""
+}
+
+func (i interval) judgeThread(before, now thread, leastShare float64, isProgram bool) Finding {
+	changed, compared := compareStacks(before.stack, now.stack)
+	isBusy := i.isBusy(before, now)
+	switch {
+	case (isProgram || isBusy) && changed > loopBlocks:
+		return found(Working, "has a stack that moves")
+	case isBusy:
+		return judgeProfile(now.profile, compared > 0)
+	case runsInBursts(before, now) && i.share(before.cpu, now.cpu) >= leastShare:
+		return found(Working, "computes")
+	case isProgram && before.state == 'D' && now.state == 'D':
+		// No counter moves during a long fsync.
+		return found(Unknown, "waits in the kernel for storage or a device, which may be slow or stuck")
+	}
+	return still
+}
+
+// runsInBursts reports whether a thread does more between two sleeps than look whether its wait is over.
+func runsInBursts(before, now thread) bool {
+	return rise(before.cpu, now.cpu) >= pollTime*time.Duration(max(1, rise(before.sleeps, now.sleeps)))
+}
+
+// isBusy reports whether a thread hardly sleeps, or polls so often that only a profile tells that from work.
+func (i interval) isBusy(before, now thread) bool {
+	used := i.share(before.cpu, now.cpu)
+	if !runsInBursts(before, now) {
+		return used >= pollShare
+	}
+	return used+i.share(before.queued, now.queued) >= busyShare
+}
+
+func compareStacks(before, now map[uint64]uint64) (changed, compared int) {
+	for address, sum := range now {
+		if old, wasRead := before[address]; wasRead {
+			compared++
+			if old != sum {
+				changed++
+			}
+		}
+	}
+	return changed, compared
+}
+
+// judgeProfile judges a busy thread whose stack has not moved. A spin either returns to the same registers again and
+// again, which no computation does, or stays in a library that only waits.
+func judgeProfile(p profile, isStackKnown bool) Finding {
+	const doubt = "is busy, and may compute or spin"
+	nearlyAll := int(spinShare * float64(p.looks))
+	onlyWaits := p.inWaitingLibrary > p.looks-nearlyAll && p.inWaitingLibrary+p.inCLibrary >= nearlyAll
+	switch {
+	case p.isRefused:
+		return found(Unknown, doubt+"; allow the agent perf_event_open (kernel.perf_event_paranoid=2), or set --hang-timeout")
+	case p.looks < leastLooks || p.repeated < nearlyAll && !onlyWaits:
+		return found(Unknown, doubt+"; set --hang-timeout to limit that")
+	case !isStackKnown:
+		// A thread that feeds a GPU also spins most of the time. Only its stack shows what it did in between.
+		return found(Unknown, doubt+"; allow the agent to read its stack (kernel.yama.ptrace_scope=0), or set --hang-timeout")
+	}
+	return still
+}

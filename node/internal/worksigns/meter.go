@@ -1,0 +1,187 @@
+package worksigns
+
+import (
+	"context"
+	"time"
+
+	"github.com/muster-hpc/muster/node/internal/links"
+	"github.com/muster-hpc/muster/node/internal/nccl"
+	"github.com/muster-hpc/muster/ops/procstat"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+)
+
+const (
+	// Interval is the time between two calls of Sample.
+	Interval = 10 * time.Second
+
+	// While steps come, the pause between two looks at the processes doubles from firstLearningPause to maxLearningPause.
+	firstLearningPause, maxLearningPause = 2 * time.Second, time.Minute
+	// readLimit bounds a call. Files in /proc block for as long as a process is stuck with its memory map locked.
+	readLimit = 5 * time.Second
+
+	// A query makes NCCL's threads talk on all nodes, which looks like work. So once the counts have stopped, the pause
+	// is much longer than a job has to stand still.
+	risingCountsPause, stoppedCountsPause = 2 * Interval, 15 * time.Minute
+	countsLimit                           = 2 * time.Second
+)
+
+// Verdict says what a job did between two samples.
+type Verdict int
+
+const (
+	// Unknown means that work was neither seen nor ruled out.
+	Unknown Verdict = iota
+	// Working means that there was a sign of work.
+	Working
+	// Still means that all processes slept, polled or spun.
+	Still
+)
+
+func (v Verdict) String() string { return [...]string{"unknown", "working", "still"}[v] }
+
+// Finding is the result of one sample.
+type Finding struct {
+	Verdict Verdict
+	// Message names the sign of work, or says why nothing is known and what helps. Every user may see it.
+	Message string
+	// SawTrainers reports that processes trained on this node, and TrainersExited that all of them have exited.
+	SawTrainers, TrainersExited bool
+}
+
+// Config connects a Meter to an attempt.
+type Config struct {
+	// Tasks lists the attempt's processes on this node.
+	Tasks func() []*nodev1.TaskUsage
+	// FabricRoot is links.SysfsRoot, or an imitation of it.
+	FabricRoot string
+	// CountsCollectives is set on one node of the attempt, because NCCL answers for all of them.
+	CountsCollectives bool
+}
+
+// Meter measures the work of one attempt on this node. It is not safe for concurrent use.
+type Meter struct {
+	cfg           Config
+	lastNote      time.Time
+	hasProgressed bool
+
+	// reading is full while a goroutine of runBounded runs. That goroutine owns the fields below.
+	reading       chan struct{}
+	fabric        links.Traffic
+	roles         roles
+	learningPause time.Duration
+	// last is the last sample since the steps stopped.
+	last      sample
+	nextCount time.Time
+}
+
+// NewMeter returns a Meter that has seen no step.
+func NewMeter(cfg Config) *Meter {
+	return &Meter{cfg: cfg, reading: make(chan struct{}, 1), fabric: links.Traffic{Root: cfg.FabricRoot}}
+}
+
+// NoteProgress takes in that the attempt has made a step at a time, on any node. Most calls return at once.
+func (m *Meter) NoteProgress(ctx context.Context, at time.Time) {
+	m.hasProgressed = true
+	if at.Sub(m.lastNote) < firstLearningPause {
+		return
+	}
+	m.lastNote = at
+	m.runBounded(ctx, func() Finding {
+		if m.hasLostTrainers() { // The steps are another program's.
+			m.learningPause = 0
+		}
+		if at.Sub(m.roles.seen.time) < m.learningPause {
+			return Finding{}
+		}
+		m.learningPause = min(max(2*m.learningPause, firstLearningPause), maxLearningPause)
+		now := readCounters(m.listPIDs())
+		now.dropStartedAfter(at)
+		m.roles = m.roles.learn(now)
+		return Finding{}
+	})
+}
+
+// hasLostTrainers reports whether the last trainer has exited since the last look.
+func (m *Meter) hasLostTrainers() bool {
+	trainers := m.roles.findTrainers(m.roles.seen)
+	for id := range trainers {
+		if procstat.IsAlive(id.pid) {
+			return false
+		}
+	}
+	return m.roles.seen.countAlive(trainers) > 0
+}
+
+// Sample returns what the attempt has done since the last call. The first verdict after a step is Unknown.
+func (m *Meter) Sample(ctx context.Context) Finding {
+	isFirst := m.hasProgressed
+	m.hasProgressed = false
+	return m.runBounded(ctx, func() Finding {
+		if isFirst {
+			m.last, m.nextCount = sample{}, time.Time{}
+		}
+		pids := m.listPIDs()
+		before, now := m.last, readCounters(pids)
+		if usesRDMA := now.addDetails(before); usesRDMA { // Otherwise the node's traffic is not this job's.
+			now.fabric = m.fabric.Read()
+		}
+		now.collectives = m.countCollectives(ctx, pids, before.collectives)
+		m.last = now
+
+		// Profiles take CPU time from the job, so they are left out if other signs show work.
+		if finding := decide(m.roles, before, now); finding.Verdict != Unknown {
+			return finding
+		}
+		now.addProfiles(ctx, before)
+		return decide(m.roles, before, now)
+	})
+}
+
+// runBounded leaves at most one goroutine behind, and only while the kernel blocks it.
+func (m *Meter) runBounded(ctx context.Context, read func() Finding) Finding {
+	ctx, cancel := context.WithTimeout(ctx, readLimit)
+	defer cancel()
+	blocked := Finding{Message: "the job's files in /proc do not answer; check the node's storage and drivers"}
+	select {
+	case m.reading <- struct{}{}:
+	default:
+		return blocked
+	}
+	result := make(chan Finding, 1)
+	go func() {
+		finding := read()
+		<-m.reading
+		result <- finding
+	}()
+	select {
+	case finding := <-result:
+		return finding
+	case <-ctx.Done():
+		return blocked
+	}
+}
+
+func (m *Meter) listPIDs() (pids []int) {
+	for _, task := range m.cfg.Tasks() {
+		for _, pid := range task.Pids {
+			pids = append(pids, int(pid))
+		}
+	}
+	return pids
+}
+
+// countCollectives returns the last count, unless a query is due and finds a higher one.
+func (m *Meter) countCollectives(ctx context.Context, pids []int, last uint64) uint64 {
+	if !m.cfg.CountsCollectives || time.Now().Before(m.nextCount) {
+		return last
+	}
+	ctx, cancel := context.WithTimeout(ctx, countsLimit)
+	defer cancel()
+	status, err := nccl.Query(ctx, pids)
+	if err != nil || status.Launched <= last {
+		m.nextCount = time.Now().Add(stoppedCountsPause)
+		return last
+	}
+	m.nextCount = time.Now().Add(risingCountsPause)
+	return status.Launched
+}

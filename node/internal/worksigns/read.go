@@ -1,0 +1,169 @@
+package worksigns
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/node/internal/sockets"
+	"github.com/muster-hpc/muster/ops/procstat"
+)
+
+const (
+	tick = time.Second / procstat.TicksPerSecond
+	// maxThreads keeps a sample well below a second. Eight ranks with their data loaders have about 2,000.
+	maxThreads = 20_000
+)
+
+// onlookers only start or watch other processes, which are sampled themselves. pt_elastic is torchrun.
+var onlookers = []string{"srun", "muster-srun", "muster-containe", "muster-pmix", "pt_elastic", "py-spy"}
+
+func readProc(pid int, name string) (string, error) {
+	data, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/" + name)
+	return string(data), err
+}
+
+// findField returns the value in a line "label: value".
+func findField(text, label string) string {
+	_, rest, _ := strings.Cut("\n"+text, "\n"+label+":")
+	value, _, _ := strings.Cut(rest, "\n")
+	return strings.TrimSpace(value)
+}
+
+func findNumber(text, label string) uint64 {
+	n, _ := strconv.ParseUint(findField(text, label), 10, 64) // The process may have exited.
+	return n
+}
+
+// readCPUTime uses the clock of clock_getcpuclockid(3), because the ticks in /proc are too coarse.
+func readCPUTime(pid int) (time.Duration, error) {
+	const schedulerClock = 2
+	var used unix.Timespec
+	err := unix.ClockGettime(int32(^pid<<3|schedulerClock), &used)
+	return time.Duration(used.Nano()), err
+}
+
+// readCounters takes the cheap part of a sample: three files for each process.
+func readCounters(pids []int) sample {
+	s := sample{time: time.Now(), processes: map[processID]process{}}
+	stats := map[int]procstat.Stat{}
+	for _, pid := range pids {
+		if stat, err := procstat.Read(pid); err == nil && stat.Alive() && !slices.Contains(onlookers, stat.Name) {
+			stats[pid] = stat
+		}
+	}
+	for pid, stat := range stats {
+		io, ioErr := readProc(pid, "io")
+		cpu, cpuErr := readCPUTime(pid)
+		if err := errors.Join(ioErr, cpuErr); err != nil {
+			// An exiting process gives up its memory first, and its files then belong to root.
+			if again, err := procstat.Read(pid); err != nil || again.VirtualBytes == 0 {
+				continue
+			}
+			s.gap = fmt.Sprintf("the kernel has no counters for process %d; set --hang-timeout", pid)
+			if errors.Is(err, fs.ErrPermission) {
+				s.gap = fmt.Sprintf("the agent may not read the counters of process %d; "+
+					"run it as root with CAP_SYS_PTRACE, or set --hang-timeout", pid)
+			}
+		}
+		mainIO, _ := readProc(pid, fmt.Sprintf("task/%d/io", pid)) // It fails like the other file.
+		parent := stats[stat.Parent]
+		s.processes[processID{pid, stat.StartTicks}] = process{
+			parent:        processID{parent.PID, parent.StartTicks},
+			name:          stat.Name,
+			residentBytes: stat.ResidentPages * uint64(os.Getpagesize()),
+			cpu:           cpu,
+			childCPU:      time.Duration(stat.ChildUserTicks) * tick,
+			faults:        stat.MinorFaults + stat.MajorFaults,
+			read:          findNumber(io, "rchar"),
+			written:       findNumber(io, "wchar"),
+			mainWritten:   findNumber(mainIO, "wchar"),
+			paged:         findNumber(io, "read_bytes") + findNumber(io, "write_bytes"),
+		}
+	}
+	return s
+}
+
+func (s *sample) dropStartedAfter(at time.Time) {
+	var uptime unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &uptime) // Every kernel has this clock.
+	latest := time.Duration(uptime.Nano()) - time.Since(at)
+	maps.DeleteFunc(s.processes, func(id processID, _ process) bool { return time.Duration(id.start)*tick > latest })
+}
+
+// addDetails adds threads, stacks and connections, and reports whether a process has opened an RDMA device.
+func (s *sample) addDetails(before sample) (usesRDMA bool) {
+	connections, connectionsErr := sockets.Connections()
+	if own, _ := readProc(os.Getpid(), "schedstat"); own == "" || strings.HasPrefix(own, "0 0 0") {
+		s.gap = "the kernel does not time threads (CONFIG_SCHED_INFO); set --hang-timeout"
+	}
+	threads := 0
+	for id, p := range s.processes {
+		if threads > maxThreads {
+			s.gap = fmt.Sprintf("the job has more than %d threads on the node; set --hang-timeout", maxThreads)
+			break
+		}
+		old, existed := before.processes[id]
+		p.threads = readThreads(id.pid, old.threads)
+		threads += len(p.threads)
+
+		p.lastWrite = old.lastWrite
+		if existed && p.mainWritten > old.mainWritten {
+			p.lastWrite = s.time
+		}
+
+		inodes, hasRDMA := sockets.HeldBy(id.pid)
+		usesRDMA = usesRDMA || hasRDMA
+		if len(inodes) > 0 && connectionsErr != nil {
+			s.gap = "the kernel does not count the job's TCP traffic; load its module tcp_diag, or set --hang-timeout"
+		}
+		p.connections = map[uint64]uint64{}
+		for _, inode := range inodes {
+			// The kernel's list can miss a socket while others come and go.
+			p.connections[inode] = max(connections[inode].Bytes, old.connections[inode])
+		}
+		s.processes[id] = p
+	}
+	return usesRDMA
+}
+
+func readThreads(pid int, before map[int]thread) map[int]thread {
+	entries, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid)) // It may have exited.
+	threads := make(map[int]thread, len(entries))
+	for _, entry := range entries[:min(len(entries), maxThreads)] {
+		tid, _ := strconv.Atoi(entry.Name())
+		if t, exists := readThread(pid, tid, before[tid]); exists {
+			threads[tid] = t
+		}
+	}
+	return threads
+}
+
+func readThread(pid, tid int, before thread) (t thread, exists bool) {
+	dir := "task/" + strconv.Itoa(tid)
+	times, _ := readProc(pid, dir+"/schedstat")
+	if _, err := fmt.Sscan(times, &t.cpu, &t.queued); err != nil {
+		return t, false
+	}
+	if t.cpu == before.cpu { // Most threads have not run at all.
+		return before, true
+	}
+	status, _ := readProc(pid, dir+"/status")
+	state := findField(status, "State")
+	if state == "" {
+		return t, false
+	}
+	t.state, t.sleeps = state[0], findNumber(status, "voluntary_ctxt_switches")
+	if tid == pid {
+		t.stack = readMainStack(pid)
+	}
+	return t, true
+}

@@ -1,0 +1,69 @@
+package worksigns
+
+import "time"
+
+// sample has the counters of a job's processes at one time. The zero value stands for the time before they started.
+type sample struct {
+	time      time.Time
+	processes map[processID]process
+	// fabric has the bytes of each of the node's RDMA counters.
+	fabric map[string]uint64
+	// collectives is NCCL's count; 0 if it is unknown.
+	collectives uint64
+	// gap says what could not be read, and what helps.
+	gap string
+}
+
+// processID has the start time, because the kernel reuses numbers.
+type processID struct {
+	pid   int
+	start uint64
+}
+
+type process struct {
+	// parent is zero if it is not in the sample.
+	parent        processID
+	name          string
+	residentBytes uint64
+	// cpu includes threads that have ended. childCPU is the user time of the children that have ended.
+	cpu, childCPU time.Duration
+	faults        uint64
+	// These are bytes, and include the children that have ended. paged counts storage, and so covers mapped files.
+	read, written, paged uint64
+	// mainWritten is what the main thread has written.
+	mainWritten uint64
+
+	// The rest is read only after the steps have stopped.
+
+	threads map[int]thread
+	// lastWrite is the time of the last sample in which mainWritten had risen.
+	lastWrite time.Time
+	// connections has the bytes of each TCP connection, by inode.
+	connections map[uint64]uint64
+}
+
+type thread struct {
+	// queued is how long it has waited for a CPU.
+	cpu, queued time.Duration
+	sleeps      uint64
+	// state is the kernel's letter.
+	state byte
+	// stack has a checksum for each block of its stack, by address. It is read for main threads and busy ones.
+	stack map[uint64]uint64
+	// profile is taken of busy threads.
+	profile profile
+}
+
+// profile sums up some hundred looks at the registers of a running thread.
+type profile struct {
+	looks int
+	// repeated counts the looks in which every register had a value that another look has too.
+	repeated int
+	// These count the looks in a library that waits for devices or peers, and those in the C library.
+	inWaitingLibrary, inCLibrary int
+	// isRefused is set if the kernel allows no profile.
+	isRefused bool
+}
+
+// rise is 0 for a counter that was reset.
+func rise[T uint64 | time.Duration](before, after T) T { return max(before, after) - before }
