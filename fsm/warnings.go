@@ -3,6 +3,7 @@ package fsm
 import (
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -20,4 +21,14 @@ func (m *Machine) warn(a *apiv1.Attempt, kind apiv1.AttemptWarning_Kind, message
 		_ = m.signal(&logv1.CancelJobs{Notification: message}, job) // The record says it also if there were too many signals.
 	}
 	return m.s.Attempt(a.JobId, a.Number)
+}
+
+// takeWarning records what a node has observed of an attempt, which may be nil.
+func (m *Machine) takeWarning(a *apiv1.Attempt, w *apiv1.AttemptWarning) {
+	// The other kinds are conclusions of Apply, and some of them decide what follows a failure.
+	isAboutOutput := w.GetKind() == apiv1.AttemptWarning_KIND_UNREAD_OUTPUT ||
+		w.GetKind() == apiv1.AttemptWarning_KIND_LIKELY_DIVERGED
+	if a != nil && isAboutOutput && len(w.Message) <= bounds.MaxNameBytes {
+		m.warn(a, w.Kind, w.Message)
+	}
 }

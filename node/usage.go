@@ -17,6 +17,10 @@ func (a *Agent) Usage(job uint32, step *uint32) (tasks []*nodev1.TaskUsage, coun
 	return usage.Sample(a.runningSteps(job, step))
 }
 
+func (a *Agent) listProcesses(job uint32) map[uint32][]int {
+	return usage.ListProcesses(a.runningSteps(job, nil))
+}
+
 func (a *Agent) runningSteps(job uint32, only *uint32) []usage.Step {
 	a.mu.Lock()
 	defer a.mu.Unlock()

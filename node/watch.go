@@ -22,6 +22,8 @@ func newWatcher(a *Agent) *jobwatch.Watcher {
 		Sync:       a.news.Notify,
 		Spawn:      a.wg.Go,
 		JobPath:    a.paths.jobPath,
+		StepDir:    a.records.stepDir,
+		Processes:  a.listProcesses,
 		NoticeFile: a.records.noticeFile,
 		Log:        a.log,
 		FindPrivate: func(order *nodev1.DesiredAttempt, path string) (root, rest string, err error) {

@@ -24,6 +24,8 @@ type Config struct {
 	Usage func(job uint32, step *uint32) ([]*nodev1.TaskUsage, bool)
 	// UserOf looks up a job's user.
 	UserOf func(*apiv1.JobOwner) (rights.User, error)
+	// Processes returns the process ids of each running step of a job.
+	Processes func(job uint32) map[uint32][]int
 	// FindPrivate returns the node's directory that an attempt sees as its private /tmp or /dev/shm, and the rest of a
 	// path below it. root is empty if the path is in no private directory.
 	FindPrivate func(order *nodev1.DesiredAttempt, path string) (root, rest string, err error)
@@ -36,6 +38,8 @@ type Config struct {
 	Spawn func(func())
 	// JobPath fills in a filename pattern of a job.
 	JobPath func(order *nodev1.DesiredAttempt, pattern string) string
+	// StepDir is the directory of the step in a StepRecord's order.
+	StepDir func(order *nodev1.DesiredAttempt) string
 	// NoticeFile is the path of an attempt's notice file.
 	NoticeFile func(job, attempt uint32) string
 	Log        *slog.Logger

@@ -4,6 +4,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"sync"
 	"syscall"
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -58,6 +59,22 @@ func Sample(steps []Step) (tasks []*nodev1.TaskUsage, fromCgroups bool) {
 		}
 	}
 	return tasks, fromCgroups
+}
+
+// ListProcesses returns the process ids of each step. With cgroups it is much cheaper than Sample.
+func ListProcesses(steps []Step) map[uint32][]int {
+	table := sync.OnceValue(readProcessTable)
+	byStep := map[uint32][]int{}
+	for _, step := range steps {
+		byRank := step.pidsFromCgroup()
+		if len(byRank) == 0 {
+			byRank = table().pidsByCookie(step.Cookie)
+		}
+		for _, pids := range byRank {
+			byStep[step.ID] = append(byStep[step.ID], pids...)
+		}
+	}
+	return byStep
 }
 
 // BelongsToStep reports whether a process or one of its ancestors was started with one of the cookies.
