@@ -205,7 +205,7 @@ func (a *account) run(t *apiv1.Attempt, loaded, counted, stopped int64) {
 		a.spend(ended, preparing, had)
 		return
 	}
-	failed := failureOf(t, a.end)
+	failed := min(failureOf(t, a.end), stalledAt(t))
 	a.spend(millis(t.GetStartTime()), preparing, had)
 	from := a.at
 	a.spend(min(loaded, failed), loading, had)
@@ -415,6 +415,17 @@ func failureOf(t *apiv1.Attempt, end int64) int64 {
 		return min(ended, millis(t.GetFaultTime()))
 	}
 	return ended
+}
+
+// stalledAt returns the last progress of an attempt that seems to hang, or did when it was ended; otherwise never.
+func stalledAt(t *apiv1.Attempt) int64 {
+	watch := t.GetWatch()
+	isQuiet := watch.GetPhase() == apiv1.ProgressWatch_PHASE_QUIET && watch.GetWatchedSince() != nil
+	works := watch.GetWork().GetVerdict() == apiv1.WorkSigns_VERDICT_WORKING
+	if !isQuiet || works || t.GetFinalState() == apiv1.JobState_JOB_STATE_COMPLETED {
+		return math.MaxInt64
+	}
+	return millis(cmp.Or(watch.GetLastSignTime(), t.GetStartTime()))
 }
 
 // devicesOf returns the GPUs of an attempt, spares included, or its CPUs if it has no GPU.

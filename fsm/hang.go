@@ -22,14 +22,24 @@ func (m *Machine) inspectHang(a *apiv1.Attempt, step *apiv1.Step, message string
 	if step != nil {
 		placement, id = step.Placement, new(step.Id)
 	}
-	isPresent := setOf(a.Unaccounted)
-	nodes := slices.DeleteFunc(records.NodesOf(placement), func(n uint32) bool { return !isPresent[n] })
-	m.changeAttempt(a, func(a *apiv1.Attempt) { a.Hang = hangs.Open(&m.s.View, a.Hang, id, nodes, message) })
+	nodes := presentNodes(a, placement)
+	before := &apiv1.HangReport{Number: max(a.Hang.GetNumber(), a.Watch.GetInspections())}
+	m.changeAttempt(a, func(a *apiv1.Attempt) { a.Hang = hangs.Open(&m.s.View, before, id, nodes, message) })
 	m.touchPlacement(placement)
+}
+
+// presentNodes returns the nodes of a placement that still have a part in an attempt.
+func presentNodes(a *apiv1.Attempt, placement *apiv1.Placement) []uint32 {
+	isPresent := setOf(a.Unaccounted)
+	return slices.DeleteFunc(records.NodesOf(placement), func(n uint32) bool { return !isPresent[n] })
 }
 
 func (m *Machine) takeHangInspection(n *apiv1.Node, line *logv1.TaskReport, part *logv1.HangInspected) {
 	a := m.attemptOf(line.JobId, line.Fence)
+	if part.Number > inspectionNumbers {
+		m.watch(a).takeAnswer(n, part)
+		return
+	}
 	if !hangs.IsOpen(a.GetHang()) || a.Hang.Number != part.Number || !slices.Contains(a.Hang.Unanswered, n.Number) {
 		return
 	}
@@ -42,7 +52,10 @@ func (m *Machine) takeHangInspection(n *apiv1.Node, line *logv1.TaskReport, part
 func (m *Machine) endHungTasks(a *apiv1.Attempt) {
 	a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.Hang = hangs.Complete(&m.s.View, a.Hang) })
 	if a.Hang.StepId == nil {
-		m.finishAttempt(a, ending{class: classHang, sentence: a.Hang.Message, failed: cmp.Or(a.Hang.LastTime, a.Progress.GetLastTime(), a.StartTime)})
+		if !m.watch(a).overruleTimeout() {
+			failed := cmp.Or(a.Hang.LastTime, a.Watch.GetLastSignTime(), a.Progress.GetLastTime(), a.StartTime)
+			m.finishAttempt(a, ending{class: classHang, sentence: a.Hang.Message, failed: failed})
+		}
 		return
 	}
 	if step := m.s.Step(a.JobId, a.Number, *a.Hang.StepId); step.GetState() == apiv1.StepState_STEP_STATE_RUNNING && !step.Ending {

@@ -18,6 +18,7 @@ const (
 	interventionTooFewNodes   = apiv1.Intervention_KIND_TOO_FEW_NODES
 	interventionStoppedGroups = apiv1.Intervention_KIND_STOPPED_GROUPS
 	interventionFailingStarts = apiv1.Intervention_KIND_FAILING_STARTS
+	interventionNoProgress    = apiv1.Intervention_KIND_NO_PROGRESS
 )
 
 // noteHeldByMuster is for a status that has just been held, with the reason and the remedy in its sentence.
@@ -39,6 +40,9 @@ func (m *Machine) announceFailingStarts(job *apiv1.Job, d *apiv1.Diagnosis) {
 func (m *Machine) followIntervention(s *apiv1.JobStatus) {
 	if m.s.Level() < level.Interventions {
 		return
+	}
+	if isRunning := s.State == jobRunning && !s.Completing; !isRunning && s.Intervention.GetKind() == interventionNoProgress {
+		s.Intervention = nil
 	}
 	m.followFullStorage(s)
 	lacksNodes := s.State == jobPending && s.Restarts > 0 && s.Reason == apiv1.WaitReason_WAIT_REASON_REQ_NODE_NOT_AVAIL
@@ -70,7 +74,7 @@ func (m *Machine) recordUnfencedNodes(a *apiv1.Attempt, nodes []uint32) {
 	job := m.s.Job(a.JobId)
 	old, isOpen := job.Status.Intervention, setOf(a.Unaccounted)
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n uint32) bool { return !isOpen[n] })
-	if old.GetKind() == interventionFailingStarts { // No retry can start before the proof.
+	if old.GetKind() == interventionFailingStarts || old.GetKind() == interventionNoProgress { // The proof comes first.
 		old = nil
 	}
 	isAboutOther := old != nil && (old.Kind != interventionUnfenced || old.Attempt != a.Number)

@@ -100,9 +100,13 @@ func LocalCheckpointOf(v *View, job *apiv1.Job) (local *apiv1.ResumePoint, skipM
 // noteLocalCheckpoint records the newest replicated set of an attempt, which may be nil. Only lists show it: the nodes choose anew.
 func (m *Machine) noteLocalCheckpoint(a *apiv1.Attempt, set *apiv1.ResumePoint) {
 	if a.GetStartTime() != nil && set.GetSaveTime().CheckValid() == nil {
-		m.changeAttempt(a, func(a *apiv1.Attempt) {
+		isNewSave := set.Attempt == a.Number && set.SaveTime.Seconds > a.LocalCheckpoint.GetSaveTime().GetSeconds()
+		a = m.changeAttempt(a, func(a *apiv1.Attempt) {
 			a.LocalCheckpoint = &apiv1.ResumePoint{Attempt: set.Attempt, Branch: set.Branch, Step: set.Step, SaveTime: set.SaveTime}
 		})
+		if isNewSave {
+			m.watch(a).hearSave(set.SaveTime, set.Step)
+		}
 	}
 }
 

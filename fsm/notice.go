@@ -117,6 +117,7 @@ func (m *Machine) hung(node uint32, line *logv1.TaskReport, h *logv1.Hung) *apiv
 	}
 	if m.s.Level() >= level.HangReports {
 		m.inspectHang(a, nil, sentence)
+		m.watch(m.s.Attempt(a.JobId, a.Number)).noteTimeout(h.SilentSince)
 		return nil
 	}
 	last := &timestamppb.Timestamp{Seconds: m.now().Seconds - int64(h.SilentS), Nanos: m.now().Nanos}
@@ -132,9 +133,10 @@ func (m *Machine) progressed(node uint32, line *logv1.TaskReport, p *logv1.Progr
 	}
 	m.queueRemedyReview(a)
 	m.noteGroupProgress(a, node, p.Step)
+	m.watch(m.s.Attempt(a.JobId, a.Number)).hearReport(node, p)
 	a = m.s.Attempt(a.JobId, a.Number)
 	progress := m.advanceProgress(a.Progress, p.Step)
-	if progress == a.Progress && p.LossMicros == nil { // Only the first node reports a loss, once a minute.
+	if progress == a.Progress && p.LossMicros == nil { // Only one node reports a loss, once a minute.
 		return
 	}
 	m.changeAttempt(a, func(a *apiv1.Attempt) {

@@ -7,6 +7,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/restarts"
+	"github.com/muster-hpc/muster/fsm/internal/silence"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -89,6 +90,9 @@ func (m *Machine) settleRestarts(id uint32) {
 // applyRestart changes the specification, which takes over the request's references to blobs, and rolls the ledger back.
 func (m *Machine) applyRestart(job *apiv1.Job, requested *apiv1.RequestedRestart) {
 	old, changed := job.Spec, restarts.Changed(job.Spec, requested.Pending)
+	if policy := requested.Pending.GetRecovery(); policy != nil {
+		chooseHangDetection(&m.s.View, changed, silence.HasOwnTimeout(policy))
+	}
 	for _, a := range slices.Collect(m.s.Attempts(job.Id)) {
 		if a.ScriptBlob == "" && changed.ScriptBlob != old.ScriptBlob {
 			m.changeAttempt(a, func(a *apiv1.Attempt) { a.ScriptBlob = old.ScriptBlob })

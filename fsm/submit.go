@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/requests"
+	"github.com/muster-hpc/muster/fsm/internal/silence"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/quota"
@@ -103,7 +104,9 @@ func (m *Machine) submit(spec *apiv1.JobSpec, owner *apiv1.JobOwner, key string)
 		return &apiv1.SubmitResult{Refusal: refusal}
 	}
 	admission.FillAccount(&m.s.View, spec, m.cmd.Principal)
+	hasOwnTimeout := silence.HasOwnTimeout(spec.Recovery)
 	diagnosis.FillAutoResume(spec, firstPartitionOf(&m.s.View, spec))
+	chooseHangDetection(&m.s.View, spec, hasOwnTimeout)
 	refusal, warnings := admission.ValidateSpec(&m.s.View, spec, m.cmd.Principal)
 	if refusal == nil {
 		refusal = cmp.Or(checkOutcomesKnown(&m.s.View, spec.Dependencies), admission.CheckSiteOptions(&m.s.View, spec.TaskOptions))

@@ -80,7 +80,11 @@ func (m *Machine) noteTraining(a *apiv1.Attempt, p *logv1.Progressed) {
 func (m *Machine) noteSave(a *apiv1.Attempt, saved *apiv1.Checkpoint) {
 	isComplete := saved.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE
 	isOwn := saved.Fence.GetAttempt() == a.Number && !saved.Excluded && saved.ModifyTime.GetSeconds() >= a.StartTime.GetSeconds()
-	if m.s.Level() < level.VerifiedResumes || a.HasSaved || !isComplete || !isOwn {
+	if m.s.Level() < level.VerifiedResumes || !isComplete || !isOwn {
+		return
+	}
+	m.watch(a).hearSave(saved.ModifyTime, saved.Step)
+	if a = m.s.Attempt(a.JobId, a.Number); a.HasSaved {
 		return
 	}
 	if mismatch := resumes.CompareSaved(a, saved); mismatch != nil {

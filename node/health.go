@@ -66,14 +66,13 @@ func openHealth(cfg *Config, bootID string, liveCookies func() []string, attempt
 			return environ.Visible(spec.GetGpus(), cfg.SharesGPUs || h.hasFailedGPU(), gpus)
 		},
 	})
-	linkRoot, imitated := links.SysfsRoot, filepath.Join(cfg.Dir, "imitated")
+	imitated := filepath.Join(cfg.Dir, "imitated")
 	if _, err := os.Stat(imitated); err == nil {
-		linkRoot = filepath.Join(imitated, "infiniband")
 		if cfg.Accelerators == nil && cfg.Keeper == nil {
 			h.imitatedGPUs = &gpuwatch.Imitation{File: filepath.Join(imitated, "broken-gpus"), Conditions: set}
 		}
 	}
-	h.links = links.New(links.Config{Root: linkRoot, Memory: filepath.Join(cfg.Dir, "links"), Conditions: set, Log: log})
+	h.links = links.New(links.Config{Root: fabricRoot(cfg.Dir), Memory: filepath.Join(cfg.Dir, "links"), Conditions: set, Log: log})
 	h.repairs = repair.New(repair.Config{Act: h.repair, Test: h.testAfterRepair, Finished: changed, Log: log})
 	if h.detectsGPUs = cfg.Accelerators != nil; h.detectsGPUs {
 		h.required = append(h.required, gpuwatch.Owner)
@@ -155,4 +154,13 @@ func findGPU(spec *apiv1.NodeSpec, uuid string) (uint32, bool) {
 		}
 	}
 	return 0, false
+}
+
+// fabricRoot returns where the agent with a directory reads the state of the fabric's ports.
+func fabricRoot(dir string) string {
+	imitated := filepath.Join(dir, "imitated")
+	if _, err := os.Stat(imitated); err == nil {
+		return filepath.Join(imitated, "infiniband")
+	}
+	return links.SysfsRoot
 }

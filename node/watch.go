@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"strings"
 
@@ -15,17 +16,19 @@ import (
 
 func newWatcher(a *Agent) *jobwatch.Watcher {
 	return jobwatch.New(jobwatch.Config{
-		Append:     a.append,
-		Remember:   a.rememberProgress,
-		Usage:      a.Usage,
-		UserOf:     a.userOf,
-		Sync:       a.news.Notify,
-		Spawn:      a.wg.Go,
-		JobPath:    a.paths.jobPath,
-		StepDir:    a.records.stepDir,
-		Processes:  a.listProcesses,
-		NoticeFile: a.records.noticeFile,
-		Log:        a.log,
+		Append:       a.append,
+		Remember:     a.rememberProgress,
+		Usage:        a.Usage,
+		UserOf:       a.userOf,
+		LacksStorage: a.lacksStorage,
+		FabricRoot:   fabricRoot(a.cfg.Dir),
+		Sync:         a.news.Notify,
+		Spawn:        a.wg.Go,
+		JobPath:      a.paths.jobPath,
+		NoticeFile:   a.records.noticeFile,
+		Log:          a.log,
+		StepDir:      a.records.stepDir,
+		Processes:    a.listProcesses,
 		FindPrivate: func(order *nodev1.DesiredAttempt, path string) (root, rest string, err error) {
 			dir, isPrivate := a.paths.inPrivate(path)
 			if !isPrivate {
@@ -38,6 +41,15 @@ func newWatcher(a *Agent) *jobwatch.Watcher {
 			return map[string]string{"/tmp": dirs.Tmp, "/dev/shm": dirs.Shm}[dir], strings.TrimPrefix(path, dir), nil
 		},
 	})
+}
+
+// lacksStorage is jobwatch.Config.LacksStorage.
+func (a *Agent) lacksStorage(ctx context.Context, order *nodev1.DesiredAttempt) bool {
+	request, err := a.storageRequest(order)
+	if err == nil {
+		err = a.health.storage.NewSurvey(request).CheckAll(ctx, a.paths.jobDirs(order)...)
+	}
+	return faultToReport(order, err) != nil
 }
 
 // rememberProgress puts into an attempt's record what is to outlive the agent.

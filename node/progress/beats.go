@@ -1,9 +1,13 @@
 package progress
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -33,9 +37,11 @@ type Rules struct {
 	Several bool
 	// Suspended: its processes are stopped. A silence begins anew when they go on.
 	Suspended bool
+	// Order is the node's part in the controllers' watch over the attempt; nil if they keep none.
+	Order *nodev1.DesiredWatch
 }
 
-// beats are the heartbeats of one attempt. It is a pure function of what is heard and of the time that is passed in: any clock will do.
+// beats are the heartbeats of one attempt. It measures by the times that are passed in.
 type beats struct {
 	memory *nodev1.ProgressRecord
 	// at is up to when time was counted; quiet is how much of it since the last sign.
@@ -43,13 +49,21 @@ type beats struct {
 	// untold: signs were heard that the controllers do not know of; toldAt is when they were told last, 0 if never.
 	untold bool
 	toldAt time.Duration
+	// isFlushed: the next report is made even if another node reports for all.
+	isFlushed bool
+	// hung: the timeout has run out, which was last reported at hungAt.
 	hung   bool
+	hungAt time.Duration
+	// rhythmFrom and rhythmTo are the first and the last sign of the present rhythm.
+	rhythmFrom, rhythmTo time.Duration
 	// known is the last progress that the controllers told; met: they have been asked.
 	known *apiv1.Progress
 	met   bool
 	// heardAt is the time of the last sign on this node; 0 if there was none. lossMicros is the last loss in the output; it may be nil.
 	heardAt    time.Duration
 	lossMicros *int64
+	lastStep   uint64
+	pace       pace
 	ranks      map[uint32]*beat
 	lap        lap
 	training   training
@@ -67,7 +81,7 @@ func newBeats(now time.Duration, memory *nodev1.ProgressRecord) *beats {
 	}
 	b := &beats{memory: memory, at: now, ranks: map[uint32]*beat{}}
 	if memory.GetSigns() > 0 {
-		b.toldAt = now
+		b.toldAt, b.rhythmFrom, b.rhythmTo = now, now, now
 	}
 	return b
 }
@@ -83,6 +97,8 @@ func (b *beats) hear(now time.Duration, rank *uint32, step uint64) (straggler *S
 	b.sign(now)
 	b.untold, b.heardAt = true, max(now, 1)
 	b.memory.Step = max(b.memory.Step, step)
+	b.lastStep = cmp.Or(step, b.lastStep)
+	b.pace.hear(now)
 	if rank == nil {
 		return nil
 	}
@@ -103,7 +119,10 @@ func (b *beats) sign(now time.Duration) {
 	b.pass(now)
 	if b.memory.Signs > 0 {
 		b.memory.LongestMs = max(b.memory.LongestMs, uint64(b.quiet/time.Millisecond))
+	} else {
+		b.rhythmFrom = now
 	}
+	b.rhythmTo = now
 	b.memory.Signs = min(b.memory.Signs+1, 2)
 	b.quiet, b.hung = 0, false
 }
@@ -116,6 +135,23 @@ func (b *beats) elsewhere(now time.Duration, p *apiv1.Progress) {
 	if changed { // the first that is told may be old
 		b.sign(now)
 	}
+}
+
+// shorten takes in that the controllers know of a sign of some age. It may be a save, which begins no rhythm.
+func (b *beats) shorten(now, age time.Duration) {
+	b.pass(now)
+	if age = max(age, 0); age >= b.quiet {
+		return
+	}
+	if b.memory.Signs > 0 {
+		b.memory.LongestMs = max(b.memory.LongestMs, uint64((b.quiet-age)/time.Millisecond))
+	}
+	b.quiet, b.hung = age, false
+}
+
+// mayHaveTrained reports whether a step that began at some time has run for most of the present rhythm.
+func (b *beats) mayHaveTrained(began time.Duration) bool {
+	return b.memory.Signs > 0 && began <= (b.rhythmFrom+b.rhythmTo)/2
 }
 
 // stepOver begins anew: what ran is over, and what comes has its own rhythm.
@@ -134,7 +170,7 @@ func (b *beats) limit(r Rules) time.Duration {
 		return 0
 	case r.Hang.GetTimeoutS() > 0:
 		limit = time.Duration(r.Hang.GetTimeoutS()) * time.Second
-	case b.memory.Signs < 2:
+	case r.Hang.GetNeedsTwoSignals() && r.Order != nil, b.memory.Signs < 2:
 		return 0
 	default:
 		limit = max(leastPause, time.Duration(r.Hang.GetLeastTimeoutS())*time.Second, rhythmFactor*time.Duration(b.memory.LongestMs)*time.Millisecond)
@@ -151,18 +187,41 @@ func (b *beats) due(now time.Duration, r Rules) (*logv1.Progressed, *logv1.Hung)
 	if r.Suspended {
 		b.quiet, b.hung = 0, false
 	}
-	var progressed *logv1.Progressed
-	if b.untold && (b.toldAt == 0 || now-b.toldAt >= tellEvery || b.training.hurry(now)) {
-		b.untold, b.toldAt = false, max(now, 1)
-		progressed = &logv1.Progressed{Step: b.memory.Step, LossMicros: b.lossMicros}
-		b.training.tell(progressed)
-	}
+	progressed := b.tell(now, r.Order)
 	limit := b.limit(r)
-	if limit == 0 || b.quiet < limit || b.hung {
+	mayBeOverruled := r.Order != nil && now-b.hungAt >= tellEvery
+	if isReported := b.hung && !mayBeOverruled; limit == 0 || b.quiet < limit || isReported {
 		return progressed, nil
 	}
-	b.hung = true
-	return progressed, b.describe(r)
+	b.hung, b.hungAt = true, now
+	hung := b.describe(r)
+	if r.Order != nil {
+		hung.SilentSince = timeAgo(b.quiet)
+	}
+	return progressed, hung
+}
+
+// tell returns the report of progress that is due; nil if none is. order may be nil.
+func (b *beats) tell(now time.Duration, order *nodev1.DesiredWatch) *logv1.Progressed {
+	addsLoss := b.lossMicros != nil && !order.GetOtherReportsLoss()
+	if order.GetOtherReportsSteps() && !addsLoss && !b.isFlushed {
+		b.untold = false
+	}
+	isDue := b.untold && (b.toldAt == 0 || now-b.toldAt >= tellEvery || b.training.hurry(now))
+	if !isDue {
+		return nil
+	}
+	b.untold, b.isFlushed, b.toldAt = false, false, max(now, 1)
+	progressed := &logv1.Progressed{Step: b.memory.Step, LossMicros: b.lossMicros}
+	b.training.tell(progressed)
+	if order != nil && b.heardAt != 0 {
+		progressed.LastTime, progressed.LastStep, progressed.IntervalS = timeAgo(now-b.heardAt), b.lastStep, b.pace.usualS()
+	}
+	return progressed
+}
+
+func timeAgo(age time.Duration) *timestamppb.Timestamp {
+	return timestamppb.New(clustertime.Now().Add(-age))
 }
 
 // describe says that the attempt hangs.

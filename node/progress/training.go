@@ -69,7 +69,7 @@ func (w *Watch) HearFiniteLoss(name string, loss *apiv1.FiniteLoss) {
 func (w *Watch) Flush(ctx context.Context, name string) {
 	w.mu.Lock()
 	if a := w.attempts[name]; a != nil && a.training.isUntold {
-		a.untold, a.toldAt = true, 0
+		a.untold, a.isFlushed, a.toldAt = true, true, 0
 	}
 	w.mu.Unlock()
 	w.look(ctx)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -36,6 +37,8 @@ type Attempt struct {
 	Modified func() (time.Time, error)
 	// IsSaving reports whether the attempt has been given time to save; may be nil. A silence begins anew afterwards.
 	IsSaving func() bool
+	// Steps has the cluster time at which each of its live steps here was created, apart from the script. nil keeps the last.
+	Steps map[uint32]time.Time
 	// Told is what the controllers know of its progress.
 	Told *apiv1.Progress
 	// Memory is what an earlier life of the agent remembered of it; may be nil.
@@ -48,6 +51,8 @@ type Config struct {
 	Report func(ctx context.Context, report *logv1.TaskReport) (id uint64, ok bool)
 	// Remember keeps what is to outlive the agent. It is called when the controllers are told something.
 	Remember func(name string, memory *nodev1.ProgressRecord)
+	// Heard is called for each sign on this node, and must not block or call the Watch; may be nil.
+	Heard func(name string)
 	// Log says what happens.
 	Log *slog.Logger
 }
@@ -91,6 +96,12 @@ func (w *Watch) Tend(a Attempt) {
 		w.attempts[a.Name] = known
 		w.wake.Notify()
 	}
+	if sign := a.Rules.Order.GetLastSignTime(); sign.GetSeconds() > known.Rules.Order.GetLastSignTime().GetSeconds() {
+		known.shorten(w.now(), clustertime.Now().Sub(sign.AsTime()))
+	}
+	if a.Steps == nil {
+		a.Steps = known.Steps
+	}
 	known.Attempt = a
 	if a.Rules.Several {
 		known.elsewhere(w.now(), a.Told)
@@ -104,7 +115,24 @@ func (w *Watch) Forget(name string) {
 	delete(w.attempts, name)
 }
 
-// StepOver says that a step of an attempt has ended here.
+// EndStep is StepOver if a step of Attempt.Steps was the last one that may have trained. The end of any other step, such
+// as a user's look into the job, changes nothing.
+func (w *Watch) EndStep(name string, id uint32) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	a := w.attempts[name]
+	if a == nil {
+		return
+	}
+	mayHaveTrained := func(created time.Time) bool { return a.mayHaveTrained(w.now() - clustertime.Now().Sub(created)) }
+	created, isKnown := a.Steps[id]
+	delete(a.Steps, id)
+	if isKnown && mayHaveTrained(created) && !slices.ContainsFunc(slices.Collect(maps.Values(a.Steps)), mayHaveTrained) {
+		a.stepOver(w.now())
+	}
+}
+
+// StepOver says that the step that trained has ended here.
 func (w *Watch) StepOver(name string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -122,10 +150,13 @@ func (w *Watch) Hear(name string, rank *uint32, step uint64) bool {
 	if a == nil {
 		return false
 	}
+	if w.cfg.Heard != nil {
+		w.cfg.Heard(name)
+	}
 	if s := a.hear(w.now(), rank, step); s != nil {
 		w.cfg.Log.Info("a rank steadily finishes training steps after all others of this node", "job", a.Job, "rank", s.Rank, "behind", s.Behind)
 	}
-	if a.toldAt == 0 {
+	if a.toldAt == 0 && !a.Rules.Order.GetOtherReportsSteps() {
 		w.wake.Notify()
 	}
 	return true

@@ -111,6 +111,8 @@ func Recovery(sp *apiv1.JobSpec, formatTime func(uint32) string) string {
 	}
 	if h := p.GetHang(); h != nil && h.TimeoutS > 0 {
 		text += "; hang timeout: " + formatTime(h.TimeoutS) + " without progress"
+	} else if h.GetNeedsTwoSignals() {
+		text += "; hang detection: no progress and no work"
 	} else if h != nil {
 		text += "; hang timeout: auto"
 	}

@@ -52,6 +52,9 @@ func Warnings(attempt *apiv1.Attempt) (warnings []string) {
 	for _, w := range attempt.Warnings {
 		warnings = append(warnings, w.Message)
 	}
+	if silence := attempt.Watch.GetWarningMessage(); silence != "" {
+		warnings = append(warnings, silence)
+	}
 	if attempt.UnusedCheckpointStep != nil {
 		warnings = append(warnings, resumecheck.DescribeUnused(attempt.GetUnusedCheckpointStep()))
 	}

@@ -40,6 +40,7 @@ const (
 	eventJobBlocked      = "job.blocked"
 	eventJobNeedsPerson  = "job.needs_intervention"
 	eventJobGroupStopped = "job.group_stopped"
+	eventJobQuiet        = "job.quiet"
 	eventNodeJoined      = "node.joined"
 	eventNodeDown        = "node.down"
 	eventNodeReleased    = "node.released"
@@ -69,6 +70,9 @@ func checkEventTypes(w *apiv1.Webhook, at uint32) *apiv1.ErrorDetail {
 	}
 	if at >= level.Interventions {
 		known = append(known, eventJobNeedsPerson, eventJobGroupStopped, eventNodeNeedsPerson)
+	}
+	if at >= level.WatchedSilences {
+		known = append(known, eventJobQuiet)
 	}
 	for _, selector := range w.EventTypes {
 		if !slices.ContainsFunc(known, func(eventType string) bool { return selectsEvent(selector, eventType) }) {
@@ -183,6 +187,11 @@ func hasNewIntervention(before, after *apiv1.JobStatus) bool {
 // GroupStopped emits the event of a replica group that is not restarted.
 func GroupStopped(tx txn.Tx, job *apiv1.Job, group *apiv1.StoppedGroup) {
 	emitWithMessage(tx, eventJobGroupStopped, job, fmt.Sprintf("group %d: %s", group.Index, group.Message))
+}
+
+// JobQuiet emits the event of a running job whose progress has stopped.
+func JobQuiet(tx txn.Tx, job *apiv1.Job, message string) {
+	emitWithMessage(tx, eventJobQuiet, job, message)
 }
 
 func emitWithMessage(tx txn.Tx, eventType string, job *apiv1.Job, message string) {

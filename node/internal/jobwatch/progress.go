@@ -24,16 +24,22 @@ func (w *Watcher) Heartbeat(at hook.Attempt, request *nodev1.HeartbeatRequest) {
 }
 
 func (w *Watcher) tendProgress(at hook.Attempt) {
-	if at.IsStarted && judgesHangs(at.Order) {
-		w.progress.Tend(w.describeProgress(at))
+	if at.Order.GetJob().GetSpec().GetRecovery().GetHang() == nil || !at.IsStarted && at.Order.GetWatch() == nil {
+		return
 	}
+	p := w.describeProgress(at)
+	p.Steps = map[uint32]time.Time{}
+	for _, record := range at.Steps {
+		for _, want := range record.GetOrder().GetSteps() {
+			if step := want.GetStep(); step.GetId() != environ.BatchStep {
+				p.Steps[step.GetId()] = step.GetCreateTime().AsTime()
+			}
+		}
+	}
+	w.progress.Tend(p)
 }
 
-func (w *Watcher) noteStepEnd(step hook.Step) {
-	if !step.IsScript() {
-		w.progress.StepOver(step.Attempt.Name)
-	}
-}
+func (w *Watcher) noteStepEnd(step hook.Step) { w.progress.EndStep(step.Attempt.Name, step.ID) }
 
 // reportTraining puts what a step has trained into the journal, ahead of the step's end.
 func (w *Watcher) reportTraining(ctx context.Context, step hook.Step) {
@@ -42,13 +48,17 @@ func (w *Watcher) reportTraining(ctx context.Context, step hook.Step) {
 	}
 }
 
-func (w *Watcher) forgetProgress(at hook.Attempt) { w.progress.Forget(at.Name) }
+func (w *Watcher) forgetProgress(at hook.Attempt) {
+	w.progress.Forget(at.Name)
+	w.gauges.forget(at.Name)
+}
 
 // describeProgress returns an attempt as package progress sees it.
 func (w *Watcher) describeProgress(at hook.Attempt) progress.Attempt {
 	order := at.Order
 	p := progress.Attempt{Name: at.Name, Job: at.Job, Fence: at.Fence, Told: order.GetProgress(), Memory: at.Progress}
-	if !judgesHangs(order) {
+	p.Rules.Order = order.GetWatch()
+	if !judgesHangs(order) || !at.IsStarted {
 		return p
 	}
 	hang := order.GetJob().GetSpec().GetRecovery().GetHang()
@@ -56,6 +66,7 @@ func (w *Watcher) describeProgress(at hook.Attempt) progress.Attempt {
 	readsOutput := hang.GetProgressPattern() != "" && hang.GetProgressPattern() != "none"
 	p.Rules = progress.Rules{
 		Hang:      hang,
+		Order:     order.GetWatch(),
 		Several:   environ.CountNodes(order.GetNodeList()) > 1 && !readsOutput,
 		Suspended: suspension.Holds(order.GetSuspension()),
 	}

@@ -26,6 +26,8 @@ type Config struct {
 	UserOf func(*apiv1.JobOwner) (rights.User, error)
 	// Processes returns the process ids of each running step of a job.
 	Processes func(job uint32) map[uint32][]int
+	// LacksStorage reports whether an outage keeps this node from an attempt's directories.
+	LacksStorage func(context.Context, *nodev1.DesiredAttempt) bool
 	// FindPrivate returns the node's directory that an attempt sees as its private /tmp or /dev/shm, and the rest of a
 	// path below it. root is empty if the path is in no private directory.
 	FindPrivate func(order *nodev1.DesiredAttempt, path string) (root, rest string, err error)
@@ -42,6 +44,8 @@ type Config struct {
 	StepDir func(order *nodev1.DesiredAttempt) string
 	// NoticeFile is the path of an attempt's notice file.
 	NoticeFile func(job, attempt uint32) string
+	// FabricRoot is where the fabric's counters are read.
+	FabricRoot string
 	Log        *slog.Logger
 }
 
@@ -51,14 +55,14 @@ type Watcher struct {
 	progress    *progress.Watch
 	outputs     outputs
 	inspections inspections
+	gauges      gauges
 }
 
 // New returns a Watcher that knows no attempt.
 func New(cfg Config) *Watcher {
-	return &Watcher{
-		cfg:      cfg,
-		progress: progress.New(progress.Config{Report: cfg.Append, Remember: cfg.Remember, Log: cfg.Log}),
-	}
+	w := &Watcher{cfg: cfg}
+	w.progress = progress.New(progress.Config{Report: cfg.Append, Remember: cfg.Remember, Heard: w.gauges.noteSign, Log: cfg.Log})
+	return w
 }
 
 // Run looks for hangs until ctx ends.
@@ -68,6 +72,7 @@ func (w *Watcher) Run(ctx context.Context) { w.progress.Run(ctx) }
 func (w *Watcher) Hook() hook.Hook {
 	return hook.Hook{
 		Ordered: func(ctx context.Context, at hook.Attempt) {
+			w.tendGauge(ctx, at)
 			w.inspectHang(ctx, at)
 			w.tendProgress(at)
 			w.followOutput(ctx, at)

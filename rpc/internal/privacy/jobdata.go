@@ -67,7 +67,8 @@ func withoutVariables(args []string) []string {
 // Attempt returns an attempt of a job without its stacks, losses and pending changes, and with only the step and time of its checkpoint, unless the caller
 // may read the job's data.
 func Attempt(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job, attempt *apiv1.Attempt) *apiv1.Attempt {
-	hasJobData := attempt.Resume != nil || attempt.Hang != nil || len(attempt.Samples) > 0 || attempt.Restart.GetPending() != nil
+	hasStacks := attempt.Hang != nil || attempt.Inspection != nil || attempt.LastInspection != nil
+	hasJobData := attempt.Resume != nil || hasStacks || len(attempt.Samples) > 0 || attempt.Restart.GetPending() != nil
 	if !hasJobData || mayReadJobData(view, caller, job) {
 		return attempt
 	}
@@ -76,12 +77,18 @@ func Attempt(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job, attempt *a
 	if shown.Restart = proto.CloneOf(attempt.Restart); shown.Restart.GetPending() != nil {
 		shown.Restart.Pending = &apiv1.RestartRequest{}
 	}
-	shown.Hang, shown.Samples = proto.CloneOf(attempt.Hang), nil
-	for _, group := range shown.Hang.GetGroups() {
-		group.Stacks = nil
-	}
+	shown.Hang, shown.Samples = withoutStacks(attempt.Hang), nil
+	shown.Inspection, shown.LastInspection = withoutStacks(attempt.Inspection), withoutStacks(attempt.LastInspection)
 	for _, sample := range attempt.Samples {
 		shown.Samples = append(shown.Samples, &apiv1.ProgressSample{Time: sample.Time, Step: sample.Step})
+	}
+	return shown
+}
+
+func withoutStacks(report *apiv1.HangReport) *apiv1.HangReport {
+	shown := proto.CloneOf(report)
+	for _, group := range shown.GetGroups() {
+		group.Stacks = nil
 	}
 	return shown
 }

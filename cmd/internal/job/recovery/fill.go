@@ -33,6 +33,9 @@ const (
 // maxDirectories is how many directories a job may declare, as the API says.
 const maxDirectories = 8
 
+// autoResumeTimeoutS is the least of --hang-timeout=auto under --auto-resume.
+const autoResumeTimeoutS = 600
+
 // reader fills a specification.
 type reader struct {
 	spec       *apiv1.JobSpec
@@ -363,7 +366,10 @@ func (r *reader) hangTimeout(text string) error {
 	case err != nil:
 		return fmt.Errorf("%w; or auto", err)
 	}
-	r.hang().TimeoutS = seconds
+	r.hang().TimeoutS, r.hang().NeedsTwoSignals = seconds, false
+	if seconds == 0 && r.policy.GetAutoResume() { // This tells the choice from the default, at every feature level.
+		r.hang().LeastTimeoutS = autoResumeTimeoutS
+	}
 	return nil
 }
 

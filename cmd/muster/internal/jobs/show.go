@@ -168,8 +168,12 @@ func attemptFields(ctx context.Context, c *client.Client, f *cli.Fields, spec *a
 	if notice := describe.NoticeOf(at, now); notice != nil {
 		f.Add("Notice", "%s", describe.Notice(at.JobId, notice, now))
 	}
+	f.Add("Progress", "%s", jobreport.Progress(at, now))
 	for _, warning := range jobreport.Warnings(at) {
 		f.Add("Warning", "%s", value.Safe(warning))
+	}
+	if len(at.LastInspection.GetGroups()) > 0 && at.Watch.GetWarningMessage() != "" {
+		f.Add("Stacks", "muster postmortem %d", at.JobId)
 	}
 	if at.ImexChannel != 0 {
 		f.Add("IMEX channel", "%d", at.ImexChannel)

@@ -177,7 +177,7 @@ func (q *inquest) attempts(only uint32) ([]*failure, error) {
 	for i, at := range q.detail.Attempts {
 		isEventful := jobreport.Failed(at) || len(at.Membership.GetChanges()) > 0 || at.Observations.GetGpusIdleSince() != nil ||
 			len(q.groupFailures(at)) > 0 || q.job.Status.Intervention.GetAttempt() == at.Number || at.Restart != nil || q.outlivedFailedStep(at) ||
-			len(at.Warnings) > 0 || at.LackedCheckpoint
+			len(at.Warnings) > 0 || at.LackedCheckpoint || at.Watch.GetWarningMessage() != ""
 		if at.Number == only || (only == 0 && isEventful) {
 			found = append(found, q.examine(i))
 		}
@@ -202,7 +202,7 @@ func (q *inquest) examine(i int) *failure {
 		Evidence: jobreport.Evidence(at.Diagnosis), BlamedNodes: slices.Clone(at.Diagnosis.GetBlamedNodes()), ActionReason: at.Diagnosis.GetActionMessage(),
 	}
 	f.Evidence = append(f.Evidence, jobreport.OtherFailedNodes(at)...)
-	f.Hang = describeHang(at.Hang)
+	f.Hang = describeHang(cmp.Or(at.LastInspection, at.Hang))
 	if restart := at.Restart.GetMessage(); restart != at.EndSentence {
 		f.Restart = restart
 	}

@@ -1,6 +1,7 @@
 package jobdetail
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -13,7 +14,7 @@ import (
 
 // hang shows what the nodes of a hung attempt answered. A report has up to 50 KB, so of earlier attempts only the chosen one has it.
 func (v *view) hang(attempt *apiv1.Attempt) g.Node {
-	report, number := attempt.Hang, fmt.Sprint(attempt.Number)
+	report, number := cmp.Or(attempt.LastInspection, attempt.Hang), fmt.Sprint(attempt.Number)
 	isRecent := attempt.Number+openAttempts > v.lastAttempt().Number
 	switch {
 	case report == nil:

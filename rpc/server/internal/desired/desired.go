@@ -138,9 +138,7 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 	}
 	d.WantsEvidence = attempt.Diagnosis.GetDeadline() != nil && attempt.Failure != apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT
 	d.WantsThoroughEvidence = d.WantsEvidence && attempt.Diagnosis.IsThorough
-	if attempt.Hang.GetDeadline() != nil && slices.Contains(attempt.Hang.Unanswered, number) {
-		d.InspectsHang = attempt.Hang.Number
-	}
+	orderWatch(d, attempt, number)
 	if attempt.Number > 1 {
 		if before := view.Attempt(job.Id, attempt.Number-1); before != nil {
 			d.RestartReason, d.RestartClass = before.EndSentence, before.Failure

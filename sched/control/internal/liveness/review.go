@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -27,8 +28,8 @@ func (p *pass) reviewAttempts() {
 	for a := range p.view.LiveAttempts() {
 		status := p.view.Job(a.JobId).Status
 		known := status.Intervention
-		if known.GetKind() == apiv1.Intervention_KIND_FAILING_STARTS { // Unfenced nodes take its place.
-			known = nil
+		if kind := known.GetKind(); kind == apiv1.Intervention_KIND_FAILING_STARTS || kind == apiv1.Intervention_KIND_NO_PROGRESS {
+			known = nil // Unfenced nodes take its place.
 		}
 		unfenced := onLostNodes[a]
 		if a.State == apiv1.AttemptState_ATTEMPT_STATE_ENDING {
@@ -36,7 +37,7 @@ func (p *pass) reviewAttempts() {
 		}
 		isAboutOther := known != nil && (known.Kind != apiv1.Intervention_KIND_UNFENCED_NODES || known.Attempt != a.Number)
 		hasChanged := !isAboutOther && !slices.Equal(unfenced, known.GetNodes())
-		if hasChanged || p.hasReachedReviewTime(status, a) || p.hasOverdueDiagnosis(a) {
+		if hasChanged || p.hasReachedReviewTime(status, a) || p.hasOverdueDiagnosis(a) || p.hasOverdueProgress(a) {
 			review := &logv1.ReviewAttempt{JobId: a.JobId, Attempt: a.Number, Unfenced: unfenced}
 			p.Decisions = append(p.Decisions, Decision{Command: &logv1.Command{Op: &logv1.Command_ReviewAttempt{ReviewAttempt: review}}})
 		}
@@ -46,6 +47,13 @@ func (p *pass) reviewAttempts() {
 func (p *pass) hasReachedReviewTime(status *apiv1.JobStatus, a *apiv1.Attempt) bool {
 	isRunning := a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING
 	return isRunning && status.ReviewTime != nil && p.at.After(clustertime.ToLocal(status.ReviewTime.AsTime()))
+}
+
+// hasOverdueProgress reports whether a silence is to be inspected, or its inspection has waited long enough.
+func (p *pass) hasOverdueProgress(a *apiv1.Attempt) bool {
+	due := cmp.Or(a.Inspection.GetDeadline(), a.Watch.GetReviewTime())
+	isRunning := a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING && a.Suspension.GetSince() == nil
+	return isRunning && due != nil && p.at.After(clustertime.ToLocal(due.AsTime()))
 }
 
 func (p *pass) hasOverdueDiagnosis(a *apiv1.Attempt) bool {

@@ -1,0 +1,59 @@
+package silence
+
+import (
+	"cmp"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+const (
+	// defaultStillS ends a hang within five minutes, also on a busy machine.
+	defaultStillS = 210
+	// defaultWorkingS is several times a long evaluation, export or compilation.
+	defaultWorkingS = 4 * 3600
+	// usualScanS is the delay of a save that the limits allow for anyway.
+	usualScanS = 30
+)
+
+// Rules are what a job and its site have chosen.
+type Rules struct {
+	// Decides is unset for a job with a timeout of its own, which its first node measures. The machine then only warns.
+	Decides bool
+	// TimeoutS is that timeout, if it is fixed.
+	TimeoutS int64
+	// StillS and WorkingS are the settings hang_still_s and hang_working_s.
+	StillS, WorkingS int64
+	// LeastS is the shortest silence that can be a hang.
+	LeastS int64
+	// ScanDelayS is how much later than usual the job's saves are found.
+	ScanDelayS int64
+}
+
+// RulesOf returns the rules of a job with hang detection.
+func RulesOf(spec *apiv1.JobSpec, settings *apiv1.Settings) Rules {
+	hang := spec.GetRecovery().GetHang()
+	rules := Rules{
+		Decides:    hang.GetNeedsTwoSignals() && hang.GetTimeoutS() == 0,
+		TimeoutS:   int64(hang.GetTimeoutS()),
+		StillS:     int64(cmp.Or(settings.GetHangStillS(), defaultStillS)),
+		WorkingS:   int64(cmp.Or(settings.GetHangWorkingS(), defaultWorkingS)),
+		ScanDelayS: max(0, ScanIntervalS(spec, settings)-usualScanS),
+	}
+	if spec.GetRecovery().GetGroupSize() > 0 { // Groups may all wait for one that restarts.
+		rules.LeastS = int64(hang.GetLeastTimeoutS())
+	}
+	return rules
+}
+
+// ScanIntervalS returns the time between two scans for a job's checkpoints.
+func ScanIntervalS(spec *apiv1.JobSpec, settings *apiv1.Settings) int64 {
+	return int64(cmp.Or(spec.GetCheckpoint().GetScanIntervalS(), settings.GetCheckpointScanS()))
+}
+
+// HasOwnTimeout reports whether a user has chosen a timeout in a policy, which may be nil, that has no defaults yet.
+func HasOwnTimeout(policy *apiv1.RecoveryPolicy) bool {
+	hang := policy.GetHang()
+	// Without --auto-resume, which a partition may still add, --hang-timeout=auto is a message with no field set.
+	isPlainAuto := hang != nil && !policy.GetAutoResume() && hang.File+hang.ProgressPattern+hang.FailurePattern == ""
+	return isPlainAuto || hang.GetTimeoutS() > 0 || hang.GetLeastTimeoutS() > 0
+}

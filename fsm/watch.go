@@ -1,0 +1,278 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/fsm/internal/hangs"
+	"github.com/muster-hpc/muster/fsm/internal/notify"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/silence"
+	"github.com/muster-hpc/muster/fsm/level"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
+)
+
+// This file feeds package silence, and carries out what it finds.
+
+const (
+	// inspectionNumbers keeps the numbers of Attempt.inspection apart from those of Attempt.hang. Nodes answer both alike.
+	inspectionNumbers = 1 << 31
+	// signToleranceS allows for rounding, and for the clocks of two nodes.
+	signToleranceS = 2
+)
+
+// progressWatcher changes the watch over one running attempt, once. A nil one ignores every event.
+type progressWatcher struct {
+	m       *Machine
+	job     *apiv1.Job
+	attempt *apiv1.Attempt
+	judge   *silence.Machine
+	// These become the attempt's fields of the same names.
+	inspection, lastInspection *apiv1.HangReport
+}
+
+// chooseHangDetection is for a specification that has just got its defaults.
+func chooseHangDetection(v *View, spec *apiv1.JobSpec, hasOwnTimeout bool) {
+	if v.Level() >= level.WatchedSilences && spec.Recovery.GetAutoResume() && !hasOwnTimeout {
+		spec.Recovery.Hang.NeedsTwoSignals = true
+	}
+}
+
+// startWatch returns the watch over an attempt that starts now; nil if it gets none.
+func startWatch(v *View, a *apiv1.Attempt) *apiv1.ProgressWatch {
+	job := v.Job(a.JobId)
+	if v.Level() < level.WatchedSilences || job.Spec.Recovery.GetHang() == nil {
+		return nil
+	}
+	before := lastStartedBefore(v, a)
+	if before.GetNumber() <= job.Status.OldCodeAttempt { // New code may be slower, or show no progress at all.
+		before = nil
+	}
+	return silence.Start(before.GetWatch(), silence.RulesOf(job.Spec, v.Settings()), v.Now().Seconds).Watch
+}
+
+// closeWatch is for an attempt that is about to be stored as ended. A warning and its stacks stay if they may explain the
+// end, such as a collective's timeout.
+func closeWatch(next *apiv1.Attempt) {
+	next.Inspection = nil
+	if next.Watch != nil && (next.FinalState == jobCompleted || next.Failure == classHang) {
+		next.Watch, next.LastInspection = proto.CloneOf(next.Watch), nil
+		next.Watch.WarningMessage = ""
+	}
+}
+
+// watch returns nil unless an attempt, which may be nil, runs and is watched.
+func (m *Machine) watch(a *apiv1.Attempt) *progressWatcher {
+	if a.GetWatch() == nil || a.State != attemptRunning {
+		return nil
+	}
+	job, now := m.s.Job(a.JobId), m.now().Seconds
+	judge := silence.Load(a.Watch, silence.RulesOf(job.Spec, m.s.Settings()), now)
+	wasSuspended := suspension.Holds(a.Suspension) || a.Suspension.GetBeforeMs() != a.Watch.SuspendedMs
+	if wasSuspended || isInGrace(NoticeOf(a), now) {
+		judge.Excuse(now)
+		judge.Watch.SuspendedMs = a.Suspension.GetBeforeMs()
+	}
+	judge.Excuse(a.Notice.GetWithdrawTime().GetSeconds())
+	judge.Excuse(m.s.Outage().GetEndTime().GetSeconds()) // The job may have waited for a controller.
+	return &progressWatcher{m: m, job: job, attempt: a, judge: judge, inspection: a.Inspection, lastInspection: a.LastInspection}
+}
+
+func isInGrace(n *apiv1.Notice, now int64) bool {
+	return n.GetGraceS() > 0 && now >= n.Time.GetSeconds()+int64(n.LeadS)-int64(n.GraceS)
+}
+
+// hearReport takes in a node's progress. One node reports for all, so that the load does not grow with the job.
+func (w *progressWatcher) hearReport(node uint32, p *logv1.Progressed) {
+	if w == nil {
+		return
+	}
+	at := max(cmp.Or(p.LastTime, w.m.now()).Seconds, w.attempt.StartTime.Seconds)
+	w.judge.HearStep(at, cmp.Or(p.LastStep, p.Step), p.IntervalS)
+
+	watch, hasLoss := w.judge.Watch, p.LossMicros != nil
+	speaksForAll := (hasLoss || p.Step > 0) && groupSizeOf(w.job) == 0 && !silence.IsSilent(watch)
+	bringsFirstLoss := hasLoss && !watch.ReporterHasLoss
+	if speaksForAll && (watch.Reporter == 0 || bringsFirstLoss) {
+		watch.Reporter, watch.ReporterHasLoss = node, hasLoss
+	}
+	w.store()
+}
+
+// hearSave takes in a checkpoint of the attempt. Its time comes from a file server's clock, and so counts only within
+// the last scan.
+func (w *progressWatcher) hearSave(at *timestamppb.Timestamp, step uint64) {
+	if w == nil {
+		return
+	}
+	now := w.m.now()
+	earliest := max(now.Seconds-silence.ScanIntervalS(w.job.Spec, w.m.s.Settings()), w.attempt.StartTime.Seconds)
+	w.judge.HearSave(min(max(cmp.Or(at, now).Seconds, earliest), now.Seconds), step)
+	w.store()
+}
+
+// review answers the leader's review: it opens an inspection that is due, or concludes one that is overdue.
+func (w *progressWatcher) review() {
+	if w == nil {
+		return
+	}
+	watch := w.judge.Watch
+	if due := cmp.Or(w.inspection.GetDeadline(), watch.ReviewTime); due == nil || records.Later(due, w.m.now()) {
+		return
+	}
+	if w.inspection != nil {
+		w.conclude()
+		return
+	}
+	if w.judge.Review() {
+		before := &apiv1.HangReport{Number: inspectionNumbers + watch.Inspections}
+		w.inspection = hangs.Open(&w.m.s.View, before, nil, presentNodes(w.attempt, w.attempt.Placement), "")
+		watch.Inspections++
+		watch.Reporter, watch.ReporterHasLoss = 0, false // The steps may go on elsewhere.
+	}
+	w.store()
+}
+
+// takeAnswer takes in a node's part of the open inspection.
+func (w *progressWatcher) takeAnswer(n *apiv1.Node, part *logv1.HangInspected) {
+	if w == nil || w.inspection.GetNumber() != part.Number || !slices.Contains(w.inspection.GetUnanswered(), n.Number) {
+		return
+	}
+	if isOldAgent := part.Work == nil; isOldAgent && n.Number == w.attempt.Placement.Groups[0].Nodes[0] {
+		w.leaveToFirstNode()
+		return
+	}
+	w.inspection = hangs.Merge(w.inspection, n, part)
+	w.judge.Watch.Answers = silence.AddWork(w.judge.Watch.Answers, n.Spec.Name, part.Work)
+	if len(w.inspection.Unanswered) == 0 {
+		w.conclude()
+	} else {
+		w.store()
+	}
+}
+
+// leaveToFirstNode ends the watch. An agent of an older release applies its own timeout, and would take a warning in the
+// output for progress.
+func (w *progressWatcher) leaveToFirstNode() {
+	w.m.touchAttempt(w.m.changeAttempt(w.attempt, func(a *apiv1.Attempt) {
+		a.Watch, a.Inspection, a.LastInspection = nil, nil, nil
+	}))
+	w.judge.Watch.NeedsPerson = false
+	w.followIntervention()
+}
+
+// conclude judges the attempt by the answers at hand.
+func (w *progressWatcher) conclude() {
+	watch, report := w.judge.Watch, hangs.Complete(&w.m.s.View, w.inspection)
+	isScript := func(step *apiv1.Step) bool { return step.Id == BatchStep }
+	verdict := w.judge.Judge(silence.Inspection{
+		LastSign:   report.LastTime.GetSeconds(),
+		Work:       watch.Answers,
+		Steps:      slices.DeleteFunc(slices.Collect(w.m.s.AttemptSteps(w.job.Id, w.attempt.Number)), isScript),
+		Nodes:      len(presentNodes(w.attempt, w.attempt.Placement)),
+		Unanswered: len(report.Unanswered),
+	})
+	report.LastTime, report.Message = watch.LastSignTime, cmp.Or(verdict, watch.WarningMessage)
+	watch.Answers, w.inspection, w.lastInspection = nil, nil, report
+	if verdict == "" {
+		w.store()
+		return
+	}
+	report.Number = w.attempt.Hang.GetNumber() + 1
+	if watch.Step > 0 {
+		report.Message += fmt.Sprintf("; the last training step was %d", watch.Step)
+	}
+	w.m.endHungTasks(w.m.changeAttempt(w.attempt, func(a *apiv1.Attempt) { a.Watch, a.Hang = watch, report }))
+}
+
+// noteTimeout records since when the first node has heard nothing. since is nil from an agent of an older release.
+func (w *progressWatcher) noteTimeout(since *timestamppb.Timestamp) {
+	if w != nil && since.IsValid() {
+		w.judge.Watch.TimedOutSince = since
+		w.store()
+	}
+}
+
+// overruleTimeout reports whether the attempt has shown progress that its first node did not know of when the job's own
+// timeout ran out. It then drops the hang report.
+func (w *progressWatcher) overruleTimeout() bool {
+	if w == nil || w.attempt.Watch.TimedOutSince == nil {
+		return false
+	}
+	watch, report := w.judge.Watch, w.attempt.Hang
+	lastSign := max(report.LastTime.GetSeconds(), watch.LastSignTime.GetSeconds())
+	if lastSign <= watch.TimedOutSince.Seconds+signToleranceS {
+		return false
+	}
+	watch.TimedOutSince = nil
+	watch.Inspections = max(watch.Inspections, report.Number) // A node answers each number only once.
+	w.judge.HearStep(lastSign, 0, 0)
+	w.attempt = w.m.changeAttempt(w.attempt, func(a *apiv1.Attempt) { a.Hang = nil })
+	w.store()
+	return true
+}
+
+// store writes the watch, and tells nodes and people of its changes.
+func (w *progressWatcher) store() {
+	old, watch := w.attempt.Watch, w.judge.Watch
+	if !silence.IsSilent(watch) {
+		w.lastInspection = nil
+	}
+	a := w.m.changeAttempt(w.attempt, func(a *apiv1.Attempt) {
+		a.Watch, a.Inspection, a.LastInspection = watch, w.inspection, w.lastInspection
+	})
+	// The first node measures a job's own timeout, and needs every sign. One in a minute shows the others what trains.
+	oldSign, sign := old.LastSignTime.GetSeconds(), watch.LastSignTime.GetSeconds()
+	hasNewReporter := old.Reporter != watch.Reporter || old.ReporterHasLoss != watch.ReporterHasLoss
+	hasNewOrders := hasNewReporter || old.Phase != watch.Phase || old.Inspections != watch.Inspections ||
+		hangs.IsOpen(w.attempt.Inspection) != hangs.IsOpen(a.Inspection)
+	if hasNewOrders || oldSign/progressEveryS != sign/progressEveryS {
+		w.m.touchAttempt(a)
+	} else if oldSign != sign {
+		w.m.s.Touch(a.Placement.Groups[0].Nodes[0])
+	}
+	if watch.IsAnnounced && !old.IsAnnounced {
+		w.announce()
+	}
+	w.followIntervention()
+}
+
+// announce writes a warning into the job's output, and sends an event about a silence.
+func (w *progressWatcher) announce() {
+	message, hang := silence.UnrecognisedMessage, w.job.Spec.Recovery.GetHang()
+	if silence.IsSilent(w.judge.Watch) {
+		message = w.describeWarning()
+		notify.JobQuiet(w.m.tx(), w.job, message)
+	} else if hang.GetTimeoutS() > 0 {
+		return // That timeout also ends a job without signs.
+	}
+	// The progress file may be the output, and a job's own pattern may match any line.
+	mayBeMisread := hang.GetFile() != "" || hang.GetFailurePattern() != ""
+	if w.job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH && !mayBeMisread {
+		_ = w.m.signal(&logv1.CancelJobs{Notification: message}, w.job) // The watch says it also after too many signals.
+	}
+}
+
+func (w *progressWatcher) describeWarning() string {
+	return fmt.Sprintf("%s; for its stacks, run: muster postmortem %d", w.judge.Watch.WarningMessage, w.job.Id)
+}
+
+// followIntervention calls a person, unless the job waits for one already, and withdraws the call.
+func (w *progressWatcher) followIntervention() {
+	job := w.m.s.Job(w.job.Id)
+	switch needsPerson := w.judge.Watch.NeedsPerson; {
+	case needsPerson && job.Status.Intervention == nil:
+		message := w.describeWarning()
+		w.m.changeJob(job, func(s *apiv1.JobStatus) {
+			s.Intervention = &apiv1.Intervention{Kind: interventionNoProgress, Message: message, Time: w.m.now()}
+		})
+	case !needsPerson && job.Status.Intervention.GetKind() == interventionNoProgress:
+		w.m.changeJob(job, func(s *apiv1.JobStatus) { s.Intervention = nil })
+	}
+}

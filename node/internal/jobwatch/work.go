@@ -1,0 +1,101 @@
+package jobwatch
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/muster-hpc/muster/node/internal/hook"
+	"github.com/muster-hpc/muster/node/internal/worksigns"
+	"github.com/muster-hpc/muster/ops/clustertime"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+)
+
+// gauges has the gauge of each attempt that the controllers watch. The zero value is ready for use.
+type gauges struct {
+	mu       sync.Mutex
+	attempts map[string]runningGauge
+}
+
+type runningGauge struct {
+	*gauge
+	stop context.CancelFunc
+}
+
+// find returns nil if an attempt has no gauge.
+func (g *gauges) find(name string) *gauge {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.attempts[name].gauge
+}
+
+// noteSign takes in a sign of progress on this node.
+func (g *gauges) noteSign(name string) {
+	if found := g.find(name); found != nil {
+		found.noteSign(time.Now())
+	}
+}
+
+func (g *gauges) forget(name string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if running, ok := g.attempts[name]; ok {
+		running.stop()
+		delete(g.attempts, name)
+	}
+}
+
+// tendGauge passes an order on to the attempt's gauge.
+func (w *Watcher) tendGauge(ctx context.Context, at hook.Attempt) {
+	order := at.Order.GetWatch()
+	if order == nil {
+		w.gauges.forget(at.Name)
+		return
+	}
+	g := w.gauges.find(at.Name)
+	if g == nil {
+		g = w.startGauge(ctx, at)
+	}
+	// In a silence, the processes no longer show which of them train.
+	if order.LastSignTime != nil && !order.MeasuresWork {
+		g.noteSign(clustertime.ToLocal(order.LastSignTime.AsTime()))
+	}
+	g.setMeasuring(order.MeasuresWork)
+}
+
+func (w *Watcher) startGauge(ctx context.Context, at hook.Attempt) *gauge {
+	g := newGauge(worksigns.NewMeter(worksigns.Config{
+		Tasks: func() []*nodev1.TaskUsage {
+			tasks, _ := w.cfg.Usage(at.Job, nil)
+			return tasks
+		},
+		FabricRoot:        w.cfg.FabricRoot,
+		CountsCollectives: at.Order.GetNodeIndex() == 0,
+	}))
+	ctx, stop := context.WithCancel(ctx)
+	w.cfg.Spawn(func() { g.run(ctx) })
+
+	w.gauges.mu.Lock()
+	defer w.gauges.mu.Unlock()
+	if w.gauges.attempts == nil {
+		w.gauges.attempts = map[string]runningGauge{}
+	}
+	w.gauges.attempts[at.Name] = runningGauge{g, stop}
+	return g
+}
+
+// describeWork answers the inspection of a silence; nil for that of a hang.
+func (w *Watcher) describeWork(ctx context.Context, at hook.Attempt) *apiv1.WorkSigns {
+	if !at.Order.GetWatch().GetMayBeSound() {
+		return nil
+	}
+	work := &apiv1.WorkSigns{}
+	if g := w.gauges.find(at.Name); g != nil {
+		work = g.read()
+	}
+	if work.Verdict != apiv1.WorkSigns_VERDICT_WORKING && w.cfg.LacksStorage(ctx, at.Order) {
+		work.NodesWithoutStorage = 1
+	}
+	return work
+}
