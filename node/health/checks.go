@@ -175,7 +175,8 @@ func (c *Checks) next(now time.Time) (first *apiv1.HealthCheck, idle bool, wait 
 			continue
 		}
 		due, known := c.due[h.Name]
-		if !known {
+		wasShortened := due.Sub(now) > interval(h)
+		if !known || wasShortened {
 			due = now.Add(Jitter(c.cfg.Node+"\x00"+h.Name, interval(h)))
 			c.due[h.Name] = due
 		}
