@@ -22,9 +22,9 @@ func Command(ctx context.Context, program string, arguments ...string) *exec.Cmd
 }
 
 // RunForStatus runs a command whose exit status is its whole answer. A child that keeps the output open, as sendmail's delivery or
-// ssh's shared connection does, is no failure.
+// ssh's shared connection does, is no failure. If the caller dies meanwhile, a Command is killed with its process group.
 func RunForStatus(cmd *exec.Cmd) error {
-	if err := cmd.Run(); !errors.Is(err, exec.ErrWaitDelay) {
+	if err := runGuarded(cmd); !errors.Is(err, exec.ErrWaitDelay) {
 		return err
 	}
 	return nil
