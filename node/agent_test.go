@@ -266,11 +266,11 @@ func TestAnAgentReopensItsDirectoryWhileItStartsAChild(t *testing.T) {
 	}
 }
 
-func TestATakenNameIsTriedForTwoLeasesThenSaidClearly(t *testing.T) {
+func TestATakenNameIsTriedForFourLeasesThenSaidClearly(t *testing.T) {
 	f := newFake(t)
 	f.joinError = refusal{&apiv1.ErrorDetail{Reason: "NODE_NAME_TAKEN", Sentence: "node n1 is alive elsewhere"}}
 	start := time.Now()
-	// A clock a hundred times as fast: two leases of 10 s pass in 0.2 s.
+	// A clock a hundred times as fast: four leases of 10 s pass in 0.4 s.
 	l := f.begin(filepath.Join(t.TempDir(), "agent"), func(c *Config) {
 		c.Boot = func() time.Duration { return time.Since(start) * 100 }
 	})

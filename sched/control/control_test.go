@@ -406,6 +406,9 @@ func TestASecondInstanceIsRefusedUntilTheFirstIsSilent(t *testing.T) {
 			if !errors.As(err, &refused) || refused.Detail.Reason != "NODE_NAME_TAKEN" || !strings.Contains(refused.Detail.Sentence, "another agent joined as node n1") {
 				t.Fatalf("boot %s: %v", boot, err)
 			}
+			if left := refused.Detail.RetryAfterMs; left < 5000 || left > 10_000 {
+				t.Errorf("boot %s: the lease of a live agent is said to end in %d ms", boot, left)
+			}
 		}
 		if _, err := r.control.JoinNode(t.Context(), &peerv1.JoinNodeRequest{CertificateName: "n2"}); err == nil {
 			t.Error("joined with another's certificate")

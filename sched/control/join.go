@@ -157,7 +157,7 @@ func (r *leaderTerm) mayTakeOver(v *fsm.View, name string, instance *apiv1.Insta
 		return true, nil
 	}
 	return false, &apiv1.ErrorDetail{
-		Reason: "NODE_NAME_TAKEN", Subject: "node " + name,
+		Reason: "NODE_NAME_TAKEN", Subject: "node " + name, RetryAfterMs: uint32((b.Lease - silence).Milliseconds()),
 		Sentence: fmt.Sprintf("another agent joined as node %s and was last seen %v ago; stop it, or give this one another name. If that agent is "+
 			"gone, this one can join %v after its last contact", name, silence.Round(time.Millisecond), b.Lease),
 	}

@@ -136,7 +136,7 @@ func TestJoinGivesUpOnlyWhenNoControllerWillAdmitTheNode(t *testing.T) {
 	}{
 		reasonNotYourNode:  {ErrNotAdmitted, 0},
 		reasonWrongCluster: {ErrNotAdmitted, 0},
-		reasonNameTaken:    {ErrNotAdmitted, 20 * time.Second},
+		reasonNameTaken:    {ErrNotAdmitted, 40 * time.Second},
 		"NO_LEADER":        {context.DeadlineExceeded, time.Minute},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -146,6 +146,34 @@ func TestJoinGivesUpOnlyWhenNoControllerWillAdmitTheNode(t *testing.T) {
 			_, err := c.Join(ctx, applicant(&apiv1.NodeSpec{}))
 			if took := time.Since(began); !errors.Is(err, want.err) || took < want.least || took > want.least+joinRetryMax {
 				t.Errorf("%s: %v after %v", reason, err, took)
+			}
+		})
+	}
+}
+
+func TestJoinOutlastsTheLeaseOfADeadHolderOfTheName(t *testing.T) {
+	for name, holder := range map[string]struct {
+		lease  time.Duration
+		isTold bool
+	}{
+		"a stretched lease under older controllers": {30 * time.Second, false},
+		"a lease that the site has lengthened":      {3 * time.Minute, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			end := time.Now().Add(holder.lease)
+			c := newClient(t, &fakeRoute{join: func(*nodev1.JoinRequest) error {
+				if time.Now().Before(end) {
+					return refusal(reasonNameTaken)
+				}
+				return nil
+			}}, nil)
+			if holder.isTold {
+				c.cfg.Refusal = func(error) *apiv1.ErrorDetail {
+					return &apiv1.ErrorDetail{Reason: reasonNameTaken, RetryAfterMs: uint32(time.Until(end).Milliseconds())}
+				}
+			}
+			if _, err := c.Join(t.Context(), applicant(&apiv1.NodeSpec{})); err != nil {
+				t.Errorf("%s: %v", name, err)
 			}
 		})
 	}

@@ -24,6 +24,9 @@ const (
 	// joinHedgeAfter is the silence after which one more controller is called, if the addresses are in doubt. Five silent ones then
 	// take half of a default lease.
 	joinHedgeAfter = time.Second
+	// nameTakenLeases is for how many leases a name that is in use is tried at least, because its holder may be dead.
+	// After an outage, a lease in a large cluster lasts three times as long as usual.
+	nameTakenLeases = 4
 	// removalPatience is how long a revoked certificate is tried. A controller may not yet know that the host has joined again.
 	removalPatience = 5 * time.Second
 )
@@ -43,7 +46,7 @@ type Applicant struct {
 	Instance *apiv1.Instance
 	// HighestJob returns the highest job id that the node has seen.
 	HighestJob func() uint32
-	// Lease is the length of a lease. A node name that is in use is tried for twice as long: its holder may be dead.
+	// Lease is the usual length of a lease; before the first admission, the default one.
 	Lease time.Duration
 	// Rebooted is set if the name's holder is probably this node before its reboot.
 	Rebooted bool
@@ -71,6 +74,8 @@ type joinState struct {
 	legacyAddress string
 	// nameTakenSince is 0 unless the last refusal was for the name.
 	nameTakenSince time.Duration
+	// namePatience is how long the name is tried from then on.
+	namePatience time.Duration
 	// removedSince is when a controller first said that the node was removed; 0 if none did.
 	removedSince time.Duration
 	// rebootFailure is set once the ordered reboot has failed.
@@ -241,11 +246,14 @@ func (c *Client) checkFinalRefusal(j *joinState, refusal *apiv1.ErrorDetail) err
 			return fmt.Errorf("%w and %w: %s", ErrNotAdmitted, ErrRemoved, refusal.GetSentence())
 		}
 	case reasonNameTaken:
+		// Only the controllers know the holder's lease. A new leader counts it from the start again, so it is doubled.
+		leaseLeft := time.Duration(refusal.GetRetryAfterMs()) * time.Millisecond
+		j.namePatience = max(j.namePatience, nameTakenLeases*j.Lease, 2*leaseLeft)
 		if j.nameTakenSince == 0 {
 			j.nameTakenSince = c.cfg.Now()
 			c.logNameTaken(j, refusal)
 		}
-		if waited := c.cfg.Now() - j.nameTakenSince; waited > 2*j.Lease {
+		if waited := c.cfg.Now() - j.nameTakenSince; waited > j.namePatience {
 			return fmt.Errorf("%w: %s (tried for %s)", ErrNotAdmitted, refusal.GetSentence(), waited.Round(time.Second))
 		}
 	default:
@@ -256,11 +264,11 @@ func (c *Client) checkFinalRefusal(j *joinState, refusal *apiv1.ErrorDetail) err
 
 func (c *Client) logNameTaken(j *joinState, refusal *apiv1.ErrorDetail) {
 	if j.Rebooted {
-		c.cfg.Log.Info("the machine was rebooted; waiting for the lease from before the reboot to expire", "at_most", 2*j.Lease)
+		c.cfg.Log.Info("the machine was rebooted; waiting for the lease from before the reboot to expire", "at_most", j.namePatience)
 		return
 	}
 	c.cfg.Log.Warn("the node's name is taken; waiting in case the other agent is gone and its lease expires",
-		"at_most", 2*j.Lease, "refusal", refusal.GetSentence())
+		"at_most", j.namePatience, "refusal", refusal.GetSentence())
 }
 
 // followEpoch takes the epoch that a controller wants named in the next request. It returns false if there is no new one.
