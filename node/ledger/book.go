@@ -69,7 +69,8 @@ func (b *book) attempt() Attempt {
 
 // tend looks after the attempt until ctx ends.
 func (b *book) tend(ctx context.Context) {
-	timer := time.NewTimer(b.attempt().interval())
+	interval := b.attempt().interval()
+	timer := time.NewTimer(interval)
 	defer timer.Stop()
 	var started time.Time
 	for {
@@ -82,6 +83,8 @@ func (b *book) tend(ctx context.Context) {
 			due = true
 		}
 		a := b.attempt()
+		due = due || a.interval() < interval // A shortened interval does not wait for the end of the old one.
+		interval = a.interval()
 		switch {
 		case !a.Started:
 			b.prepare(ctx)
