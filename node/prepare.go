@@ -342,20 +342,24 @@ func (a *Agent) findPort(s *step) error {
 	if !environ.WantsPort(order, order.GetSteps()[0]) {
 		return nil
 	}
-	var last error
+	listener, port, err := listenOnFreePort()
+	if err != nil {
+		return err
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	s.port, s.record.Port = listener, port
+	return nil
+}
+
+func listenOnFreePort() (listener net.Listener, port uint32, err error) {
 	for range portTries {
 		port := portMin + rand.IntN(portMax-portMin+1)
-		listener, err := net.Listen("tcp", ":"+strconv.Itoa(port))
-		if err != nil {
-			last = err
-			continue
+		if listener, err = net.Listen("tcp", ":"+strconv.Itoa(port)); err == nil {
+			return listener, uint32(port), nil
 		}
-		a.mu.Lock()
-		s.port, s.record.Port = listener, uint32(port)
-		a.mu.Unlock()
-		return nil
 	}
-	return fmt.Errorf("find a free port for the rendezvous: %w", last)
+	return nil, 0, fmt.Errorf("find a free port for the rendezvous: %w", err)
 }
 
 // makeDir makes the step's directory and its record. What an earlier placement left there is removed: it is over.
