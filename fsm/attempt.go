@@ -105,6 +105,7 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 	}
 	next.State, next.Prepared, next.StartTime, next.Revision = attemptRunning, c.Prepared, m.now(), m.rev
 	next.TimeLimitS = m.untilDeadline(m.s.Job(c.JobId), next.TimeLimitS)
+	next.Watch = startWatch(&m.s.View, next)
 	next.LimitNoticeS = limitNoticeS(&m.s.View, m.s.Job(c.JobId).Spec, next.TimeLimitS)
 	m.s.PutAttempt(next)
 	hasTimeMin := m.s.Job(c.JobId).Spec.TimeMinS != 0 // never below level.NodeRequests
@@ -305,6 +306,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	}
 	f := m.decideFollowUp(job, ended, e)
 	reason := m.recordOutcome(job, a, next, e, f)
+	closeWatch(next)
 	if next.FinalState != jobCompleted {
 		m.forgetOutputs(next)
 	}

@@ -144,6 +144,7 @@ func (m *Machine) reviewAttempt(c *logv1.ReviewAttempt) *logv1.Result {
 	if a = m.s.Attempt(c.JobId, c.Attempt); hangs.IsOpen(a.Hang) && !records.Later(a.Hang.Deadline, m.now()) {
 		m.endHungTasks(a)
 	}
+	m.watch(m.s.Attempt(c.JobId, c.Attempt)).review()
 	m.recordUnfencedNodes(m.s.Attempt(c.JobId, c.Attempt), c.Unfenced)
 	m.scheduleRemedyReview(m.s.Attempt(c.JobId, c.Attempt))
 	return &logv1.Result{Attempt: a.Number}

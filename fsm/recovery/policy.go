@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -35,6 +36,8 @@ const (
 	minScanS, maxScanS = 5, 86_400
 	// minHangS and maxHangS bound the silence after which a job hangs, in seconds. A training step takes seconds.
 	minHangS, maxHangS = 10, 7 * 86_400
+	// minSilenceS gives the nodes time to measure twice whether a silent job works.
+	minSilenceS = 30
 	// maxLocalDirMB is 1 PiB, far above any node, and keeps sums of bytes from overflowing.
 	maxLocalDirMB = 1 << 30
 	// MaxFaults bounds the faults that are remembered of a node, as the protocol says.
@@ -199,6 +202,8 @@ func CheckSettings(full *apiv1.Settings) *apiv1.ErrorDetail {
 		{"keep_nodes_s", full.KeepNodesS, 1, 86_400},
 		{"outage_retry_s", full.OutageRetryS, 0, 7 * 86_400},
 		{"outage_keep_nodes_s", full.OutageKeepNodesS, 0, 86_400},
+		{"hang_still_s", cmp.Or(full.HangStillS, minSilenceS), minSilenceS, maxHangS},
+		{"hang_working_s", cmp.Or(full.HangWorkingS, minSilenceS), minSilenceS, maxHangS},
 		{"recovery_grace_s", full.RecoveryGraceS, 1, 3_600},
 		{"stalled_tries", full.StalledTries, 1, maxTries},
 		{"progress_after_s", full.ProgressAfterS, 1, 7 * 86_400},
