@@ -40,6 +40,8 @@ func (w *Watcher) inspectHang(ctx context.Context, at hook.Attempt) {
 	w.cfg.Spawn(func() {
 		part := w.progress.DescribeRanks(at.Name)
 		part.Number, part.NoStacksMessage = at.Order.GetInspectsHang(), "the job's user is unknown"
+		var measuring sync.WaitGroup // Both parts may take most of the time that the controllers wait.
+		measuring.Go(func() { part.Work = w.describeWork(ctx, at) })
 		tasks, _ := w.cfg.Usage(at.Job, nil)
 		isScript := func(t *nodev1.TaskUsage) bool { return t.StepId == environ.BatchStep }
 		if others := slices.DeleteFunc(slices.Clone(tasks), isScript); len(others) > 0 {
@@ -47,8 +49,10 @@ func (w *Watcher) inspectHang(ctx context.Context, at hook.Attempt) {
 		}
 		if user, err := w.cfg.UserOf(at.Order.GetJob().GetOwner()); err == nil {
 			request := stacks.Request{Tasks: tasks, User: user, Program: at.Settings.GetStackProgram()}
+			request.SkipsFlightRecorder = at.Order.GetWatch().GetMayBeSound() && !w.gauges.find(at.Name).standsStill()
 			part.Stacks, part.NoStacksMessage = stacks.Collect(ctx, request)
 		}
+		measuring.Wait()
 		w.report(ctx, at.Order, &logv1.TaskReport{Event: &logv1.TaskReport_HangInspected{HangInspected: part}})
 	})
 }
