@@ -48,6 +48,7 @@ func (a *Agent) reap(ctx context.Context, at *attempt, order *nodev1.DesiredAtte
 	if ctx.Err() != nil || !a.afterJob(ctx, at, order) {
 		return
 	}
+	a.testPairs(ctx, at)
 	a.fault("reaped")
 	a.reportReaped(ctx, at, order)
 }

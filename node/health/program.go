@@ -18,6 +18,8 @@ import (
 type run struct {
 	// why is why nothing is known: it took too long, could not be started, or was ended from outside. nil if it ended by itself.
 	why error
+	// isBlocked: it was not started, because its previous run cannot be killed.
+	isBlocked bool
 	// cut: the caller ended it.
 	cut    bool
 	code   int
@@ -40,7 +42,7 @@ func (r *runner) run(ctx context.Context, name string, argv, env []string, timeo
 	pid := r.stuck[name]
 	r.mu.Unlock()
 	if pid != 0 {
-		return run{why: fmt.Errorf("%w: process %d of the previous run can't be killed and still exists", ErrUnknown, pid)}
+		return run{why: fmt.Errorf("%w: process %d of the previous run can't be killed and still exists", ErrUnknown, pid), isBlocked: true}
 	}
 	if len(argv) == 0 {
 		return run{why: fmt.Errorf("%w: no program is named", ErrUnknown)}
