@@ -257,6 +257,8 @@ func (r *rig) report(node, job uint32, fence *apiv1.Fence, event any) *logv1.Res
 		line.Event = &logv1.TaskReport_CheckpointSeen{CheckpointSeen: e}
 	case *apiv1.InfrastructureFault:
 		line.Event = &logv1.TaskReport_InfrastructureFault{InfrastructureFault: e}
+	case *apiv1.PairAnswer:
+		line.Event = &logv1.TaskReport_PairAnswer{PairAnswer: e}
 	case *logv1.Hung:
 		line.Event = &logv1.TaskReport_Hung{Hung: e}
 	case *logv1.HangInspected:

@@ -23,6 +23,8 @@ func checkRecovering(v *View, job *apiv1.Job, a *apiv1.Attempt) error {
 		return fmt.Errorf("it has ended and has %d nodes for ever", len(a.Kept))
 	case diagnosis.IsOpen(a.Diagnosis) && (!waits || a.State != attemptEnding):
 		return fmt.Errorf("it is %s, and its diagnosis is open", a.State)
+	case a.PairSearch != nil && !diagnosis.IsOpen(a.Diagnosis):
+		return fmt.Errorf("it is in round %d of a search in pairs, and has no open diagnosis", a.PairSearch.Round)
 	case len(a.UndiagnosedSteps) > 0 && a.State != attemptRunning:
 		return fmt.Errorf("it is %s, and the diagnoses of steps %v are open", a.State, a.UndiagnosedSteps)
 	case a.Resume != nil && (a.StartTime == nil || a.Resume.Attempt >= a.Number):

@@ -156,6 +156,7 @@ var rules = []rule{
 	{"cmd/internal/tools/bench", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched", "node/simulated", "cmd"}},
 	{"cmd/internal/container", []string{"proto/muster/api", "proto/muster/supervisor", "proto/containerspec", "node/run", "ops/nss", "ops/imagespec", "cmd/internal", "ops/subprocess"}},
 	{"cmd/internal/daemon/controllermetrics", []string{"proto", "ops", "fsm", "checkpoint"}},
+	{"cmd/internal/host/qualify", []string{"proto", "rpc", "ops", "checkpoint", "fsm/recovery", "cmd"}},
 	{"cmd/internal/host/disaster", []string{"proto", "rpc", "ops", "fsm"}},
 	// These check files with the state machine's own rules, or write a controller's directory, while no cluster runs.
 	{"cmd/internal/config/clusterfile", []string{"proto", "rpc", "fsm", "cmd/internal"}},

@@ -40,6 +40,8 @@ func Decision(attempt *apiv1.Attempt) string {
 		return "restarted in place"
 	case d == nil:
 		return ActionTaken(attempt.Action)
+	case attempt.PairSearch.GetRound() > 0:
+		return fmt.Sprintf("not decided yet: the nodes are being tested in pairs (round %d)", attempt.PairSearch.Round)
 	case d.Deadline != nil:
 		return "not decided yet: the nodes are running their failure checks"
 	case d.Abandoned:

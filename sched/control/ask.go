@@ -281,6 +281,10 @@ func (a *around) avoided(job *apiv1.Job, listed []sched.Obstacle) []sched.Obstac
 }
 
 func describeCleanup(v *fsm.View, a *apiv1.Attempt) string {
+	if search := a.PairSearch; search.GetRound() > 0 {
+		return fmt.Sprintf("attempt %d hung, and its nodes are being tested in pairs to find the cause: round %d waits for %d of them",
+			a.Number, search.Round, len(search.Unanswered))
+	}
 	nodes := make([]sched.NodeID, len(a.Unaccounted))
 	for i, number := range a.Unaccounted {
 		nodes[i] = sched.NodeID(number)

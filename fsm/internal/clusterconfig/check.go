@@ -176,8 +176,9 @@ func checkSiteSettings(s *apiv1.Settings) *apiv1.ErrorDetail {
 	case len(s.GetHealthChecks()) > maxHealthChecks:
 		return bad("health_checks", "there are %d health checks; at most %d are possible", len(s.GetHealthChecks()), maxHealthChecks)
 	}
-	seen := make(map[string]bool)
+	seen, hasPairCheck := make(map[string]bool), false
 	for _, c := range s.GetHealthChecks() {
+		isPairCheck := slices.Contains(c.Times, apiv1.CheckTime_CHECK_TIME_IN_PAIRS)
 		field := "health_checks." + c.Name
 		switch {
 		case !bounds.IsName(c.Name) || seen[c.Name]:
@@ -192,11 +193,16 @@ func checkSiteSettings(s *apiv1.Settings) *apiv1.ErrorDetail {
 			return bad(field, "the health check %s may take %d s; at most a day is possible", c.Name, c.TimeoutS)
 		case c.EndsWork && c.Severity != apiv1.ConditionSeverity_CONDITION_SEVERITY_UNSPECIFIED && c.Severity != apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED:
 			return bad(field, "the health check %s ends work, which only a failure can", c.Name)
+		case isPairCheck && hasPairCheck:
+			return bad(field, "the health check %s is the second that runs in pairs; call both programs from one script", c.Name)
+		case isPairCheck && (len(c.Times) > 1 || c.EndsWork || c.Severity != 0 || c.FailAfterUnknown > 0):
+			return bad(field, "the health check %s runs in pairs; remove its other times, severity, ends_work and fail_after_unknown", c.Name)
 		}
 		if refusal := bounds.CheckArgs(c.Command); refusal != nil {
 			return refusal
 		}
 		seen[c.Name] = true
+		hasPairCheck = hasPairCheck || isPairCheck
 	}
 	if p := s.GetStackProgram(); len(p) > 0 && (!strings.HasPrefix(p[0], "/") || bounds.CheckArgs(p) != nil) {
 		return bad("stack_program", "stack_program must begin with an absolute path, such as [/usr/bin/eu-stack, -p]")
