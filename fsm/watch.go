@@ -25,6 +25,8 @@ const (
 	inspectionNumbers = 1 << 31
 	// signToleranceS allows for rounding, and for the clocks of two nodes.
 	signToleranceS = 2
+	// harmlessOutageS covers a failover. It explains no long silence, and must not postpone every verdict.
+	harmlessOutageS = 20
 )
 
 // progressWatcher changes the watch over one running attempt, once. A nil one ignores every event.
@@ -80,7 +82,9 @@ func (m *Machine) watch(a *apiv1.Attempt) *progressWatcher {
 		judge.Watch.SuspendedMs = a.Suspension.GetBeforeMs()
 	}
 	judge.Excuse(a.Notice.GetWithdrawTime().GetSeconds())
-	judge.Excuse(m.s.Outage().GetEndTime().GetSeconds()) // The job may have waited for a controller.
+	if outage := m.s.Outage(); outage != nil && outage.EndTime.GetSeconds()-outage.StartTime.GetSeconds() > harmlessOutageS {
+		judge.Excuse(outage.EndTime.Seconds) // The job may have waited for a controller.
+	}
 	return &progressWatcher{m: m, job: job, attempt: a, judge: judge, inspection: a.Inspection, lastInspection: a.LastInspection}
 }
 
