@@ -35,7 +35,7 @@ func expectTimelyRecovery(j *job, order string) {
 	shows := func(text string) func() bool {
 		return func() bool { return strings.Contains(j.must("muster", "show", "job", j.id), text) }
 	}
-	j.await("the hang is shown", shows("WARNTEXT"))
+	j.await("the hang is shown", shows("no sign of progress for"))
 	shown := time.Since(stopped).Round(time.Second)
 	j.starts++ // The restart may come before the next look.
 	j.await("the attempt is ended", shows("hang: "))
