@@ -343,9 +343,6 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 
 // recordOutcome writes what follows into next, the ended copy of a. It returns the reason of a job that is not queued again.
 func (m *Machine) recordOutcome(job *apiv1.Job, a, next *apiv1.Attempt, e ending, f followUp) (reason apiv1.WaitReason) {
-	if next.Suspension.GetByOperator() && f.Action == actionInPlace { // A held job keeps no nodes.
-		f.Action = actionFront
-	}
 	if m.s.Level() >= level.Recovery {
 		m.recordFollowUp(next, f)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/incidents"
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/restarts"
 	"github.com/muster-hpc/muster/fsm/internal/resumes"
 	"github.com/muster-hpc/muster/fsm/internal/totals"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
@@ -37,12 +38,26 @@ func (m *Machine) diagnoseAttempt(job *apiv1.Job, a *apiv1.Attempt, e ending) fo
 		d = diagnosis.With(d, hangs.Evidence(a.Hang, len(a.Placement.Epochs))...)
 	}
 	if a.StartTime == nil || !diagnosis.NeedsEvidence(job.Spec, m.s.Settings(), e.class) {
-		return m.followDiagnosis(a, diagnosis.Diagnose(diagnosis.OfAttempt(&m.s.View, a, d)))
+		return m.followDiagnosis(a, diagnosis.Diagnose(caseOf(&m.s.View, a, d)))
 	}
 	d.IsThorough = diagnosis.CallsForThoroughChecks(&m.s.View, a)
 	d.Deadline = diagnosis.Deadline(&m.s.View, d.IsThorough)
 	m.dueForReview = append(m.dueForReview, state.PackAttempt(a.JobId, a.Number))
 	return followUp{requeues: true, diagnosis: d}
+}
+
+// caseOf returns the case of an attempt that has ended, with its circumstances. found has its symptom and evidence.
+func caseOf(v *View, a *apiv1.Attempt, found *apiv1.Diagnosis) diagnosis.Case {
+	c := diagnosis.OfAttempt(v, a, found)
+	c.Circumstances = diagnosis.Circumstances{
+		HasRequestedRestart: restarts.IsPending(a),
+		IsResizing:          isResizing(a),
+		CanEvadeDrain:       canEvadeDrain(v, a),
+		// It depends on whether the class is preemption, which no evidence changes.
+		OwesNodes:             staysAway(v, a, found.Symptom),
+		IsSuspendedByOperator: a.Suspension.GetByOperator(),
+	}
+	return c
 }
 
 // evidenceOfEnding returns what is known when an attempt ends; nil if nothing is.
@@ -60,13 +75,14 @@ func (m *Machine) evidenceOfEnding(a *apiv1.Attempt, e ending) *apiv1.Evidence {
 
 // followDiagnosis translates a diagnosis that is made.
 func (m *Machine) followDiagnosis(a *apiv1.Attempt, d *apiv1.Diagnosis) followUp {
-	f := followUp{diagnosis: d}
+	f := followUp{diagnosis: d, requeues: d.Action != actionFail}
 	f.Action, f.Stalled = d.Action, d.Streak.Stalled
 	if d.Action == actionHold {
 		f.Held = fmt.Sprintf("%s; the last failure: %s; fix the cause, then run: muster release %d", d.ActionMessage, d.CauseMessage, a.JobId)
 	}
-	f = adjustToNotice(&m.s.View, a, d.Failure, f)
-	d.Action = f.Action
+	if m.s.Level() == level.KeptSuspensions {
+		f.Action = recordedAtLevel10(a, d.Action)
+	}
 	if !f.requeues && !diagnosis.IsOpen(a.Diagnosis) {
 		f.diagnosis = nil // Most failed jobs end so, and their records should stay small.
 	}
@@ -187,7 +203,7 @@ func (m *Machine) concludeDiagnosis(a *apiv1.Attempt) {
 			more = append(more, diagnosis.OfUnheard(m.s.Node(node)))
 		}
 	}
-	c := diagnosis.OfAttempt(&m.s.View, a, diagnosis.With(a.Diagnosis, more...))
+	c := caseOf(&m.s.View, a, diagnosis.With(a.Diagnosis, more...))
 	d := diagnosis.Diagnose(c)
 	m.closeDiagnosis(a, d)
 	if diagnosis.IsPause(c, d) {
@@ -217,11 +233,8 @@ func (m *Machine) abandonDiagnosis(a *apiv1.Attempt, verb string) *apiv1.Attempt
 	if !diagnosis.IsOpen(a.GetDiagnosis()) {
 		return a
 	}
-	m.closeDiagnosis(a, &apiv1.Diagnosis{
-		Symptom: a.Diagnosis.Symptom, Evidence: a.Diagnosis.Evidence, Failure: a.Failure, CauseMessage: a.EndSentence, Action: actionInPlace,
-		ActionMessage: fmt.Sprintf("%s %s the job before the evidence was complete", m.cmd.Principal.Name, verb), Abandoned: true,
-		Streak: diagnosis.OfAttempt(&m.s.View, a, a.Diagnosis).Streak,
-	})
+	message := fmt.Sprintf("%s %s the job before the evidence was complete", m.cmd.Principal.Name, verb)
+	m.closeDiagnosis(a, diagnosis.Abandon(caseOf(&m.s.View, a, a.Diagnosis), a.Failure, message))
 	return m.s.Attempt(a.JobId, a.Number)
 }
 

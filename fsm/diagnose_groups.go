@@ -119,9 +119,6 @@ func (m *Machine) concludeGroupDiagnosis(step *apiv1.Step) {
 	}
 	c := diagnosis.OfGroup(&m.s.View, step, diagnosis.With(step.Diagnosis, more...))
 	d := diagnosis.Diagnose(c)
-	if d.Failure == classPreemption || d.Action != actionFail && d.Action != actionHold { // A group is never requeued.
-		d.Action = actionInPlace
-	}
 	m.storeGroupDiagnosis(step, d)
 	incidents.RecordGroup(m.tx(), step, d)
 	m.changeAttempt(a, func(a *apiv1.Attempt) {

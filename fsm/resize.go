@@ -164,9 +164,8 @@ func isOwnRestart(a *apiv1.Attempt) bool {
 	return a.Notice.GetCause() == causeResize || a.Notice.GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_REPLACEMENT
 }
 
-// movesInPlace reports whether an attempt that ends on a notice keeps its nodes, although the job's rule for preemption says otherwise.
-func movesInPlace(v *View, a *apiv1.Attempt, rule apiv1.RecoveryAction) bool {
+// canEvadeDrain reports whether an attempt has the notice of a drain, and can restart without waiting for other nodes.
+func canEvadeDrain(v *View, a *apiv1.Attempt) bool {
 	canMove := len(a.Kept) > 0 || isElastic(v.Job(a.JobId))
-	isRequeued := rule == actionRequeue || rule == actionFront
-	return isResizing(a) || v.Level() >= level.Resizing && a.Notice.GetCause() == causeDrain && canMove && isRequeued
+	return v.Level() >= level.Resizing && a.Notice.GetCause() == causeDrain && canMove
 }

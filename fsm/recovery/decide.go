@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
-	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -16,9 +15,6 @@ const (
 	actionHold    = apiv1.RecoveryAction_RECOVERY_ACTION_HOLD
 	actionInPlace = apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE
 )
-
-// names say what a class is, for messages.
-var names = diagnosis.ClassNames
 
 // Case is an attempt that failed, with what the decision depends on.
 type Case struct {
@@ -56,7 +52,7 @@ type Decision struct {
 // Decide says what follows on a failure below feature level 10: the job's rule for the class, else the cluster's, else the default; and a hold instead of a restart when a
 // budget is used up. An attempt that never ran, preemption and an outage of the control plane are charged to no budget.
 func Decide(c Case) Decision {
-	rule := diagnosis.RuleFor(c.Spec, c.Settings, c.Failure)
+	rule := releasedRuleFor(c.Spec, c.Settings, c.Failure)
 	d := Decision{Action: rule.Action, Stalled: c.Status.StalledRestarts}
 	if d.Action == actionHold {
 		d.Held = fmt.Sprintf("held after %s, as its recovery policy says: %s; release it to let it begin again", names[c.Failure], cause(c))
@@ -72,7 +68,7 @@ func Decide(c Case) Decision {
 	tries := cmp.Or(c.Spec.GetRecovery().GetStalledTries(), c.Settings.GetStalledTries())
 	switch {
 	case d.Action == actionHold:
-	case rule.Tries > 0 && diagnosis.UsedTries(c.Status, c.Failure) >= rule.Tries:
+	case rule.Tries > 0 && releasedUsedTries(c.Status, c.Failure) >= rule.Tries:
 		d.Action = actionHold
 		d.Held = fmt.Sprintf("held: it began again %d times because of %s, which is the most that its recovery policy allows; the last failure: %s; "+
 			"release it to let it begin again", rule.Tries, names[c.Failure], cause(c))

@@ -2,12 +2,14 @@
 //
 //	failure --> Open --> evidence from the nodes --> Diagnose --> class, blamed nodes, action
 //
-// Diagnose (tables.go) is a pure function of a Case. It takes the first matching row of two tables, which docs/user/survive-failures.md
-// shows. outages.go has the rows for a job that fails at every start. evidence.go, cases.go and starts.go read a Case from the state.
+// Diagnose (tables.go) is a pure function of a Case. It goes through three tables, which
+// docs/user/survive-failures.md shows: causes, actions and adjustments. Each has a file for its general rows, and each
+// remedy has one for its own, such as outages.go. evidence.go, cases.go and starts.go read a Case from the state.
 // suspicion.go decides afterwards whether a replaced node was at fault.
 //
 // Invariants:
 //   - A diagnosis is made once. Nothing revises it.
+//   - A new row must not match at a released feature level. released_test.go checks that.
 //   - Every row that restarts without progress is bounded by a count or a time of the FailureStreak, so a job that keeps failing is held.
 //
 // fsm calls it from feature level 10 on, and carries the result out. It changes no state.

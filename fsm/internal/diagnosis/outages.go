@@ -58,7 +58,7 @@ func (q *inquiry) pauseForOutage() {
 	q.ActionMessage = fmt.Sprintf("it fails at every start, as in an outage, and is retried after %s, for up to %s more",
 		formatSeconds(q.nextPauseS()), formatSeconds(q.retryTimeLeftS()))
 	if q.Action == inPlace && !q.keepsNodesInNextPause() {
-		q.Action = apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE_FRONT
+		q.Action = requeueFront
 		q.ActionMessage += "; other jobs may use its nodes meanwhile"
 	}
 	s := q.streak()

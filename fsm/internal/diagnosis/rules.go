@@ -16,11 +16,12 @@ const (
 	hang         = apiv1.FailureClass_FAILURE_CLASS_HANG
 	controlPlane = apiv1.FailureClass_FAILURE_CLASS_CONTROL_PLANE
 
-	noAction = apiv1.RecoveryAction_RECOVERY_ACTION_UNSPECIFIED
-	fail     = apiv1.RecoveryAction_RECOVERY_ACTION_FAIL
-	hold     = apiv1.RecoveryAction_RECOVERY_ACTION_HOLD
-	requeue  = apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE
-	inPlace  = apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE
+	noAction     = apiv1.RecoveryAction_RECOVERY_ACTION_UNSPECIFIED
+	fail         = apiv1.RecoveryAction_RECOVERY_ACTION_FAIL
+	hold         = apiv1.RecoveryAction_RECOVERY_ACTION_HOLD
+	requeue      = apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE
+	requeueFront = apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE_FRONT
+	inPlace      = apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE
 )
 
 // ClassNames say what a class is, for messages.

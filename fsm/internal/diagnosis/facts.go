@@ -1,0 +1,75 @@
+package diagnosis
+
+import (
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// This file has the input of the tables.
+
+// Progress says what shows that a run got further than those before it.
+type Progress uint8
+
+const (
+	// NoProgress: nothing does.
+	NoProgress Progress = iota
+	// RanLong: it ran for progress_after_s, and may have saved where Muster cannot see it.
+	RanLong
+	// Saved: it saved a checkpoint that is further in training.
+	Saved
+)
+
+// Case is everything that a diagnosis depends on.
+type Case struct {
+	Spec     *apiv1.JobSpec
+	Settings *apiv1.Settings
+	// Level is the cluster's feature level, and Now its time.
+	Level uint32
+	Now   *timestamppb.Timestamp
+	// Symptom is how the failure showed, and Message says that in words, or is empty.
+	Symptom  apiv1.FailureClass
+	Message  string
+	Evidence []*apiv1.Evidence
+	// Nodes is the number of nodes of the attempt or group.
+	Nodes      int
+	HasStarted bool
+	// RanS is for how many seconds it ran, and PriorRanS for how many the attempt before it did.
+	RanS, PriorRanS int64
+	Progress        Progress
+	// SavedStep is the step of the checkpoint that a restart would load; 0 if it has none.
+	SavedStep uint64
+	// FailedToResume is set if the run began from that checkpoint and reported no later step.
+	FailedToResume bool
+	// ResumedLocally is set if it began from a local checkpoint.
+	ResumedLocally bool
+	// FailedAtStart is set if it failed before it trained, and HasTrained if an earlier attempt with the same code has trained.
+	FailedAtStart, HasTrained bool
+	// HasDiverged is set if its output or its weights have shown a failure of the training.
+	HasDiverged bool
+	// IsThorough is set if the nodes have run their thorough checks.
+	IsThorough bool
+	// Trial may be nil.
+	Trial *apiv1.CheckpointTrial
+	// Older is the checkpoint before that one; nil if there is none.
+	Older *apiv1.Checkpoint
+	// IsGroup is set for a replica group, and OthersRun if another group runs or has completed.
+	IsGroup, OthersRun bool
+	// WasSuspect has the nodes of the evidence that were repaired on a suspicion lately. It is only looked up.
+	WasSuspect map[string]bool
+	History
+	Circumstances
+}
+
+// History is what earlier diagnoses of the same job have found.
+type History struct {
+	// Streak may be nil.
+	Streak *apiv1.FailureStreak
+	// UsedTries counts the restarts under the rule of a class.
+	UsedTries func(apiv1.FailureClass) uint32
+	// Blamed has the nodes that were blamed since the last progress: over weeks, any node may fail again after its repair. FailedFirst
+	// has those that failed first in recent unexplained failures. Both are only looked up.
+	Blamed, FailedFirst map[string]bool
+	// Suspects are the nodes that were replaced without proof since the last progress.
+	Suspects []string
+}
