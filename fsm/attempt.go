@@ -23,12 +23,13 @@ import (
 )
 
 const (
-	classHardware   = apiv1.FailureClass_FAILURE_CLASS_HARDWARE
-	classLaunch     = apiv1.FailureClass_FAILURE_CLASS_LAUNCH
-	classPreemption = apiv1.FailureClass_FAILURE_CLASS_PREEMPTION
-	classRequeued   = apiv1.FailureClass_FAILURE_CLASS_REQUEUED
-	classUserCode   = apiv1.FailureClass_FAILURE_CLASS_USER_CODE
-	classHang       = apiv1.FailureClass_FAILURE_CLASS_HANG
+	classHardware    = apiv1.FailureClass_FAILURE_CLASS_HARDWARE
+	classLaunch      = apiv1.FailureClass_FAILURE_CLASS_LAUNCH
+	classPreemption  = apiv1.FailureClass_FAILURE_CLASS_PREEMPTION
+	classRequeued    = apiv1.FailureClass_FAILURE_CLASS_REQUEUED
+	classUserCode    = apiv1.FailureClass_FAILURE_CLASS_USER_CODE
+	classOutOfMemory = apiv1.FailureClass_FAILURE_CLASS_OUT_OF_MEMORY
+	classHang        = apiv1.FailureClass_FAILURE_CLASS_HANG
 	// classControlPlane has the consequences of classHardware for the job, and none for its budgets or the node.
 	classControlPlane = apiv1.FailureClass_FAILURE_CLASS_CONTROL_PLANE
 	// nodeLaunchFailures is the number of consecutive launch failures of its own after which a node is drained. One can be bad luck.
@@ -483,7 +484,7 @@ func (m *Machine) concludeAttempt(a *apiv1.Attempt) {
 		m.concludeDiagnosis(a)
 		a = m.s.Attempt(a.JobId, a.Number)
 	}
-	a = m.warnOfFailedLastStep(a)
+	a = m.concludeFirstError(m.warnOfFailedLastStep(a))
 	m.recordUnfencedNodes(a, nil)
 	next := state.CopyAttempt(a)
 	next.State, next.Revision = attemptEnded, m.rev

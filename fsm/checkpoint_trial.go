@@ -33,7 +33,7 @@ func (m *Machine) advanceTrial(a *apiv1.Attempt, c diagnosis.Case, d *apiv1.Diag
 		return
 	}
 	skips := d.Remedy == apiv1.Diagnosis_REMEDY_SKIP_CHECKPOINT
-	hasLostNode := d.Remedy == apiv1.Diagnosis_REMEDY_REPLACE_FAILED
+	hasLostNode := d.Remedy == apiv1.Diagnosis_REMEDY_REPLACE_FAILED || d.BlamesByOutput
 	olderFailsToo := c.Trial.GetPhase() != trialNewestAgain && c.FailedAtStart && !hasLostNode
 	switch {
 	case skips && (c.ResumedLocally || c.HasDiverged): // A local checkpoint is gone now, and no outage makes a loss NaN.

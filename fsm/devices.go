@@ -3,12 +3,12 @@ package fsm
 import (
 	"slices"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-
+	"github.com/muster-hpc/muster/fsm/internal/firsterrors"
 	"github.com/muster-hpc/muster/fsm/internal/incidents"
 	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // held is what an attempt holds on one node.
@@ -57,6 +57,9 @@ func (m *Machine) changeNode(n *apiv1.Node, change func(*apiv1.Node)) *apiv1.Nod
 	next := state.CopyNode(n)
 	next.Revision = m.rev
 	change(next)
+	if next.Resumes != n.Resumes {
+		firsterrors.CloseReports(next)
+	}
 	m.putNode(next)
 	m.queueKeptCheck(next, n.Epoch)
 	m.queueReviewOf(n, next)

@@ -37,7 +37,9 @@ func (m *Machine) diagnoseAttempt(job *apiv1.Job, a *apiv1.Attempt, e ending) fo
 	if e.class == classHang {
 		d = diagnosis.With(d, hangs.Evidence(a.Hang, len(a.Placement.Epochs))...)
 	}
-	if a.StartTime == nil || !diagnosis.NeedsEvidence(job.Spec, m.s.Settings(), e.class) {
+	mayHaveExitRule := e.class == classUserCode && diagnosis.MayHaveExitRule(job.Spec, m.s.Settings(), e.exit.code)
+	needsEvidence := mayHaveExitRule || diagnosis.NeedsEvidence(job.Spec, m.s.Settings(), e.class)
+	if a.StartTime == nil || !needsEvidence {
 		return m.followDiagnosis(a, diagnosis.Diagnose(caseOf(&m.s.View, a, d)))
 	}
 	d.IsThorough = diagnosis.CallsForThoroughChecks(&m.s.View, a)
@@ -193,7 +195,8 @@ func (m *Machine) isUnheard(a *apiv1.Attempt, node uint32) bool {
 
 // concludeDiagnosis makes an open diagnosis with the evidence at hand, and carries it out.
 func (m *Machine) concludeDiagnosis(a *apiv1.Attempt) {
-	more := []*apiv1.Evidence{diagnosis.OfFirstFailure(&m.s.View, diagnosis.FailedStep(&m.s.View, a))}
+	a = m.recordFirstError(a)
+	more := []*apiv1.Evidence{diagnosis.OfFirstFailure(&m.s.View, diagnosis.FailedStep(&m.s.View, a), a.FirstError)}
 	if a.Diagnosis.Symptom == classHang || a.BadOutput != nil { // Its tasks were killed, and whichever failed of that shows nothing.
 		more = []*apiv1.Evidence{diagnosis.OfBadOutput(a)}
 	}
@@ -226,6 +229,7 @@ func (m *Machine) concludeDiagnosis(a *apiv1.Attempt) {
 	if d.Failure == classHardware {
 		m.chargeBlamedNodes(a, d)
 	}
+	m.reportNodeError(m.s.Attempt(a.JobId, a.Number))
 }
 
 // abandonDiagnosis closes an open diagnosis for a command that cancels or requeues the job, as verb says, and returns the attempt.
@@ -246,7 +250,7 @@ func (m *Machine) closeDiagnosis(a *apiv1.Attempt, d *apiv1.Diagnosis) {
 	if d.Failure == classHardware && (a.Failure != classHardware || len(d.BlamedNodes) > 0) {
 		next.EndSentence = d.CauseMessage
 	}
-	if d.Failure == classHardware && len(d.BlamedNodes) > 0 {
+	if d.Failure == classHardware && len(d.BlamedNodes) > 0 && !d.BlamesByOutput {
 		next.FaultNode = d.BlamedNodes[0]
 	}
 	e := ending{class: d.Failure, sentence: next.EndSentence, at: a.EndTime, exit: exit{job.Status.ExitCode, job.Status.ExitSignal}}

@@ -59,15 +59,16 @@ func (m *Machine) openGroupDiagnoses() {
 	m.endedGroups = nil
 	for _, step := range ended {
 		a, class := m.s.Attempt(step.JobId, step.Attempt), classOf(step.State)
-		if class == apiv1.FailureClass_FAILURE_CLASS_OUT_OF_MEMORY {
+		if class == classOutOfMemory && m.s.Level() < level.GroupMemory {
 			class = classUserCode
 		}
-		if a.State != attemptRunning || class != classHardware && class != classUserCode {
+		hasFailed := class == classHardware || class == classUserCode || class == classOutOfMemory
+		if a.State != attemptRunning || !hasFailed {
 			continue
 		}
 		d := diagnosis.With(cmp.Or(step.Diagnosis, &apiv1.Diagnosis{Symptom: class}))
-		if d.Symptom == classUserCode {
-			d = diagnosis.With(d, diagnosis.OfFirstFailure(&m.s.View, step))
+		if d.Symptom == classUserCode || d.Symptom == classOutOfMemory {
+			d = diagnosis.With(d, diagnosis.OfFirstFailure(&m.s.View, step, step.FirstError))
 		}
 		d.Deadline = diagnosis.Deadline(&m.s.View, false)
 		m.storeGroupDiagnosis(step, d)
@@ -136,6 +137,10 @@ func (m *Machine) concludeGroupDiagnosis(step *apiv1.Step) {
 	}
 	for _, name := range d.BlamedNodes {
 		m.removeBlamedNode(step, m.s.NodeByName(name).GetNumber(), c, d)
+	}
+	if d.BlamesByOutput {
+		m.testReportedNodes(a.JobId, c.Error, d.BlamedNodes)
+		incidents.RecordNodeError(m.tx(), a, step, d.BlamedNodes)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/access"
 	"github.com/muster-hpc/muster/fsm/internal/admission"
+	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/jobedit"
 	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
@@ -30,7 +31,8 @@ func (m *Machine) editJob(job *apiv1.Job, edit *apiv1.JobEdit) *apiv1.ErrorDetai
 		refusal.Subject = txn.JobSubject(job.Id)
 		return refusal
 	}
-	if job.Spec.Requeue && !edited.Requeue && slices.ContainsFunc(edited.Recovery.GetRules(), restartsJob) {
+	hasRuleToRestart := slices.ContainsFunc(edited.Recovery.GetRules(), restartsJob) || diagnosis.RestartsOnExit(edited)
+	if job.Spec.Requeue && !edited.Requeue && hasRuleToRestart {
 		return txn.Refuse("SPEC_INVALID", txn.JobSubject(job.Id), "job %d has --on-failure rules that restart it; cancel it, or submit it without them", job.Id)
 	}
 	m.changeSpec(job, func(spec *apiv1.JobSpec, status *apiv1.JobStatus) {

@@ -85,6 +85,10 @@ func (m *Machine) recordRequeue(s *apiv1.JobStatus, class apiv1.FailureClass, f 
 	}
 	if f.Held != "" {
 		s.Held, s.Sentence = heldByUser, f.Held
+		if f.diagnosis.GetSpecialExit() { // The script has asked for this hold.
+			s.SpecialExit = true
+			return
+		}
 		m.noteHeldByMuster(s)
 	}
 }

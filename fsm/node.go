@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/firsterrors"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
@@ -384,7 +385,7 @@ func (m *Machine) drain(n *apiv1.Node, reason string) *apiv1.Node {
 }
 
 func (m *Machine) resume(n *apiv1.Node) {
-	if !n.Drain && n.LaunchFailures == 0 && !n.HealthDrainWithheld && !n.Untested {
+	if !n.Drain && n.LaunchFailures == 0 && !n.HealthDrainWithheld && !n.Untested && !firsterrors.WasReported(n) {
 		return
 	}
 	m.withdrawNotices(n)
@@ -396,6 +397,7 @@ func (m *Machine) resume(n *apiv1.Node) {
 			n.Resumes++
 		}
 		n.LaunchFailures, n.Untested = 0, false
+		firsterrors.CloseReports(n)
 		waive(n)
 		undrain(n)
 	})

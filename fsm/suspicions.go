@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/internal/firsterrors"
 	"github.com/muster-hpc/muster/fsm/internal/incidents"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/level"
@@ -34,7 +35,9 @@ func (m *Machine) avoidSuspects(a *apiv1.Attempt, group *apiv1.Step, c diagnosis
 			m.chargeSuspect(n, a.JobId, d.ActionMessage)
 		} else {
 			suspect.Position = uint32(slices.Index(records.NodesOf(a.Placement), n.Number) + 1)
-			if diagnosis.MayBeConfirmed(c, d, suspect, earlier) {
+			// A node is repaired only after two failures there, so a line of output is no shorter way to that.
+			hasFailedBefore := !d.BlamesByOutput || firsterrors.WasReported(n)
+			if hasFailedBefore && diagnosis.MayBeConfirmed(c, d, suspect, earlier) {
 				suspect.Suspicion = newSuspicion(a, group, c, suspect)
 			}
 		}

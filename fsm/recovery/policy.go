@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-hpc/muster/fsm/internal/firsterrors"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -56,6 +57,9 @@ func CheckSpec(spec *apiv1.JobSpec) *apiv1.ErrorDetail {
 	r := spec.GetRecovery()
 	if wrong := checkRules(r.GetRules()); wrong != "" {
 		return bad("recovery.rules", "%s", wrong)
+	}
+	if wrong := checkExitRules(spec); wrong != "" {
+		return bad("recovery.exit_rules", "%s", wrong)
 	}
 	restarts := func(r *apiv1.RecoveryRule) bool {
 		return r.Action != apiv1.RecoveryAction_RECOVERY_ACTION_UNSPECIFIED && r.Action != apiv1.RecoveryAction_RECOVERY_ACTION_FAIL
@@ -217,6 +221,15 @@ func CheckSettings(full *apiv1.Settings) *apiv1.ErrorDetail {
 	}
 	if wrong := checkRules(full.Recovery); wrong != "" {
 		return bad("recovery", "%s", wrong)
+	}
+	if wrong := firsterrors.CheckRules(full.ErrorRules); wrong != "" {
+		return bad("error_rules", "%s", wrong)
+	}
+	if wrong := checkExitCodes(full.RequeueExit); wrong != "" {
+		return bad("requeue_exit", "requeue_exit %s", wrong)
+	}
+	if wrong := checkExitCodes(full.RequeueExitHold); wrong != "" {
+		return bad("requeue_exit_hold", "requeue_exit_hold %s", wrong)
 	}
 	if full.PowerFence != "" {
 		if wrong := checkPath(full.PowerFence); wrong != "" {

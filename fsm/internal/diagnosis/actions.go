@@ -10,12 +10,12 @@ import (
 
 // This file has the general rows of the table of actions.
 
-func (q *inquiry) hasRuleToStop() bool { return q.rule.Action == fail || q.rule.Action == hold }
+func (q *inquiry) hasRuleToStop() bool { return isStop(q.rule.Action) }
 
 func (q *inquiry) stopByRule() {
-	q.ActionMessage = fmt.Sprintf("its recovery policy does not restart it after %s", ClassNames[q.Failure])
+	q.ActionMessage = fmt.Sprintf("its recovery policy does not restart it after %s", q.ruleSubject())
 	if q.Action == hold {
-		q.ActionMessage = fmt.Sprintf("held after %s, as its recovery policy says", ClassNames[q.Failure])
+		q.ActionMessage = fmt.Sprintf("held after %s, as its recovery policy says", q.ruleSubject())
 	}
 }
 
@@ -26,12 +26,12 @@ func (q *inquiry) isNotTheJobsFailure() bool {
 func (q *inquiry) restartUncounted() { q.restart("this restart counts towards no limit") }
 
 func (q *inquiry) hasUsedAllTries() bool {
-	return q.rule.Tries > 0 && q.UsedTries(q.Failure) >= q.rule.Tries
+	return q.rule.Tries > 0 && q.usedTries >= q.rule.Tries
 }
 
 func (q *inquiry) stopAfterTries() {
 	q.Action = hold
-	q.ActionMessage = fmt.Sprintf("held: it restarted %d times because of %s, the limit of its recovery policy", q.rule.Tries, ClassNames[q.Failure])
+	q.ActionMessage = fmt.Sprintf("held: it restarted %d times because of %s, the limit of its recovery policy", q.rule.Tries, q.ruleSubject())
 	if q.IsGroup && !q.isAutoResumed() {
 		q.Action = fail
 	}
@@ -109,7 +109,7 @@ func (q *inquiry) stopStalled() {
 // delayRepeatedRestart keeps a program that fails at once from using up its restarts during a short outage of its data or a service. By
 // default the second restart comes 15 s after the last start at the earliest, and each further one a minute.
 func (q *inquiry) delayRepeatedRestart() {
-	if !q.isAutoResumed() || !q.isUnexplained() || q.stops() || q.streak().Stalled < 2 {
+	if !q.isAutoResumed() || !q.isUnexplained() || isStop(q.Action) || q.streak().Stalled < 2 {
 		return
 	}
 	// An outage is waited out later. If it ended during a delay now, the other node or checkpoint would seem to be the cure.

@@ -25,15 +25,15 @@ func changeAction(to apiv1.RecoveryAction) func(*inquiry) {
 	return func(q *inquiry) { q.Action = to }
 }
 
-func (q *inquiry) stops() bool { return q.Action == fail || q.Action == hold }
+func isStop(action apiv1.RecoveryAction) bool { return action == fail || action == hold }
 
 // isGroupThatRestarts exists because a group has no place in the queue: it restarts within its attempt, or not at all.
 func (q *inquiry) isGroupThatRestarts() bool {
-	return q.IsGroup && (q.Failure == preemption || !q.stops())
+	return q.IsGroup && (q.Failure == preemption || !isStop(q.Action))
 }
 
 func (q *inquiry) wouldDropRequestedRestart() bool {
-	return q.HasRequestedRestart && q.stops() && q.Failure != timeLimit
+	return q.HasRequestedRestart && isStop(q.Action) && q.Failure != timeLimit
 }
 
 func (q *inquiry) movesOnNotice() bool {

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/internal/firsterrors"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/repair"
 	"github.com/muster-hpc/muster/fsm/internal/resumes"
@@ -49,7 +50,12 @@ func OfAttempt(v *state.View, a *apiv1.Attempt, found *apiv1.Diagnosis) Case {
 		c.Older = candidates[i]
 	}
 	if prior := v.Attempt(job.Id, a.Number-1); prior.GetStartTime() != nil {
-		c.PriorRanS = ranS(v, prior)
+		c.PriorRanS, c.PriorError = ranS(v, prior), prior.FirstError
+	}
+	if IsOpen(found) { // Otherwise the attempt is only just ending, and the status has an earlier exit code.
+		failed := FailedStep(v, a)
+		c.Error = firsterrors.OfAttempt(v, a, failed)
+		c.TaskExitCode, c.JobExitCode = failed.GetFirstFailure().GetCode(), job.Status.ExitCode
 	}
 	if c.HasStarted && v.Level() >= level.OutlastedOutages {
 		c.describeStart(v, job, a)
@@ -100,6 +106,9 @@ func historyOf(past []*apiv1.Diagnosis) History {
 	h := History{Blamed: map[string]bool{}, FailedFirst: map[string]bool{}}
 	remembered, isInStreak := recentFailures, true
 	for _, d := range slices.Backward(past) {
+		if d.ExitCode != 0 {
+			h.RuledExitCodes = append(h.RuledExitCodes, d.ExitCode)
+		}
 		for _, name := range d.BlamedNodes {
 			h.Blamed[name] = h.Blamed[name] || isInStreak
 		}
@@ -130,6 +139,7 @@ func OfGroup(v *state.View, step *apiv1.Step, found *apiv1.Diagnosis) Case {
 		RanS: step.EndTime.GetSeconds() - step.StartTime.GetSeconds(), Level: v.Level(), Now: v.Now(),
 	}
 	c.FailedAtStart = c.Progress == NoProgress
+	c.Error, c.TaskExitCode = step.FirstError, step.FirstFailure.GetCode()
 	var own []*apiv1.Diagnosis
 	restarts, isUp := map[apiv1.FailureClass]uint32{}, map[uint32]bool{}
 	for other := range v.AttemptSteps(step.JobId, step.Attempt) {

@@ -22,6 +22,9 @@ func (q *inquiry) acceptSymptom() {
 	if len(first) > 0 && q.Failure == userCode {
 		q.CauseMessage = first[0].Message
 	}
+	if len(first) == 0 && q.Failure == userCode && q.Error.GetKind() == apiv1.ErrorKind_ERROR_KIND_TIMEOUT {
+		q.CauseMessage = "a collective timed out, which does not show the rank that was missing"
+	}
 }
 
 func (q *inquiry) evidenceOf(kind apiv1.Evidence_Kind) []*apiv1.Evidence {

@@ -11,6 +11,7 @@
 //   - A diagnosis is made once. Nothing revises it.
 //   - A new row must not match at a released feature level. released_test.go checks that.
 //   - Every row that restarts without progress is bounded by a count or a time of the FailureStreak, so a job that keeps failing is held.
+//     Only the cluster's requeue_exit is unbounded, as in Slurm.
 //
 // fsm calls it from feature level 10 on, and carries the result out. It changes no state.
 package diagnosis

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/internal/firsterrors"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -119,9 +120,13 @@ func OfConditions(n *apiv1.Node, cpus, gpus []uint64) *apiv1.Evidence {
 	return nil
 }
 
-// OfFirstFailure is the evidence of a step's first failed task; nil if it has none. step may be nil.
-func OfFirstFailure(v *state.View, step *apiv1.Step) *apiv1.Evidence {
+// OfFirstFailure is the evidence of a step's first failed task; nil if it has none. step and the program's first
+// error may be nil.
+func OfFirstFailure(v *state.View, step *apiv1.Step, first *apiv1.ProgramError) *apiv1.Evidence {
 	task := step.GetFirstFailure()
+	if task.GetFollowsPeer() { // It was only the first to notice.
+		return ofFirstError(first)
+	}
 	n := v.Node(task.GetNode())
 	if n == nil {
 		return nil
@@ -134,6 +139,15 @@ func OfFirstFailure(v *state.View, step *apiv1.Step) *apiv1.Evidence {
 		how = fmt.Sprintf("was ended by signal %d", task.Signal)
 	}
 	return &apiv1.Evidence{Kind: apiv1.Evidence_KIND_FAILED_FIRST, Node: n.Spec.Name, Message: fmt.Sprintf("%s on node %s %s", who, n.Spec.Name, how)}
+}
+
+// ofFirstError is the evidence of the node on which a cause has shown; nil if there is none, or its node is not known.
+func ofFirstError(e *apiv1.ProgramError) *apiv1.Evidence {
+	if !firsterrors.IsCause(e) || len(e.Nodes) == 0 {
+		return nil
+	}
+	message := fmt.Sprintf("the program's first error was on node %s", e.Nodes[0])
+	return &apiv1.Evidence{Kind: apiv1.Evidence_KIND_FAILED_FIRST, Node: e.Nodes[0], Message: message}
 }
 
 // FailedStep returns the step whose failure has ended an attempt: the last to fail of those that srun started, or else the script. A

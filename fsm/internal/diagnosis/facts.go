@@ -47,6 +47,10 @@ type Case struct {
 	FailedAtStart, HasTrained bool
 	// HasDiverged is set if its output or its weights have shown a failure of the training.
 	HasDiverged bool
+	// Error is the program's first error, and PriorError that of the attempt before. Both may be nil.
+	Error, PriorError *apiv1.ProgramError
+	// TaskExitCode is that of the task that failed first, and JobExitCode that of the script. 0 is none.
+	TaskExitCode, JobExitCode uint32
 	// IsThorough is set if the nodes have run their thorough checks.
 	IsThorough bool
 	// Trial may be nil.
@@ -72,4 +76,6 @@ type History struct {
 	Blamed, FailedFirst map[string]bool
 	// Suspects are the nodes that were replaced without proof since the last progress.
 	Suspects []string
+	// RuledExitCodes has the code of each failure that a rule by exit code has decided.
+	RuledExitCodes []uint32
 }

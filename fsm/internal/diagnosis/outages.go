@@ -9,8 +9,8 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// This file has the rows for a script that has trained and now fails at every start. Its data or a service is probably
-// away, so the job is retried with growing pauses for hours, where a bug is held within minutes.
+// This file has the rows for a script that has trained and now fails at every start, or whose error says that storage
+// or a service is away. The job is retried with growing pauses for hours, where a bug is held within minutes.
 
 const (
 	// defaultOutageRetryS outlasts most of a night. Each retry leaves an attempt in the state, about 50 in that time.
@@ -31,7 +31,9 @@ func (q *inquiry) mayBeOutage() bool {
 	isPatient := q.Level >= level.OutlastedOutages && q.isAutoResumed() && q.Spec.Recovery.StalledTries == 0
 	isWaiting := q.streak().Pauses > 0
 	hasNoOtherCause := q.isUnexplained() || q.isInferred || isWaiting
-	return isPatient && q.HasTrained && q.FailedAtStart && hasNoOtherCause && q.retryTimeLeftS() > 0
+	failsToStartAgain := q.HasTrained && q.FailedAtStart
+	looksLikeOutage := failsToStartAgain || q.hasServiceError()
+	return isPatient && looksLikeOutage && hasNoOtherCause && q.retryTimeLeftS() > 0
 }
 
 func (q *inquiry) waitedS() int64 {
@@ -55,8 +57,12 @@ func (q *inquiry) keepsNodesInNextPause() bool {
 
 func (q *inquiry) pauseForOutage() {
 	q.DelayS = uint32(q.nextPauseS())
-	q.ActionMessage = fmt.Sprintf("it fails at every start, as in an outage, and is retried after %s, for up to %s more",
-		formatSeconds(q.nextPauseS()), formatSeconds(q.retryTimeLeftS()))
+	how := "it fails at every start, as in an outage"
+	if q.hasServiceError() {
+		how = "it keeps failing with an error of storage or a service"
+	}
+	q.ActionMessage = fmt.Sprintf("%s, and is retried after %s, for up to %s more",
+		how, formatSeconds(q.nextPauseS()), formatSeconds(q.retryTimeLeftS()))
 	if q.Action == inPlace && !q.keepsNodesInNextPause() {
 		q.Action = requeueFront
 		q.ActionMessage += "; other jobs may use its nodes meanwhile"
@@ -79,7 +85,7 @@ func (q *inquiry) noteStart(s *apiv1.FailureStreak) {
 	if q.FailedAtStart || q.FailedToResume {
 		s.LongestStartS = max(s.LongestStartS, uint32(max(0, q.RanS)))
 	}
-	if isOutageOver := s.Pauses > 0 && !q.FailedAtStart; isOutageOver {
+	if isOutageOver := s.Pauses > 0 && !q.FailedAtStart && !q.hasServiceError(); isOutageOver {
 		// The job gets back the tries that the outage has used. FirstPauseTime stays, and so bounds how often it does.
 		s.Pauses, s.Stalled, s.FailedResumes = 0, 0, 0
 	}
@@ -88,7 +94,7 @@ func (q *inquiry) noteStart(s *apiv1.FailureStreak) {
 // mayTryOlder reports whether the job may go back one checkpoint now.
 func (q *inquiry) mayTryOlder() bool {
 	switch {
-	case q.Trial != nil:
+	case q.Trial != nil || q.onlyWaitsForService():
 		return false
 	case !q.mayBeOutage():
 		return q.streak().SkippedStep == 0

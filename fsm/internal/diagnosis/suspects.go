@@ -25,11 +25,15 @@ func (q *inquiry) suspects() (names []string) {
 // may be given many at once. They count like failed nodes.
 func (q *inquiry) hasRelapse() bool {
 	wasSuspect := func(name string) bool { return q.WasSuspect[name] }
-	return q.isUnexplained() && q.History.Streak.GetExcused() < maxExcused && slices.ContainsFunc(q.suspects(), wasSuspect)
+	mayBeNodesFault := q.isUnexplained() && !q.onlyWaitsForService()
+	return mayBeNodesFault && q.History.Streak.GetExcused() < maxExcused && slices.ContainsFunc(q.suspects(), wasSuspect)
 }
 
 func (q *inquiry) hasSuspect() bool {
 	if q.streak().Pauses > 0 { // The job has failed everywhere.
+		return false
+	}
+	if q.onlyWaitsForService() {
 		return false
 	}
 	limit := maxReplacedSuspects + q.streak().ReplacedStallers

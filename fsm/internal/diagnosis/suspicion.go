@@ -117,7 +117,8 @@ func judgeByAttempt(v *state.View, a *apiv1.Attempt, s *apiv1.Suspicion, n *apiv
 	}
 	hasCompleted := a.FinalState == apiv1.JobState_JOB_STATE_COMPLETED
 	hasProgressed := hasCompleted || progressOfAttempt(v, v.Job(a.JobId), a) != NoProgress
-	if hasProgressed && !isProgramFailure(a.Failure) && ranS(v, a) >= int64(s.LeastRunS) {
+	hasFailedAgain := isProgramFailure(a.Failure) || a.Diagnosis.GetBlamesByOutput()
+	if hasProgressed && !hasFailedAgain && ranS(v, a) >= int64(s.LeastRunS) {
 		return Confirmed
 	}
 	return Undecided
@@ -132,7 +133,7 @@ func judgeByGroup(v *state.View, a *apiv1.Attempt, s *apiv1.Suspicion, n *apiv1.
 		if !isOfGroup || !isLater || step.StartTime == nil || slices.Contains(records.NodesOf(step.Placement), n.Number) {
 			continue
 		}
-		if isProgramFailure(step.Diagnosis.GetFailure()) {
+		if isProgramFailure(step.Diagnosis.GetFailure()) || step.Diagnosis.GetBlamesByOutput() {
 			return Dropped
 		}
 		until := cmp.Or(step.Progress.GetLastTime(), step.EndTime, v.Now())

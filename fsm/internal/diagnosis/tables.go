@@ -10,8 +10,10 @@ import (
 type inquiry struct {
 	Case
 	*apiv1.Diagnosis
-	rule *apiv1.RecoveryRule
-	// isInferred is set if the cluster is at fault but no node is, so the program may have failed by itself after all.
+	// rule is that of the exit code or the class, and usedTries counts the restarts under it.
+	rule      *apiv1.RecoveryRule
+	usedTries uint32
+	// isInferred is set if the cluster is at fault but no node provably is, so the program may have failed by itself after all.
 	isInferred bool
 }
 
@@ -28,6 +30,7 @@ var causes = []row{
 	{(*inquiry).wasEndedOnPurpose, (*inquiry).acceptSymptom},
 	{(*inquiry).hasFailedNodes, (*inquiry).blameFailedNodes},
 	{found(apiv1.Evidence_KIND_OUTAGE), inferFrom(apiv1.Evidence_KIND_OUTAGE, controlPlane)},
+	{(*inquiry).showsNodeError, (*inquiry).blameByOutput},
 	{found(apiv1.Evidence_KIND_CHECK_FAILED), inferFrom(apiv1.Evidence_KIND_CHECK_FAILED, hardware)},
 	{found(apiv1.Evidence_KIND_CLUSTER_FAULT), inferFrom(apiv1.Evidence_KIND_CLUSTER_FAULT, hardware)},
 	{found(apiv1.Evidence_KIND_NO_ANSWER), inferFrom(apiv1.Evidence_KIND_NO_ANSWER, hardware)},
@@ -36,12 +39,15 @@ var causes = []row{
 
 // actions choose what follows.
 var actions = []row{
+	{(*inquiry).hasClusterExitRule, (*inquiry).followClusterExitRule},
 	{(*inquiry).hasRuleToStop, (*inquiry).stopByRule},
 	{(*inquiry).isNotTheJobsFailure, (*inquiry).restartUncounted},
 	{(*inquiry).hasUsedAllTries, (*inquiry).stopAfterTries},
+	{(*inquiry).mayLeaveNamedNodes, (*inquiry).leaveNamedNodes},
 	{(*inquiry).blamesNewNode, (*inquiry).restartExcused},
 	{(*inquiry).isLastGroupToFail, (*inquiry).endAllGroups},
 	{(*inquiry).keepsStartingOver, (*inquiry).stopUnsaved},
+	{(*inquiry).repeatsScriptError, (*inquiry).stopBrokenScript},
 	{(*inquiry).failsFromNewestAgain, (*inquiry).skipCheckpointForGood},
 	{(*inquiry).hasSuspect, (*inquiry).replaceSuspect},
 	{(*inquiry).cannotResume, (*inquiry).skipCheckpoint},
@@ -63,7 +69,7 @@ var adjustments = []row{
 func Diagnose(c Case) *apiv1.Diagnosis {
 	q := &inquiry{Case: c, Diagnosis: &apiv1.Diagnosis{Symptom: c.Symptom, Evidence: c.Evidence}}
 	q.applyFirstMatch(causes)
-	q.rule = RuleFor(c.Spec, c.Settings, q.Failure)
+	q.chooseRule()
 	q.Action = q.rule.Action
 	q.countFailure()
 	q.applyFirstMatch(actions)

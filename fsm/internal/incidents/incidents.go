@@ -143,6 +143,9 @@ func ConfirmSuspect(tx txn.Tx, further *apiv1.Attempt, suspect *apiv1.AvoidedNod
 		i = &apiv1.Incident{Kind: apiv1.Incident_KIND_FAILURE, Time: at, JobIds: []uint32{failed.JobId}}
 		i.Message, i.LostGpuS = failed.Diagnosis.GetCauseMessage(), lostBy(failed, further.Resume, at)
 	}
+	if slices.Contains(i.Nodes, suspect.Node) { // The output has named it, with a more precise cause.
+		return
+	}
 	i.Cause, i.Nodes = repair.FaultSuspect, append(i.Nodes, suspect.Node)
 	put(tx, subject, i)
 }

@@ -127,7 +127,7 @@ func (s *supervisor) execute(order *supervisorv1.Start) {
 			t.plan.Lines = append(order.GetLines(), t.plan.GetLines()...)
 		}
 		t.prologs, t.epilogs = t.plan.GetPrologs(), t.plan.GetEpilogs()
-		t.before = s.ready.tasks[i].before
+		t.before, t.outBefore = s.ready.tasks[i].before, s.ready.tasks[i].outBefore
 		if t := s.ready.tasks[i].terminal; t != nil {
 			t.begin()
 		}

@@ -42,8 +42,8 @@ type prepared struct {
 
 type preparedTask struct {
 	stdin, stdout, stderr int
-	// before is how many bytes the file of its standard error had already.
-	before int64
+	// before is how many bytes the file of its standard error had already, and outBefore that of its output.
+	before, outBefore int64
 	// program is the path to execute; if lookup is set there is none.
 	program string
 	lookup  unix.Errno
@@ -188,7 +188,7 @@ func (p *prepared) openFiles(plan *supervisorv1.StepPlan, spools map[string]int)
 		if task.stderr, err = p.openOutput(files, spools, t.GetStderrPath(), run.ErrFile(t.GetRank()), t.GetAppend()); err != nil {
 			return openFault("standard error", t.GetStderrPath(), err)
 		}
-		task.before = p.began[task.stderr]
+		task.before, task.outBefore = p.began[task.stderr], p.began[task.stdout]
 	}
 	return nil
 }
@@ -203,7 +203,7 @@ func (p *prepared) openTerminal(task *preparedTask, t *supervisorv1.TaskPlan, fi
 	if err != nil {
 		return &fault{sentence: fmt.Sprintf("The node has no terminal for the task: %s.", err)}
 	}
-	term.out, task.before = out, p.began[out]
+	term.out, task.before, task.outBefore = out, p.began[out], p.began[out]
 	p.inputs, p.pipes = append(p.inputs, slave), append(p.pipes, term)
 	task.terminal, task.stdin, task.stdout, task.stderr = term, slave, slave, slave
 	return nil

@@ -29,8 +29,8 @@ type task struct {
 	exit *apiv1.TaskExit
 	// untold is why it does not find its process id in its environment; nil if it does, or was not to.
 	untold error
-	// before is how many bytes the file of its standard error had before the step.
-	before int64
+	// before is how many bytes the file of its standard error had before the step, and outBefore that of its output.
+	before, outBefore int64
 	// usage is what it used, once it ended.
 	usage *supervisorv1.TaskUsage
 	// env is its environment; prints are for its standard output before it is executed.
@@ -54,7 +54,10 @@ func (t *task) end(exit *apiv1.TaskExit) {
 func (t *task) bad() bool { return t.exit != nil && (t.exit.Code != 0 || t.exit.Signal != 0) }
 
 func (t *task) state() *supervisorv1.TaskState {
-	return &supervisorv1.TaskState{Rank: t.plan.GetRank(), Pid: uint32(t.pid), Ended: t.exit != nil, Exit: t.exit, Usage: t.usage}
+	return &supervisorv1.TaskState{
+		Rank: t.plan.GetRank(), Pid: uint32(t.pid), Ended: t.exit != nil, Exit: t.exit, Usage: t.usage,
+		StdoutOffset: new(uint64(t.outBefore)), StderrOffset: new(uint64(t.before)),
+	}
 }
 
 // execution is what is executed with what.

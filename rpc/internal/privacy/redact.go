@@ -86,6 +86,9 @@ func (v *Viewer) Node(node *apiv1.Node) *apiv1.Node {
 	}
 	for _, fault := range node.Faults {
 		fault = proto.CloneOf(fault)
+		if v.hidesID(fault.JobId) {
+			fault.AvoidingUid = nil
+		}
 		fault.JobId, fault.Sentence = v.id(fault.JobId), v.Text(fault.Sentence)
 		shown.Faults = append(shown.Faults, fault)
 	}

@@ -45,6 +45,8 @@ type reader struct {
 	replaces bool
 	// ruled has the classes for which a rule was read.
 	ruled []apiv1.FailureClass
+	// exitRules has the rules by exit code that were read.
+	exitRules []*apiv1.ExitRule
 }
 
 // Fill reads the options into a specification that has its working directory. given returns the values of an option, one for each time that
@@ -143,7 +145,8 @@ func (r *reader) check(mode Mode, given func(name string) []string) error {
 
 // restarts tells whether a rule lets the job begin again.
 func (r *reader) restarts() bool {
-	return r.policy.GetAutoResume() ||
+	restartsOnExit := func(rule *apiv1.ExitRule) bool { return rule.Action != apiv1.RecoveryAction_RECOVERY_ACTION_FAIL }
+	return r.policy.GetAutoResume() || slices.ContainsFunc(r.policy.ExitRules, restartsOnExit) ||
 		slices.ContainsFunc(r.policy.Rules, func(rule *apiv1.RecoveryRule) bool { return rule.Action != apiv1.RecoveryAction_RECOVERY_ACTION_FAIL })
 }
 
@@ -166,10 +169,16 @@ func (r *reader) onFailure(text string) error {
 		if !ok {
 			return fmt.Errorf("%q has no action: use CLASS:ACTION, for example hardware:in-place or user-code:requeue:3", word)
 		}
+		if codes, isExit := strings.CutPrefix(class, "exit="); isExit {
+			if err := r.onExit(codes, rest); err != nil {
+				return err
+			}
+			continue
+		}
 		action, tries, counted := strings.Cut(rest, ":")
 		rule := &apiv1.RecoveryRule{}
 		if rule.Failure, ok = classes.value(class); !ok {
-			return fmt.Errorf("%q is not a failure class: use one of %s", class, classes.words())
+			return fmt.Errorf("%q is not a failure class: use one of %s, or exit=CODE", class, classes.words())
 		}
 		if action == "replace" {
 			if rule.Failure != apiv1.FailureClass_FAILURE_CLASS_HARDWARE {
@@ -177,17 +186,9 @@ func (r *reader) onFailure(text string) error {
 			}
 			action, r.replaces = "in-place", true
 		}
-		if rule.Action, ok = actions.value(action); !ok {
-			return fmt.Errorf("%q is not an action: use one of %s", action, actions.words())
-		}
-		if counted {
-			if rule.Action == apiv1.RecoveryAction_RECOVERY_ACTION_FAIL || rule.Action == apiv1.RecoveryAction_RECOVERY_ACTION_HOLD {
-				return fmt.Errorf("the number limits restarts, and %s does not restart the job: omit the number", action)
-			}
-			var err error
-			if rule.Tries, err = count(tries); err != nil {
-				return err
-			}
+		var err error
+		if rule.Action, rule.Tries, err = parseAction(action, tries, counted); err != nil {
+			return err
 		}
 		if slices.Contains(r.ruled, rule.Failure) {
 			return fmt.Errorf("there are two rules for %s: omit one of them", class)
@@ -199,6 +200,42 @@ func (r *reader) onFailure(text string) error {
 			r.policy.Hang = &apiv1.HangDetection{} // a hang that nobody looks for is never found
 		}
 	}
+	return nil
+}
+
+// parseAction reads the action of a rule, and its number of tries if it has one.
+func parseAction(word, tries string, hasTries bool) (apiv1.RecoveryAction, uint32, error) {
+	action, ok := actions.value(word)
+	switch {
+	case !ok:
+		return 0, 0, fmt.Errorf("%q is not an action: use one of %s", word, actions.words())
+	case !hasTries:
+		return action, 0, nil
+	case action == apiv1.RecoveryAction_RECOVERY_ACTION_FAIL || action == apiv1.RecoveryAction_RECOVERY_ACTION_HOLD:
+		return 0, 0, fmt.Errorf("the number limits restarts, and %s does not restart the job: omit the number", word)
+	}
+	n, err := count(tries)
+	return action, n, err
+}
+
+// onExit reads "CODE[-CODE]" and "ACTION[:TRIES]". The rule replaces those that the job had for any of its codes.
+func (r *reader) onExit(codes, rest string) (err error) {
+	rule := &apiv1.ExitRule{}
+	if rule.FirstCode, rule.LastCode, err = value.ParseExitCodes(codes); err != nil {
+		return err
+	}
+	action, tries, hasTries := strings.Cut(rest, ":")
+	if rule.Action, rule.Tries, err = parseAction(action, tries, hasTries); err != nil {
+		return err
+	}
+	overlaps := func(other *apiv1.ExitRule) bool {
+		return rule.FirstCode <= other.LastCode && other.FirstCode <= rule.LastCode
+	}
+	if slices.ContainsFunc(r.exitRules, overlaps) {
+		return fmt.Errorf("there are two rules for exit=%s: omit one of them", codes)
+	}
+	r.exitRules = append(r.exitRules, rule)
+	r.policy.ExitRules = append(slices.DeleteFunc(r.policy.ExitRules, overlaps), rule)
 	return nil
 }
 

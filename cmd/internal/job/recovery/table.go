@@ -34,7 +34,7 @@ var Options = []Option{
 	{Name: "step-failures", Meta: "training|ignore", Restarts: true, read: (*reader).stepFailures,
 		Help: "with --auto-resume, a failed training step fails the attempt (default); with ignore, only the script's exit code counts, as in Slurm"},
 	{Name: "on-failure", Meta: "CLASS:ACTION[:TRIES],...", Repeats: true, Restarts: true, read: (*reader).onFailure,
-		Help: "failure policy; classes: hardware, hang, preemption, user-code, out-of-memory, time-limit; actions: in-place, requeue, requeue-front, hold, fail; with --group-size also hardware:replace"},
+		Help: "failure policy; classes: hardware, hang, preemption, user-code, out-of-memory, time-limit, exit=CODE[-CODE]; actions: in-place, requeue, requeue-front, hold, fail; with --group-size also hardware:replace"},
 	{Name: "spares", Meta: "N|P%", Restarts: true, read: (*reader).spares,
 		Help: "spare nodes to allocate, which replace failed nodes at once"},
 	{Name: "elastic", IsFlag: true, IsFixed: true, Restarts: true, read: (*reader).elastic,

@@ -68,6 +68,8 @@ func showConfig(ctx context.Context, c *call, _ string) error {
 	line("PrivateData", privateData(settings))
 	line("ProctrackType", plugins.tracking)
 	line("Prolog", value.Null(settings.GetProlog()))
+	line("RequeueExit", value.Null(value.FoldExitCodes(settings.GetRequeueExit())))
+	line("RequeueExitHold", value.Null(value.FoldExitCodes(settings.GetRequeueExitHold())))
 	line("ReturnToService", "2")
 	line("SchedulerParameters", fmt.Sprintf("max_switch_wait=%d", record.MaxSwitchWait(settings)))
 	line("SchedulerType", "sched/backfill")

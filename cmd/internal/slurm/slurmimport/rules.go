@@ -62,7 +62,6 @@ var rules = map[scope][]rule{
 		{keys: "DefMem* MaxMem* DefCpuPerGPU", kind: NotCarried, reason: "the only memory rule is a partition's default_memory_per_cpu; use a submit_hook", neutral: offValues},
 		{keys: "PrologFlags", kind: NotCarried, reason: `the prolog always runs at allocation; to put SSH sessions into jobs see "muster pam-check"`, neutral: "0 no alloc"},
 		{keys: "UsePAM", kind: NotCarried, reason: "tasks run in no PAM session; they inherit the agent's resource limits", neutral: "0 no"},
-		{keys: "RequeueExit*", kind: NotCarried, reason: "no exit code requeues a job by itself; use --on-failure=user-code:requeue, or scontrol requeue in the script"},
 		{keys: "UnkillableStepTimeout", kind: NotCarried, reason: "the time after which a process counts as unkillable cannot be set"},
 		{keys: "JobContainerType", kind: NotCarried, reason: "for a private /tmp set the agents' private-tmp", neutral: "job_container/none"},
 		{keys: "PropagateResourceLimits*", kind: NotCarried, reason: "there is no cluster-wide default; use --propagate"},

@@ -39,6 +39,8 @@ func (im *importer) convertSettings() {
 	s.TaskEpilog = im.program(im.takeSetting("TaskEpilog", "task_epilog"))
 	s.MailProgram = im.takeSetting("MailProg", "mail_program").text()
 	s.MailDomain = im.takeSetting("MailDomain", "mail_domain").text()
+	s.RequeueExit = im.exitCodes(im.takeSetting("RequeueExit", "requeue_exit"))
+	s.RequeueExitHold = im.exitCodes(im.takeSetting("RequeueExitHold", "requeue_exit_hold"))
 	im.convertMPIDefault()
 	im.convertLicenses()
 	im.convertPrivateData()
@@ -60,6 +62,21 @@ func (im *importer) program(f *field) string {
 		return ""
 	}
 	return f.text()
+}
+
+func (im *importer) exitCodes(f *field) (codes []uint32) {
+	for entry := range strings.FieldsFuncSeq(f.text(), func(r rune) bool { return r == ',' }) {
+		first, last, err := value.ParseExitCodes(strings.TrimSpace(entry))
+		if err != nil {
+			im.note(NotCarried, f, "%v", err)
+			continue
+		}
+		for code := first; code <= last; code++ {
+			codes = append(codes, code)
+		}
+	}
+	slices.Sort(codes)
+	return slices.Compact(codes)
 }
 
 func (im *importer) convertLicenses() {

@@ -45,6 +45,9 @@ func (m *Mirror) followJobRecord(v *fsm.View, id uint32, j *apiv1.Job) {
 		waiting.Request.Spares, waiting.Request.SparePercent = 0, 0 // No restart waits for spares. It gets them while it runs.
 	}
 	m.outages.avoid(v, j, &waiting)
+	if names := m.nodeErrors.avoidedBy(v, j, waiting.Partitions); names != nil {
+		exclude(&waiting, names)
+	}
 	if len(j.Status.AvoidedNodes) > 0 && m.suspects.isStillAvoiding(v, j) {
 		avoidSuspects(v, j, &waiting, nodesNeeded(j, keep))
 	}

@@ -38,6 +38,8 @@ type Mirror struct {
 	outages outages
 	// suspects has the times at which waiting jobs stop avoiding their suspects.
 	suspects suspectTimers
+	// nodeErrors has the nodes on which the output of jobs has shown errors.
+	nodeErrors nodeErrors
 	// lenders has the jobs that are suspended for each: their ends move with its own.
 	lenders map[uint32]map[uint32]bool
 	// unread is the id from which on jobs have yet to be translated anew; 0 if none. partial tells that the view does not have these at all, again that
@@ -109,6 +111,7 @@ func (m *Mirror) Follow(v *fsm.View) (rebuilt bool) {
 	for _, id := range m.outages.takeStale() {
 		m.followJob(v, id)
 	}
+	anew = m.nodeErrors.takeStale() || anew
 	if anew && !m.NodesOnly {
 		m.rereadJobs(v)
 	}
@@ -118,11 +121,12 @@ func (m *Mirror) Follow(v *fsm.View) (rebuilt bool) {
 }
 
 func (m *Mirror) rebuild(v *fsm.View) {
-	m.outages, m.resizable.jobs = outages{}, nil
+	m.outages, m.nodeErrors, m.resizable.jobs = outages{}, nodeErrors{}, nil
 	m.view, m.members, m.hardware = sched.NewView(), map[sched.NodeID]string{}, map[sched.NodeID]hardware{}
 	for n := range v.Nodes() {
 		m.followNode(v, n.Number)
 	}
+	m.nodeErrors.isStale = false // No job is translated yet.
 	m.followPartitions(v)
 	m.poolsAt = [2]state.Rev{}
 	m.followPools(v)

@@ -19,6 +19,7 @@ func (m *Mirror) followNode(v *fsm.View, number uint32) bool {
 	id := sched.NodeID(number)
 	n := v.RegisteredNode(number)
 	m.outages.noteNode(number, n)
+	hasShownError := m.nodeErrors.noteNode(number, n, max(m.suspects.now, Time(v.Now())))
 	if n == nil {
 		m.view.RemoveNode(id)
 		_, known := m.members[id]
@@ -38,7 +39,7 @@ func (m *Mirror) followNode(v *fsm.View, number uint32) bool {
 	node.UsedMemoryMB, node.LentCPUs, node.Owners = n.MemoryAllocatedMb, n.CpusLentMask, len(n.Owners)
 	node.UnusableCPUs, node.UnusableGPUs = n.CpusUnusableMask, n.GpusUnusableMask
 	ailments(n, &node)
-	node.Degraded = node.Degraded || n.LaunchFailures > 0 // Else a job spends all its tries on the node that stays free.
+	node.Degraded = node.Degraded || n.LaunchFailures > 0 || hasShownError // Else a job spends all its tries on the node that stays free.
 	switch {
 	case n.State != apiv1.NodeState_NODE_STATE_UP:
 		node.State = sched.NodeDown

@@ -39,6 +39,7 @@ func (s *suspectTimers) isStillAvoiding(v *fsm.View, j *apiv1.Job) bool {
 // FollowTime lets the jobs that have waited long enough have their suspects. v is the view of the last Follow.
 func (m *Mirror) FollowTime(v *fsm.View, now sched.Time) {
 	m.suspects.now = now
+	m.expireNodeErrors(v, now)
 	for _, id := range slices.Sorted(maps.Keys(m.suspects.until)) {
 		if m.suspects.until[id] <= now {
 			delete(m.suspects.until, id)
@@ -50,7 +51,7 @@ func (m *Mirror) FollowTime(v *fsm.View, now sched.Time) {
 
 // NextWake returns when the planner or FollowTime next has something to do; sched.Never if neither has.
 func (m *Mirror) NextWake() sched.Time {
-	next := m.view.NextWake()
+	next := min(m.view.NextWake(), m.nodeErrors.nextExpiry())
 	for _, until := range m.suspects.until {
 		next = min(next, until)
 	}
