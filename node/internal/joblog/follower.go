@@ -1,141 +1,156 @@
-// Package joblog reads a job's progress and failures from its output files, so that its program needs no change.
-//
-// Invariants: files are read with the user's rights, and only from where they ended when they were first seen: what an earlier attempt
-// printed never fails this one. No line of output leaves the package. It runs on the first node of an attempt, and ends nothing itself.
 package joblog
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
-	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/muster-hpc/muster/node/internal/trainlog"
 	"github.com/muster-hpc/muster/node/rights"
-	"github.com/muster-hpc/muster/ops/clustertime"
-	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 const (
 	interval = 2 * time.Second
-	// maxFiles covers the script's two streams, a progress file, and those of a node's tasks.
-	maxFiles = 32
-	// maxRead bounds the cost of a job that floods its output: of what a file has grown by in an interval, only the end is read.
-	maxRead = 1 << 20
+	// firstInterval follows the start of a step, and doubles from there, so that a redirection is found early.
+	firstInterval = interval / 8
+	// roundBudget is the time for the lines of one round: a job that floods its output costs 5 % of a core.
+	roundBudget = interval / 20
+	// catchUpBudget is that time when a step or the attempt has ended.
+	catchUpBudget = 3 * time.Second
 	// patience keeps a hung file system from delaying a start, an end or the cleanup for longer.
 	patience = 5 * time.Second
 )
 
-// Config is the input of a Follower.
+// Config is the input of a Follower. Its functions are called by Run.
 type Config struct {
 	Policy *apiv1.RecoveryPolicy
 	User   func() (rights.User, error)
-	// Memory is a file that keeps where the reading began, for the next agent. It may be empty.
+	// Memory is a file that tells the next agent how far the output was read.
 	Memory string
-	// Progressed and Failed are called by Run. lossMicros may be nil.
+	// ProgressFile is read beside the files of the steps. It may be empty.
+	ProgressFile string
+	// Processes returns the process ids of each step. If it is nil, only added files are read.
+	Processes func() map[uint32][]int
+	// TrustsAnyOutput makes each line progress after the first step, unless the user has chosen the pattern. It is for
+	// feature levels at which silence alone ends a job.
+	TrustsAnyOutput bool
+
+	// Progressed says that the training has advanced. The step is 0 if it is not known, and lossMicros may be nil.
 	Progressed func(step uint64, lossMicros *int64)
-	Failed     func(context.Context, *apiv1.BadOutput)
-	// Trained is called by Run for each line of a training step. It may be nil.
+	// Trained precedes Progressed. The step is 0, except for the first two global steps of the attempt.
 	Trained func(step uint64)
-	// FiniteLoss is called by Run after Trained, if the line's loss shows that the training has not diverged. It may be nil.
+	// FiniteLoss follows Trained if a loss shows that the training has not diverged.
 	FiniteLoss func(*apiv1.FiniteLoss)
+	Failed     func(context.Context, *apiv1.BadOutput)
+	// Warn is called at most once for each kind.
+	Warn func(context.Context, *apiv1.AttemptWarning)
+}
+
+// Source is a file that is known by name. The zero value is no file.
+type Source struct {
+	Path string
+	// IsSpool marks a file in the agent's directory.
+	IsSpool bool
+}
+
+// Task names the files of one task.
+type Task struct{ Stdout, Stderr Source }
+
+// Log is a file that a process was found to write.
+type Log struct {
+	Path string
+	// Offset is where the attempt's output begins.
+	Offset int64
 }
 
 // Follower reads the output of one attempt. Its methods are safe for concurrent use.
 type Follower struct {
-	cfg     Config
-	scanner *scanner
-	// offsets belongs to Run. It has the files that it has seen.
-	offsets map[string]int64
-	starts  []start
-	due     wake.Signal
-	asked   chan question
+	cfg   Config
+	asked chan question
 	// done is closed when Run returns.
 	done chan struct{}
 
+	// These belong to Run.
+	files    fileSet
+	reader   reader
+	search   search
+	reporter reporter
+	hasUser  bool
+	// resumeAt is the index of the file with which the next round begins, so that a flood starves no other file.
+	resumeAt int
+
 	mu    sync.Mutex
-	paths []string
+	steps map[uint32][]Task
+	logs  map[uint32][]Log
 }
 
-// start is where a file ended when it was first seen.
-type start struct {
-	Path   string
-	Offset int64
-}
-
-// question asks Run to read everything, and then to close read. isLast includes lines that lack their end.
+// question asks Run for a round, after which it closes read.
 type question struct {
-	read   chan struct{}
-	isLast bool
+	read chan struct{}
+	// catchesUp asks for all that the files hold. isLast says that nothing writes them any more.
+	catchesUp, isLast bool
 }
 
 // New returns nil if the policy asks for no pattern.
 func New(cfg Config) (*Follower, error) {
-	s, err := newScanner(cfg.Policy)
-	if s == nil {
+	name := cfg.Policy.GetHang().GetProgressPattern()
+	if name == "" && cfg.Policy.GetAutoResume() && cfg.Policy.GroupSize == 0 {
+		name = "auto"
+	}
+	patterns, err := trainlog.Compile(name, cfg.Policy.GetHang().GetFailurePattern())
+	if err != nil || patterns == (trainlog.Patterns{}) {
 		return nil, err
 	}
-	s.trained, s.losses.report = cfg.Trained, cfg.FiniteLoss
-	f := &Follower{cfg: cfg, scanner: s, offsets: map[string]int64{}, due: wake.NewSignal(), asked: make(chan question), done: make(chan struct{})}
+	cfg.TrustsAnyOutput = cfg.TrustsAnyOutput && name == "auto"
+	f := &Follower{cfg: cfg, asked: make(chan question), done: make(chan struct{}), steps: map[uint32][]Task{}}
+	f.reporter = reporter{cfg: cfg}
+	f.files = fileSet{patterns: patterns, memory: memory{path: cfg.Memory, began: time.Now()}}
 	return f, nil
 }
 
-// recall goes back to where an earlier agent began. Reading lines twice does no harm.
-func (f *Follower) recall() {
-	if data, err := os.ReadFile(f.cfg.Memory); err == nil && json.Unmarshal(data, &f.starts) == nil {
-		for _, s := range f.starts {
-			f.offsets[s.Path] = s.Offset
-			f.Add(s.Path)
-		}
-	}
-}
-
-// remember notes the start of a file. If that fails, the next agent begins at the file's end.
-func (f *Follower) remember(path string, offset int64) {
-	if len(f.starts) == maxFiles {
-		f.starts = slices.Delete(f.starts, 2, 3)
-	}
-	f.starts = append(f.starts, start{path, offset})
-	if data, err := json.Marshal(f.starts); err == nil && f.cfg.Memory != "" && os.MkdirAll(filepath.Dir(f.cfg.Memory), 0o711) == nil {
-		_ = os.WriteFile(f.cfg.Memory, data, 0o600)
-	}
-}
-
-// Add names a file to follow, unless it is known. The oldest makes room for it, apart from the first two, which are the script's.
-func (f *Follower) Add(path string) {
+// AddStep names the files of a step's tasks. A file is read from where it ends at the next round.
+func (f *Follower) AddStep(step uint32, tasks []Task) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if path == "" || slices.Contains(f.paths, path) {
-		return
-	}
-	if len(f.paths) == maxFiles {
-		f.paths = slices.Delete(slices.Clone(f.paths), 2, 3)
-	}
-	f.paths = append(f.paths, path)
-	f.due.Notify()
+	f.steps[step] = tasks
 }
 
-// CatchUp waits a while until Run has read what the files hold now, and reported a failure in it.
-func (f *Follower) CatchUp(ctx context.Context) { f.ask(ctx, false) }
+// MarkStart waits a while for a round, so that the first line of an added step is read.
+func (f *Follower) MarkStart(ctx context.Context) { f.ask(ctx, question{}) }
 
-// ReadToEnd is CatchUp when nothing writes any more, so that a last line counts without its line break.
-func (f *Follower) ReadToEnd(ctx context.Context) { f.ask(ctx, true) }
+// EndStep waits a while until Run has read what all files hold now, and reported a failure in it. Those of the step
+// are then dropped.
+func (f *Follower) EndStep(ctx context.Context, step uint32) {
+	f.MarkStart(ctx) // A restarted agent may not have come to the step's files yet.
+	f.mu.Lock()
+	delete(f.steps, step)
+	f.mu.Unlock()
+	f.ask(ctx, question{catchesUp: true})
+}
 
-func (f *Follower) ask(ctx context.Context, isLast bool) {
+// ReadToEnd catches up when nothing writes any more, so that a last line counts without its line break.
+func (f *Follower) ReadToEnd(ctx context.Context) {
+	f.ask(ctx, question{catchesUp: true, isLast: true})
+}
+
+// FoundLogs returns the logs that only this node's processes of a step have written, if the user can open them by name.
+func (f *Follower) FoundLogs(step uint32) []Log {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.logs[step]
+}
+
+func (f *Follower) ask(ctx context.Context, q question) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	for asked, read := f.asked, make(chan struct{}); ; asked = nil {
+	q.read = make(chan struct{})
+	for asked := f.asked; ; asked = nil {
 		select {
-		case asked <- question{read, isLast}:
+		case asked <- q:
 			continue
-		case <-read:
+		case <-q.read:
 		case <-f.done:
 		case <-ctx.Done():
 		}
@@ -146,27 +161,21 @@ func (f *Follower) ask(ctx context.Context, isLast bool) {
 // Run reads until the first failure, or the end of ctx.
 func (f *Follower) Run(ctx context.Context) {
 	defer close(f.done)
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
-	f.recall()
-	user, err := f.cfg.User()
+	defer f.files.release()
+	f.files.memory.load()
+	pause := firstInterval
 	for {
 		var q question
 		select {
 		case <-ctx.Done():
 			return
 		case q = <-f.asked:
-		case <-f.due:
-		case <-ticker.C:
+			pause = firstInterval
+		case <-time.After(pause):
+			pause = min(2*pause, interval)
 		}
-		if err != nil { // The name service may come back.
-			user, err = f.cfg.User()
-		}
-		if err == nil {
-			if bad := f.readAll(ctx, user, q.isLast); bad != nil {
-				f.cfg.Failed(ctx, bad)
-				return
-			}
+		if hasFailed := f.runRound(ctx, q); hasFailed {
+			return
 		}
 		if q.read != nil {
 			close(q.read)
@@ -174,61 +183,53 @@ func (f *Follower) Run(ctx context.Context) {
 	}
 }
 
-func (f *Follower) readAll(ctx context.Context, user rights.User, isLast bool) *apiv1.BadOutput {
-	f.mu.Lock()
-	paths := f.paths
-	f.mu.Unlock()
-	hasSign, now := false, clustertime.Now()
-	for _, path := range paths {
-		for line := range bytes.FieldsFuncSeq(f.readNewLines(ctx, user, path, isLast), func(r rune) bool { return r == '\n' || r == '\r' }) {
-			isSign, bad := f.scanner.scan(line, now)
-			if hasSign = hasSign || isSign; bad != nil {
-				return bad
-			}
+func (f *Follower) runRound(ctx context.Context, q question) (hasFailed bool) {
+	if !f.hasUser {
+		user, err := f.cfg.User()
+		if err != nil { // The name service may come back.
+			return false
 		}
+		f.reader.user, f.hasUser = user, true
 	}
-	if f.scanner.quietUntil = now; hasSign {
-		f.cfg.Progressed(f.scanner.step, f.scanner.lossMicros)
+	f.mu.Lock()
+	f.files.takeNames(f.steps, f.cfg.ProgressFile)
+	f.mu.Unlock()
+	if isAwaited := q.read != nil; f.cfg.Processes != nil && !isAwaited {
+		f.files.takeFindings(f.search.run(ctx, f.reader.user, f.cfg.Processes))
 	}
-	return nil
+	f.readFiles(ctx, q)
+	if f.files.isFull {
+		f.reporter.warnUnread(ctx, errTooManyFiles)
+	}
+	f.mu.Lock()
+	f.logs = f.files.listLogs()
+	f.mu.Unlock()
+	if ctx.Err() != nil || f.reporter.reportRound(ctx, f.files.all, f.reader.hasOutput) {
+		return true
+	}
+	f.files.dropEnded()
+	f.files.memory.save(f.files.all)
+	return false
 }
 
-// readNewLines returns the whole lines that were appended to a file.
-func (f *Follower) readNewLines(ctx context.Context, user rights.User, path string, isLast bool) []byte {
-	from, isKnown := f.offsets[path]
-	var data []byte
-	err := user.Within(ctx, func() error {
-		file, err := rights.OpenRegular(path)
-		if err != nil {
-			return err
+func (f *Follower) readFiles(ctx context.Context, q question) {
+	f.reader.budget, f.reader.hasOutput = roundBudget, false
+	if q.catchesUp {
+		f.reader.budget, f.resumeAt = catchUpBudget, 0
+	}
+	// The newest file comes first. So a standard output is read before its standard error, and a loss in the one is never
+	// given a later step by a bar in the other.
+	files := slices.Clone(f.files.all)
+	slices.Reverse(files)
+	first := f.resumeAt
+	f.resumeAt = 0
+	for i := range files {
+		file, hadBudget := files[(first+i)%len(files)], f.reader.budget > 0
+		if err := f.reader.read(ctx, file, q.isLast || file.hasEnded && q.catchesUp); err != nil && ctx.Err() == nil {
+			f.reporter.warnUnread(ctx, err)
 		}
-		defer file.Close()
-		size, err := file.Seek(0, io.SeekEnd)
-		switch {
-		case err != nil:
-			return err
-		case !isKnown:
-			from = size
-		case size < from: // It was truncated.
-			from = 0
+		if hadBudget && f.reader.budget <= 0 {
+			f.resumeAt = first + i + 1
 		}
-		from = max(from, size-maxRead)
-		data = make([]byte, size-from)
-		_, err = file.ReadAt(data, from)
-		return err
-	})
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		from, data = 0, nil
-	case err != nil:
-		return nil
 	}
-	if !isKnown {
-		f.remember(path, from)
-	}
-	if !isLast {
-		data = data[:bytes.LastIndexAny(data, "\n\r")+1]
-	}
-	f.offsets[path] = from + int64(len(data))
-	return data
 }

@@ -1,12 +1,16 @@
 package jobwatch
 
 import (
+	"cmp"
 	"context"
+	"path/filepath"
 	"sync"
 
 	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/internal/joblog"
 	"github.com/muster-hpc/muster/node/rights"
+	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/ops/filepattern"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -14,6 +18,9 @@ import (
 
 // outputPatternsLevel is the feature level from which controllers accept what is read from a job's output.
 const outputPatternsLevel = 10
+
+// outputEverywhereLevel is the one from which every node reads the output of its own tasks and processes.
+const outputEverywhereLevel = 11
 
 // OffsetsSuffix, after the name of an attempt's notice file, names the file that says where its output begins.
 const OffsetsSuffix = ".offsets"
@@ -40,29 +47,69 @@ func (w *Watcher) followOutput(ctx context.Context, at hook.Attempt) {
 		return
 	}
 	for _, step := range at.Steps {
-		addFiles(follower, step)
+		follower.AddStep(w.listFiles(step))
 	}
-	follower.Add(w.progressFile(at.Order))
 }
 
 // markOutputStart notes where the files of a prepared step end, so that its first line is read.
 func (w *Watcher) markOutputStart(ctx context.Context, step *nodev1.StepRecord) {
 	if follower := w.followerOf(ctx, step.GetOrder()); follower != nil {
-		addFiles(follower, step)
-		follower.CatchUp(ctx)
+		follower.AddStep(w.listFiles(step))
+		follower.MarkStart(ctx)
 	}
 }
 
-func addFiles(follower *joblog.Follower, step *nodev1.StepRecord) {
-	for _, files := range step.GetFiles() {
-		follower.Add(files.GetStdoutPath())
-		follower.Add(files.GetStderrPath())
+// listFiles returns a step's id, and those of its files that this node reads.
+func (w *Watcher) listFiles(record *nodev1.StepRecord) (id uint32, tasks []joblog.Task) {
+	order := record.GetOrder()
+	step := order.GetSteps()[0].GetStep()
+	locate := func(rank uint32, path, pattern, spool string) joblog.Source {
+		isOneForAll := pattern != "" && !filepattern.IsPerTask(pattern)
+		switch {
+		case path == "" && readsEverywhere(order):
+			return joblog.Source{Path: filepath.Join(w.cfg.StepDir(order), spool), IsSpool: true}
+		case isOneForAll && rank != 0: // One node is enough to read it.
+			return joblog.Source{}
+		}
+		return joblog.Source{Path: path}
 	}
+	stdout := step.GetSpec().GetStdoutPath()
+	stderr := cmp.Or(step.GetSpec().GetStderrPath(), stdout)
+	for _, files := range record.GetFiles() {
+		tasks = append(tasks, joblog.Task{
+			Stdout: locate(files.Rank, files.StdoutPath, stdout, run.OutFile(files.Rank)),
+			Stderr: locate(files.Rank, files.StderrPath, stderr, run.ErrFile(files.Rank)),
+		})
+	}
+	return step.GetId(), tasks
+}
+
+func readsEverywhere(order *nodev1.DesiredAttempt) bool {
+	return order.GetFeatureLevel() >= outputEverywhereLevel
+}
+
+// FoundLogs returns the further logs that a step's processes have written on this node, if the job's output is read.
+func (w *Watcher) FoundLogs(attempt string, step uint32) []joblog.Log {
+	if follower := w.findFollower(attempt); follower != nil {
+		return follower.FoundLogs(step)
+	}
+	return nil
+}
+
+// findFollower returns nil if an attempt has no follower.
+func (w *Watcher) findFollower(attempt string) *joblog.Follower {
+	w.outputs.mu.Lock()
+	defer w.outputs.mu.Unlock()
+	if out := w.outputs.attempts[attempt]; out != nil {
+		return out.follower
+	}
+	return nil
 }
 
 // followerOf starts an attempt's follower if it has none yet. It returns nil if nothing is read on this node.
 func (w *Watcher) followerOf(ctx context.Context, order *nodev1.DesiredAttempt) *joblog.Follower {
-	if !judgesHangs(order) || order.GetFeatureLevel() < outputPatternsLevel {
+	isReader := readsEverywhere(order) || order.GetNodeIndex() == 0 && order.GetFeatureLevel() >= outputPatternsLevel
+	if !isReader || order.GetJob().GetSpec().GetRecovery().GetHang() == nil {
 		return nil
 	}
 	w.outputs.mu.Lock()
@@ -80,7 +127,7 @@ func (w *Watcher) followerOf(ctx context.Context, order *nodev1.DesiredAttempt) 
 
 func (w *Watcher) startFollower(ctx context.Context, name string, order *nodev1.DesiredAttempt) *joblog.Follower {
 	job := order.GetJob()
-	follower, err := joblog.New(joblog.Config{
+	cfg := joblog.Config{
 		Policy:     job.GetSpec().GetRecovery(),
 		Memory:     w.cfg.NoticeFile(job.GetId(), order.GetFence().GetAttempt()) + OffsetsSuffix,
 		User:       func() (rights.User, error) { return w.cfg.UserOf(job.GetOwner()) },
@@ -98,7 +145,20 @@ func (w *Watcher) startFollower(ctx context.Context, name string, order *nodev1.
 		Failed: func(ctx context.Context, bad *apiv1.BadOutput) {
 			w.report(ctx, order, &logv1.TaskReport{Event: &logv1.TaskReport_BadOutput{BadOutput: bad}})
 		},
-	})
+		Warn: func(ctx context.Context, warning *apiv1.AttemptWarning) {
+			if readsEverywhere(order) {
+				w.report(ctx, order, &logv1.TaskReport{Event: &logv1.TaskReport_Warning{Warning: warning}})
+			}
+		},
+		TrustsAnyOutput: !readsEverywhere(order),
+	}
+	if readsEverywhere(order) {
+		cfg.Processes = func() map[uint32][]int { return w.cfg.Processes(job.GetId()) }
+	}
+	if order.GetNodeIndex() == 0 {
+		cfg.ProgressFile = w.progressFile(order)
+	}
+	follower, err := joblog.New(cfg)
 	if err != nil {
 		w.cfg.Log.Warn("a job's output is not read", "job", job.GetId(), "err", err)
 	}
@@ -110,15 +170,18 @@ func (w *Watcher) startFollower(ctx context.Context, name string, order *nodev1.
 
 // readStepOutput reads what a step that has ended has printed, also while no agent ran.
 func (w *Watcher) readStepOutput(ctx context.Context, step hook.Step) {
-	if step.IsScript() && !step.HasFailed { // Its last line may show a failure.
-		if follower := w.followerOf(ctx, step.Attempt.Order); follower != nil {
-			follower.ReadToEnd(ctx)
-		}
+	follower := w.findFollower(step.Attempt.Name)
+	if decidesOutcome := step.IsScript() && !step.HasFailed || step.IsJudged(); decidesOutcome {
+		follower = w.followerOf(ctx, step.Attempt.Order)
 	}
-	if step.IsJudged() {
-		if follower := w.followerOf(ctx, step.Attempt.Order); follower != nil {
-			follower.CatchUp(ctx)
-		}
+	if follower == nil {
+		return
+	}
+	follower.AddStep(w.listFiles(step.Record))
+	if step.IsScript() {
+		follower.ReadToEnd(ctx)
+	} else {
+		follower.EndStep(ctx, step.ID)
 	}
 }
 

@@ -1,0 +1,193 @@
+package joblog
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/muster-hpc/muster/node/internal/trainlog"
+	"github.com/muster-hpc/muster/ops/clustertime"
+)
+
+const (
+	// maxNamedFiles covers both streams of 256 tasks and of the script. Beyond that the lowest ranks are read.
+	maxNamedFiles = 520
+	// maxFoundFiles bounds the descriptors that the agent holds for an attempt.
+	maxFoundFiles = 64
+)
+
+// identity tells files apart, whatever their names.
+type identity struct{ device, inode uint64 }
+
+// file is a file that is followed.
+type file struct {
+	Source
+	// id is zero until the file has been opened.
+	id identity
+	// found is nil for a file that is known by name.
+	found *foundFile
+	// scanner is shared by a program's standard output and standard error.
+	scanner *trainlog.Scanner
+
+	// start is where the attempt's output begins, and offset where the next line does. Both need isPlaced.
+	start, offset int64
+	isPlaced      bool
+	// replayUntil is how far an earlier agent has read.
+	replayUntil int64
+	// readAt is when the file was last read to its end, so the lines from offset on are no older. lastReadAt is the
+	// value that it had before the present round.
+	readAt, lastReadAt time.Time
+	// hasEnded is set when no running step names the file, and isDone after its last reading.
+	hasEnded, isDone bool
+	// failures counts the rounds in a row in which it could not be read.
+	failures int
+	// isBusy is set while a call waits for its file system.
+	isBusy atomic.Bool
+}
+
+// key names a file in the memory.
+func (f *file) key() string {
+	if f.found == nil {
+		return f.Path
+	}
+	return fmt.Sprintf("%d:%d", f.id.device, f.id.inode)
+}
+
+// fileSet has the files of an attempt.
+type fileSet struct {
+	patterns trainlog.Patterns
+	memory   memory
+	// all is in the order of addition, with a standard error before its standard output.
+	all []*file
+	// isFull is set once a file had to be left out.
+	isFull bool
+}
+
+// add gives a file the scanner of its sibling, which may be nil.
+func (s *fileSet) add(f, sibling *file) {
+	if sibling != nil {
+		f.scanner = sibling.scanner
+	} else {
+		f.scanner = trainlog.NewScanner(s.patterns)
+	}
+	f.readAt = clustertime.Now()
+	s.memory.restore(f)
+	s.all = append(s.all, f)
+}
+
+// takeNames adds the files of new steps, and marks those of ended ones.
+func (s *fileSet) takeNames(steps map[uint32][]Task, progressFile string) {
+	named := map[string]*file{}
+	for _, f := range s.all {
+		if f.found == nil {
+			named[f.Path], f.hasEnded = f, true
+		}
+	}
+	take := func(source Source, sibling *file) *file {
+		switch {
+		case source.Path == "" || source.Path == os.DevNull:
+		case named[source.Path] != nil:
+			named[source.Path].hasEnded = false
+		case len(named) == maxNamedFiles:
+			s.isFull = true
+		default:
+			named[source.Path] = &file{Source: source}
+			s.add(named[source.Path], sibling)
+		}
+		return named[source.Path]
+	}
+	take(Source{Path: progressFile}, nil)
+	for _, step := range slices.Backward(slices.Sorted(maps.Keys(steps))) { // The script has the highest id.
+		for _, task := range steps[step] {
+			take(task.Stdout, take(task.Stderr, nil))
+		}
+	}
+}
+
+func (s *fileSet) find(id identity) *file {
+	for _, f := range s.all {
+		if f.id == id && id != (identity{}) {
+			return f
+		}
+	}
+	return nil
+}
+
+// takeFindings takes in the result of a search.
+func (s *fileSet) takeFindings(findings []*finding) {
+	for _, n := range findings {
+		f := s.find(n.id)
+		switch {
+		case f != nil && f.found != nil:
+			f.reopen(n)
+		case f != nil || s.awaitsName(n):
+		case s.makeRoom():
+			s.addFinding(n)
+		default:
+			s.isFull = true
+		}
+	}
+}
+
+// awaitsName reports whether a finding is a named file that has not been opened yet.
+func (s *fileSet) awaitsName(n *finding) bool {
+	return slices.ContainsFunc(s.all, func(f *file) bool {
+		return f.found == nil && f.Path == n.path && n.isOnHost
+	})
+}
+
+func (s *fileSet) addFinding(n *finding) {
+	f := &file{Source: Source{Path: n.path}, id: n.id, found: &foundFile{finding: *n, pin: new(pin)}, isPlaced: true}
+	// A task's file that the agent does not see under its name is in the attempt's private /tmp.
+	isPrivate := slices.ContainsFunc(s.all, func(f *file) bool { return f.found == nil && f.Path == n.path })
+	if isFresh := !n.keepsContent || n.created.After(s.memory.began) || isPrivate; !isFresh {
+		f.start, f.offset = n.size, n.size
+	}
+	s.add(f, s.find(n.stderr))
+	if f.start > 0 && f.found.findPosition() > 0 { // The program's first lines cannot be told from older ones.
+		f.scanner.NoteGap()
+	}
+}
+
+// makeRoom forgets a closed file if no further one can be found otherwise.
+func (s *fileSet) makeRoom() bool {
+	found := 0
+	for _, f := range s.all {
+		if f.found != nil {
+			found++
+		}
+	}
+	if found < maxFoundFiles {
+		return true
+	}
+	closed := slices.IndexFunc(s.all, func(f *file) bool { return f.found != nil && f.isDone })
+	if closed >= 0 {
+		s.all = slices.Delete(s.all, closed, closed+1)
+	}
+	return closed >= 0
+}
+
+func (s *fileSet) dropEnded() {
+	s.all = slices.DeleteFunc(s.all, func(f *file) bool { return f.hasEnded && f.isDone })
+}
+
+func (s *fileSet) listLogs() map[uint32][]Log {
+	logs := map[uint32][]Log{}
+	for _, f := range s.all {
+		if n := f.found; n != nil && n.isOnHost && !n.hasOtherWriters && !n.isBinary {
+			logs[n.step] = append(logs[n.step], Log{f.Path, f.start})
+		}
+	}
+	return logs
+}
+
+func (s *fileSet) release() {
+	for _, f := range s.all {
+		if f.found != nil {
+			f.found.pin.release()
+		}
+	}
+}

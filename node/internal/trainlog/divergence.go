@@ -1,0 +1,119 @@
+package trainlog
+
+import "fmt"
+
+// symptom is how a line may show a divergence.
+type symptom uint8
+
+const (
+	noSymptom symptom = iota
+	nanLoss
+	// hiddenNaN is a loss of 0 with a gradient that is not a number.
+	hiddenNaN
+	missingLoss
+	zeroLoss
+	nanGradient
+)
+
+// symptoms says after how many lines in a row a symptom is worth a warning, and is a failure; 0 is never. Mixed precision
+// skips a step that overflows and goes on, at the start some 20 times in a row.
+var symptoms = [...]struct {
+	message              string
+	warnAfter, failAfter int
+}{
+	nanLoss:     {"its loss is not a number", 1, 5},
+	hiddenNaN:   {"its loss is not a number", 10, 3},
+	missingLoss: {"its loss is no longer printed, which is how Megatron-LM shows a NaN", 5, 20},
+	zeroLoss:    {"its loss has dropped to exactly 0, which is how Trainer shows a NaN", 10, 0},
+	nanGradient: {"its gradient norm is not a number", 30, 0},
+}
+
+// nanMeansToFail applies to bars and to lines for whole epochs. Both often show a mean, a bar over some 20 steps.
+const nanMeansToFail = 25
+
+// divergence judges the losses of one stream.
+type divergence struct {
+	// lastLoss is that of the last line without a symptom.
+	lastLoss      float64
+	hasFiniteLoss bool
+
+	symptom symptom
+	// lines counts those in a row with the symptom, from firstEpoch to the position last.
+	lines      int
+	firstEpoch float64
+	last       position
+	lossScale  float64
+}
+
+func (d *divergence) findSymptom(e entry) symptom {
+	// A loss that sinks until it is rounded to 0 has converged.
+	const smallLoss = 0.01
+	isZero := e.format.has(zeroForNaN) && e.loss == 0
+	switch {
+	case e.lossKind == noLoss:
+		return missingLoss
+	case !isFinite(e.loss):
+		return nanLoss
+	case isZero && e.hasNaNGradient:
+		return hiddenNaN
+	case isZero && !e.hasReward && d.lastLoss > smallLoss:
+		return zeroLoss
+	case e.hasNaNGradient:
+		return nanGradient
+	}
+	return noSymptom
+}
+
+// take takes in a line that has a loss, or should have one.
+func (d *divergence) take(e entry) {
+	found := d.findSymptom(e)
+	isScaleAdapting := e.lossScale > 0 && e.lossScale < d.lossScale
+	switch {
+	case found != d.symptom || isScaleAdapting:
+		d.symptom, d.lines, d.firstEpoch, d.last = found, 1, e.epoch, e.position
+	case e.isAfter(d.last) || e.format.has(coarseCounter): // Several ranks may print the same step.
+		d.lines++
+		d.last = e.position
+	}
+	d.lossScale = e.lossScale
+	if found == noSymptom {
+		d.lastLoss, d.hasFiniteLoss = e.loss, true
+	}
+}
+
+// isSure reports whether the lines up to e prove a divergence.
+func (d *divergence) isSure(e entry, isWithinEpoch bool) bool {
+	needed := symptoms[d.symptom].failAfter
+	switch d.symptom {
+	case hiddenNaN:
+		isZeroNormal := e.hasReward || d.hasFiniteLoss && d.lastLoss == 0
+		return d.lines >= needed && !isZeroNormal
+	case missingLoss:
+		return d.lines >= needed && e.lossScale > 0 && (d.hasFiniteLoss || e.hasNaNGradient)
+	case nanLoss:
+		if e.format.has(fatalNaN) && e.lossKind == mainLoss && !isWithinEpoch {
+			return !e.isSkipped
+		}
+		if e.isBar || e.kind == countsEpochs {
+			needed = nanMeansToFail
+		}
+		mayBeEpochMean := isWithinEpoch && !e.format.isKnown() && e.epoch == d.firstEpoch
+		// Some programs print NaN until they have a first loss.
+		return d.lines >= needed && d.hasFiniteLoss && !e.isSkipped && !e.isMean && !mayBeEpochMean
+	}
+	return false
+}
+
+// describeSuspicion returns the warning that the lines up to e deserve; it is empty if they deserve none.
+func (d *divergence) describeSuspicion(e entry) string {
+	rule := symptoms[d.symptom]
+	needed := rule.warnAfter
+	if !d.hasFiniteLoss {
+		needed = max(needed, rule.failAfter)
+	}
+	neverHadLoss := d.symptom == missingLoss && !d.hasFiniteLoss && e.lossScale == 0
+	if d.symptom == noSymptom || d.lines < needed || neverHadLoss {
+		return ""
+	}
+	return fmt.Sprintf("the training may have diverged: %s; if it has, go back with muster restart --from-step", rule.message)
+}

@@ -1,0 +1,150 @@
+package trainlog
+
+import (
+	"math"
+	"strings"
+)
+
+// counterKind says what a counter counts. Of several in a line, the highest kind is followed.
+type counterKind uint8
+
+const (
+	noCounter counterKind = iota
+	countsEpochs
+	countsData
+	// countsUnnamed is "N/T" without a known label, as in a progress bar.
+	countsUnnamed
+	countsBatches
+	countsIterations
+	countsSteps
+	countsGlobalSteps
+	counterKinds
+)
+
+type lossKind uint8
+
+const (
+	noLoss lossKind = iota
+	// partialLoss stands for the loss as long as a program prints no main one.
+	partialLoss
+	mainLoss
+)
+
+// position is how far a training has come.
+type position struct {
+	epoch float64
+	count uint64
+}
+
+func (p position) isAfter(q position) bool {
+	return p.epoch > q.epoch || p.epoch == q.epoch && p.count > q.count
+}
+
+type counter struct {
+	position
+	kind counterKind
+	// mayRestart is set beside a whole epoch, with which the count may begin anew.
+	mayRestart bool
+}
+
+// entry is what a line says about a training.
+type entry struct {
+	counter
+	format format
+
+	lossKind lossKind
+	loss     float64
+	isMean   bool
+	// lossScale is that of mixed precision; 0 if the line has none.
+	lossScale      float64
+	hasNaNGradient bool
+	// hasReward marks reinforcement learning, where a loss of 0 is normal.
+	hasReward bool
+	// isSkipped is set if the program says that it has left the step out.
+	isSkipped    bool
+	isBar        bool
+	isEvaluation bool
+}
+
+func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
+
+// interpret finds the counter and the loss among a line's fields.
+func interpret(fields []field) entry {
+	var e entry
+	for _, f := range fields {
+		switch {
+		case f.hasUnit:
+		case strings.HasSuffix(f.key, "loss_scale"), f.qualifier == "loss" && f.key == "scale":
+			e.lossScale = f.value
+		case strings.Contains(f.key, "loss"):
+			e.takeLoss(f)
+		case strings.HasSuffix(f.key, "grad_norm"), f.key == "gnorm", f.qualifier == "grad" && f.key == "norm":
+			e.hasNaNGradient = !isFinite(f.value)
+		case strings.Contains(f.key, "reward"):
+			e.hasReward = true
+		default:
+			e.takeCounter(f)
+		}
+	}
+	return e
+}
+
+func (e *entry) takeLoss(f field) {
+	label := f.qualifier + " " + f.key
+	followsEvaluation := (f.isEvaluation || e.isEvaluation) && !trainingWords.hasAnyPart(label)
+	if followsEvaluation || evaluationWords.hasAnyPart(label) {
+		e.isEvaluation = true
+		return
+	}
+	if notLossWords.hasAnyPart(label) {
+		return
+	}
+	kind := partialLoss
+	if mainLossWords.hasAllParts(label) {
+		kind = mainLoss
+	}
+	// A term without samples in its batch is NaN, and so is a mean after one bad batch. Any finite one outweighs them.
+	if kind > e.lossKind || kind == e.lossKind && !isFinite(e.loss) && isFinite(f.value) {
+		e.lossKind, e.loss, e.isMean = kind, f.value, meanWords.hasAnyPart(label)
+	}
+}
+
+func (e *entry) takeCounter(f field) {
+	kind := classifyCounter(f)
+	if f.isInteger && e.kind <= countsEpochs && evaluationWords.hasAnyPart(f.key) { // As in "eval_step 3".
+		e.isEvaluation = true
+	}
+	if kind == countsEpochs && isFinite(f.value) {
+		e.epoch, e.mayRestart, e.kind = f.value, f.isInteger, max(e.kind, countsEpochs)
+		return
+	}
+	// Of several fractions, the first may be a date, a rank or the epoch.
+	isNearerToLoss := kind == countsUnnamed && e.kind == kind && e.lossKind == noLoss
+	if f.isInteger && (kind > e.kind || isNearerToLoss) {
+		e.kind, e.count = kind, uint64(f.value)
+	}
+}
+
+func classifyCounter(f field) counterKind {
+	kind := noCounter
+	for part := range partsOf(f.key) {
+		if counterCompanions[part] {
+			continue
+		}
+		if kind != noCounter || counterWords[part] == noCounter {
+			kind = noCounter
+			break
+		}
+		kind = counterWords[part]
+	}
+	isGlobal := f.qualifier == "global" || strings.Contains(f.key, "global")
+	switch {
+	case notCounterWords[f.qualifier], isGlobal && kind == countsBatches:
+		return noCounter
+	case isGlobal && kind >= countsIterations:
+		return countsGlobalSteps
+	case kind == noCounter && f.total > 0 && f.value <= float64(f.total):
+		return countsUnnamed
+	}
+	return kind
+}

@@ -1,0 +1,354 @@
+package trainlog
+
+import (
+	"cmp"
+	"strings"
+	"time"
+)
+
+// maxHeadingDistance is how many lines a loss may come after the line with its step. Composer lists some 30 metrics.
+const maxHeadingDistance = 100
+
+// Summary is what a Scanner has seen since the last summary.
+type Summary struct {
+	// HasStepped is set if the training has advanced.
+	HasStepped bool
+	// Step is for display, and 0 if it is not known.
+	Step uint64
+	// Loss is the last finite one; it may be nil.
+	Loss *float64
+	// hasOtherBar is set if a bar or an evaluation has advanced that is not the training.
+	hasOtherBar bool
+	// FiniteStep is a global step at which the training had not diverged; 0 if none was seen.
+	FiniteStep uint64
+	// StepsWithoutLoss counts the lines of steps after the last one with a sound loss.
+	StepsWithoutLoss int
+	// Warning describes a likely divergence; it may be empty.
+	Warning string
+	// Failure is the first one; it may be nil.
+	Failure *Failure
+}
+
+// Failure is a sure divergence, or a match of the failure pattern.
+type Failure struct {
+	Message string
+	Good    Good
+	IsMatch bool
+	// IsContradicted is set if a sound loss has followed a divergence.
+	IsContradicted bool
+}
+
+// Good is the last point at which a training was sound. The zero value says that there was none.
+type Good struct {
+	// Step is 0 unless it can be compared with those of checkpoints.
+	Step uint64
+	Time time.Time
+}
+
+// Scanner reads the lines of one program: a file, or a standard output and its standard error.
+type Scanner struct {
+	patterns Patterns
+	// fields is reused for every line.
+	fields []field
+
+	// What earlier lines say about later ones.
+	bars         bars
+	table        table
+	epoch        *float64
+	heading      entry
+	sinceHeading int
+	lastOther    position
+
+	series      [counterKinds]series
+	divergence  divergence
+	hasMainLoss bool
+	hasTrained  bool
+	good        Good
+	// lastLossStep is the global step of the last finite loss.
+	lastLossStep uint64
+	firstSteps   []uint64
+	hasGap       bool
+
+	// risen is the highest kind of counter that has risen since the last summary.
+	risen   counterKind
+	summary Summary
+	// sign is the latest progress without an exact counter, and reportedSign that at the last summary.
+	sign, reportedSign sign
+}
+
+// sign is a line with a coarse counter, and the count of the training's bar.
+type sign struct {
+	line     string
+	barCount uint64
+}
+
+// NewScanner returns a Scanner that has seen nothing.
+func NewScanner(patterns Patterns) *Scanner { return &Scanner{patterns: patterns} }
+
+// Good returns the last point at which the training was sound.
+func (s *Scanner) Good() Good { return s.good }
+
+// HasTrained reports whether any line has shown progress.
+func (s *Scanner) HasTrained() bool { return s.hasTrained }
+
+// FirstSteps returns up to two global steps with which the training has begun; none if its beginning was not seen.
+func (s *Scanner) FirstSteps() []uint64 { return s.firstSteps }
+
+// NoteGap says that the next line does not directly follow the last one.
+func (s *Scanner) NoteGap() {
+	s.hasGap, s.heading, s.bars = true, entry{}, bars{}
+}
+
+// Resume continues the work of an earlier Scanner, whose Good is given.
+func (s *Scanner) Resume(good Good) {
+	s.hasGap = true
+	if good.Time.After(s.good.Time) {
+		s.good, s.divergence.hasFiniteLoss = good, true
+	}
+}
+
+// Summarize returns what was seen since its last call.
+func (s *Scanner) Summarize() Summary {
+	summary, series := s.summary, &s.series[s.risen]
+	isRepeated := series.hasReported && series.reported == series.last.position
+	if s.risen != noCounter && !isRepeated {
+		series.reported, series.hasReported = series.last.position, true
+		summary.HasStepped = true
+		summary.Step = max(summary.Step, series.shownStep())
+	}
+	if s.sign != s.reportedSign {
+		s.reportedSign, summary.HasStepped = s.sign, true
+	}
+	// A timeout that was chosen together with one of these names need not allow for the framework's evaluations.
+	if name := s.patterns.framework; s.hasTrained && summary.hasOtherBar && (name == "hf" || name == "torchtitan") {
+		summary.HasStepped = true
+	}
+	s.risen, s.summary = noCounter, Summary{Loss: summary.Loss}
+	return summary
+}
+
+// MatchFailure looks for the failure pattern in a line.
+func (s *Scanner) MatchFailure(line []byte) {
+	if x := s.patterns.failure; x != nil && s.summary.Failure == nil && x.Match(x.clip(line)) {
+		s.summary.Failure = &Failure{Message: "a line of its output matches its failure pattern", Good: s.good, IsMatch: true}
+	}
+}
+
+// Scan takes in a line without colours, which was printed at the given time or later.
+func (s *Scanner) Scan(line []byte, printed time.Time) {
+	if s.patterns.progress != nil {
+		s.scanWithExpression(line, printed)
+	}
+	if !s.patterns.recognises {
+		return
+	}
+	// A bar does not end its line, so the next message may follow it directly.
+	for text := strings.ToLower(string(line)); text != ""; {
+		b, end := findBar(text)
+		if end == 0 {
+			s.recognise(text, nil, printed)
+			return
+		}
+		s.recognise(text[:end], &b, printed)
+		text = text[end:]
+	}
+}
+
+// Replay is Scan for a line that was read before. It may show a failure, but is no progress.
+func (s *Scanner) Replay(line []byte, printed time.Time) {
+	summary, risen := s.summary, s.risen
+	printed = cmp.Or(s.good.Time, printed)
+	s.Scan(line, printed)
+	summary.Failure = s.summary.Failure
+	s.summary, s.risen, s.reportedSign = summary, risen, s.sign
+}
+
+func (s *Scanner) scanWithExpression(line []byte, printed time.Time) {
+	e, isMatch := s.patterns.progress.read(line)
+	if !isMatch {
+		return
+	}
+	if e.kind == noCounter { // Step and loss may be alternatives of the expression.
+		e.counter = s.series[countsGlobalSteps].last
+	}
+	s.fields, _ = splitFields(s.fields[:0], strings.ToLower(string(line)))
+	e.hasNaNGradient = interpret(s.fields).hasNaNGradient
+	s.takeStep(e, printed)
+	s.summary.HasStepped, s.summary.Step = true, e.count
+	if s.patterns.progress.SubexpIndex("loss") < 0 {
+		s.good = Good{e.count, printed}
+	}
+}
+
+// parse reads a line by itself.
+func (s *Scanner) parse(line string, isBar bool) entry {
+	var mentionsEvaluation bool
+	s.fields, mentionsEvaluation = splitFields(s.fields[:0], s.table.label(line, isBar))
+	if len(s.fields) == 0 {
+		s.table.takeHeading(line)
+		return entry{isEvaluation: mentionsEvaluation}
+	}
+	e := interpret(s.fields)
+	e.identify(line)
+	isStep := e.lossKind != noLoss || e.format.has(optionalLoss) && !mentionsEvaluation
+	e.isEvaluation = (e.isEvaluation || mentionsEvaluation) && !isStep
+	e.isBar = isBar
+	e.isSkipped = strings.Contains(line, "skipping")
+	return e
+}
+
+// recognise takes in a line in lower case. b is nil unless the line is a bar.
+func (s *Scanner) recognise(line string, b *bar, printed time.Time) {
+	e := s.parse(line, b != nil)
+	if s.sinceHeading++; s.sinceHeading > maxHeadingDistance || e.isEvaluation {
+		s.heading = entry{}
+	}
+	if e.kind == countsEpochs && e.mayRestart {
+		s.epoch = new(e.epoch)
+	}
+	if s.epoch != nil && e.kind > countsEpochs && e.epoch == 0 && !e.mayRestart && !e.format.isKnown() {
+		e.epoch, e.mayRestart = *s.epoch, true
+	}
+	switch {
+	case e.isEvaluation:
+		s.noteOther(e)
+		return
+	case e.lossKind != noLoss:
+		s.findCounter(&e)
+	case b != nil && !e.format.has(optionalLoss):
+		s.takeBar(*b, e)
+		return
+	default:
+		s.takeHeading(e)
+		if !e.format.has(optionalLoss) {
+			return
+		}
+	}
+	if s.patterns.framework != "" && s.patterns.framework != e.format.name {
+		return
+	}
+	if e.format.has(coarseCounter) {
+		s.sign, s.hasTrained = sign{line, s.bars.training.count}, true
+		s.summary.Step = e.count
+	}
+	if e.kind != noCounter || e.format.isKnown() {
+		s.takeStep(e, printed)
+	}
+}
+
+// takeHeading keeps a named counter for a loss on a later line.
+func (s *Scanner) takeHeading(e entry) {
+	isNamed := e.kind == countsEpochs || e.kind >= countsBatches
+	if isNamed && (e.format.isKnown() || !s.heading.format.isKnown()) {
+		s.heading, s.sinceHeading = e, 0
+	}
+}
+
+// findCounter gives a loss without a counter that of an earlier line.
+func (s *Scanner) findCounter(e *entry) {
+	switch {
+	case e.format.has(stepInBar) && e.kind < countsIterations:
+		e.counter = counter{}
+		if b := s.bars.chooseForLoss(); b.count > 0 {
+			e.kind, e.count = countsGlobalSteps, b.count
+		}
+	case e.kind != noCounter:
+	case s.heading.format.isKnown():
+		e.counter, e.format = s.heading.counter, s.heading.format
+	case s.heading.kind != noCounter:
+		e.counter = s.heading.counter
+		e.kind = min(e.kind, countsUnnamed) // That the two lines belong together is a guess.
+	default:
+		if b := s.bars.chooseForLoss(); b.count > 0 {
+			e.kind, e.count = countsUnnamed, b.count
+		}
+	}
+	if e.lossKind == mainLoss {
+		s.heading = entry{}
+	}
+}
+
+func (s *Scanner) takeBar(b bar, e entry) {
+	isTraining, hasAdvanced := s.bars.take(b)
+	switch {
+	case !isTraining || !s.hasTrained:
+		s.noteOther(e)
+	case hasAdvanced:
+		s.sign.barCount, s.summary.Step = b.count, b.count
+	}
+}
+
+func (s *Scanner) noteOther(e entry) {
+	if e.kind != noCounter && e.position != s.lastOther {
+		s.lastOther, s.summary.hasOtherBar = e.position, true
+	}
+}
+
+// takeStep takes in a line of the training.
+func (s *Scanner) takeStep(e entry, printed time.Time) {
+	series := &s.series[e.kind]
+	before := series.globalStep()
+	if series.advance(e.counter, e.format.isKnown()) {
+		s.risen, s.hasTrained = max(s.risen, e.kind), true
+		s.noteFirstSteps(before, series)
+	}
+	s.summary.StepsWithoutLoss++
+	s.hasMainLoss = s.hasMainLoss || e.lossKind == mainLoss
+	if e.lossKind == partialLoss && s.hasMainLoss {
+		e.lossKind = noLoss
+	}
+	if e.lossKind != noLoss || e.format.has(omitsNaN) {
+		s.judgeLoss(e, series, printed)
+	}
+}
+
+// noteFirstSteps takes in that a series has risen from the global step before.
+func (s *Scanner) noteFirstSteps(before uint64, series *series) {
+	// If the global step shows only later, the program would seem to have begun there.
+	s.hasGap = s.hasGap || series.last.kind < countsIterations || series.isWithinEpoch()
+	for _, step := range [...]uint64{before, series.globalStep()} {
+		isNext := len(s.firstSteps) == 0 || len(s.firstSteps) == 1 && step > s.firstSteps[0]
+		if step > 0 && isNext && !s.hasGap {
+			s.firstSteps = append(s.firstSteps, step)
+		}
+	}
+}
+
+func (s *Scanner) judgeLoss(e entry, series *series, printed time.Time) {
+	d := &s.divergence
+	d.take(e)
+	switch {
+	case d.isSure(e, series.isWithinEpoch()):
+		s.summary.Failure = cmp.Or(s.summary.Failure, &Failure{Message: symptoms[d.symptom].message, Good: s.good})
+		s.summary.Failure.IsContradicted = false
+	case series.isTraining && s.summary.Warning == "":
+		s.summary.Warning = d.describeSuspicion(e)
+	}
+	if e.lossKind != noLoss && isFinite(e.loss) && d.symptom != hiddenNaN {
+		s.takeFiniteLoss(e, series, printed)
+	}
+}
+
+func (s *Scanner) takeFiniteLoss(e entry, series *series, printed time.Time) {
+	s.summary.Loss = new(e.loss)
+	// Trainer and Megatron-LM print a mean since their last line, and leave NaN out of it. So the loss speaks only for
+	// the first of those steps.
+	step := series.globalStep()
+	first := step
+	if s.lastLossStep > 0 {
+		first = min(step, s.lastLossStep+1)
+	}
+	s.lastLossStep = cmp.Or(step, s.lastLossStep)
+	if s.divergence.symptom != noSymptom {
+		return
+	}
+	s.good = Good{step, printed}
+	if series.hasRestarted { // Checkpoints from before the restart may have any number.
+		s.good.Step = 0
+	}
+	if failure := s.summary.Failure; failure != nil {
+		failure.IsContradicted = !failure.IsMatch
+	} else if e.loss != 0 && first > 0 && series.isTraining {
+		s.summary.FiniteStep, s.summary.StepsWithoutLoss = first, 0
+	}
+}
