@@ -96,6 +96,9 @@ func (s *Service) UpdateJob(ctx context.Context, request *apiv1.UpdateJobRequest
 	if err != nil {
 		return nil, err
 	}
+	if err := intake.CheckPatterns(request.GetRestart().GetRecovery()); err != nil {
+		return nil, err
+	}
 	if err := s.checkUpdatedJobs(ctx, request); err != nil {
 		return nil, err
 	}

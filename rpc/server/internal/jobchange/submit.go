@@ -142,6 +142,9 @@ func (s *Service) prepare(ctx context.Context, view *fsm.View, newest func() (*f
 			return refuse(err)
 		}
 	}
+	if err := intake.CheckPatterns(spec.Recovery); err != nil {
+		return refuse(err)
+	}
 	blobs := []struct {
 		name    string
 		content []byte
