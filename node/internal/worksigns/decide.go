@@ -38,7 +38,7 @@ const (
 	// A loop that waits changes at most loopBlocks of its stack.
 	loopBlocks = 16
 	// A profile needs leastLooks, and shows a spin if spinShare of them do.
-	leastLooks, spinShare = 100, 0.98
+	leastLooks, spinShare = 100, 0.97
 )
 
 // interval is the time between two samples.
@@ -156,13 +156,15 @@ func (i interval) findCounterSign(before, now process, least floors) string {
 }
 
 func (i interval) judgeThread(before, now thread, leastShare float64, isProgram bool) Finding {
-	changed, compared := compareStacks(before.stack, now.stack)
 	isBusy := i.isBusy(before, now)
 	switch {
-	case (isProgram || isBusy) && changed > loopBlocks:
+	case (isProgram || isBusy) && countChanges(before.stack, now.stack) > loopBlocks:
 		return found(Working, "has a stack that moves")
+	case now.profile.code[interpreterCode] > 0 && now.profile.code[frameworkCode] > 0:
+		// A wait stays either in Python or in the framework. Feeding an accelerator takes both, but hardly any time.
+		return found(Working, "calls its framework")
 	case isBusy:
-		return judgeProfile(now.profile, compared > 0)
+		return judgeBusyThread(now.profile)
 	case runsInBursts(before, now) && i.share(before.cpu, now.cpu) >= leastShare:
 		return found(Working, "computes")
 	case isProgram && before.state == 'D' && now.state == 'D':
@@ -186,32 +188,42 @@ func (i interval) isBusy(before, now thread) bool {
 	return used+i.share(before.queued, now.queued) >= busyShare
 }
 
-func compareStacks(before, now map[uint64]uint64) (changed, compared int) {
+func countChanges(before, now map[uint64]uint64) (changed int) {
 	for address, sum := range now {
-		if old, wasRead := before[address]; wasRead {
-			compared++
-			if old != sum {
-				changed++
-			}
+		if old, wasRead := before[address]; wasRead && old != sum {
+			changed++
 		}
 	}
-	return changed, compared
+	return changed
 }
 
-// judgeProfile judges a busy thread whose stack has not moved. A spin either returns to the same registers again and
-// again, which no computation does, or stays in a library that only waits.
-func judgeProfile(p profile, isStackKnown bool) Finding {
+func judgeBusyThread(p profile) Finding {
 	const doubt = "is busy, and may compute or spin"
-	nearlyAll := int(spinShare * float64(p.looks))
-	onlyWaits := p.inWaitingLibrary > p.looks-nearlyAll && p.inWaitingLibrary+p.inCLibrary >= nearlyAll
 	switch {
 	case p.isRefused:
 		return found(Unknown, doubt+"; allow the agent perf_event_open (kernel.perf_event_paranoid=2), or set --hang-timeout")
-	case p.looks < leastLooks || p.repeated < nearlyAll && !onlyWaits:
-		return found(Unknown, doubt+"; set --hang-timeout to limit that")
-	case !isStackKnown:
-		// A thread that feeds a GPU also spins most of the time. Only its stack shows what it did in between.
-		return found(Unknown, doubt+"; allow the agent to read its stack (kernel.yama.ptrace_scope=0), or set --hang-timeout")
+	case p.showsSpin():
+		return still
 	}
-	return still
+	return found(Unknown, doubt+"; set --hang-timeout to limit that")
+}
+
+// showsSpin reports whether a thread never left a library that only waits, or a loop in which its registers repeat.
+// Those of a computation do not.
+func (p profile) showsSpin() bool {
+	outside := p.code[otherCode] + p.code[interpreterCode] + p.code[frameworkCode]
+	looks := outside + p.code[systemCode] + p.code[waitingCode]
+	if min(looks, p.states) < leastLooks {
+		return false
+	}
+	if p.code[waitingCode] > 0 {
+		return outside == 0
+	}
+	// A thread that feeds a device spins most of the time, too.
+	for _, kind := range []codeKind{otherCode, interpreterCode, frameworkCode} {
+		if isExcursion := p.code[kind] > 0 && float64(p.code[kind]) < (1-spinShare)*float64(looks); isExcursion {
+			return false
+		}
+	}
+	return float64(p.repeated) >= spinShare*float64(p.states)
 }

@@ -2,7 +2,7 @@
 //
 // A hung job is not idle: launchers poll, loggers write, monitors fork, and a rank may spin. So the package learns which
 // processes train while steps come (roles.go). Later it compares two samples (decide.go), in which a little activity
-// of those processes is work, and only much activity of the others. Both files are pure. read.go and profile.go take
+// of those processes is work, and only much activity of the others. Both files are pure. The others take
 // the samples, and meter.go says when.
 //
 // Invariants:

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"os"
-	"path"
 	"sort"
 	"strconv"
 	"strings"
@@ -12,15 +11,15 @@ import (
 	"github.com/muster-hpc/muster/ops/procstat"
 )
 
-// Calls that have returned leave their frames behind. So the memory of a stack shows what a thread did between two
+// Calls that have returned leave their frames behind. So the memory of a stack can show what a thread did between two
 // samples, in any language, even if both find it in the same line. stackBytes of it are compared, in blocks.
 const stackBytes, blockBytes = 256 << 10, 256
 
 // mapping is a line of /proc/PID/maps.
 type mapping struct {
 	start, end uint64
-	// name is a file's base name, or a word such as [stack]; empty for anonymous memory.
-	name string
+	// file is a path, or a word such as [stack]; empty for anonymous memory.
+	file string
 }
 
 func readMappings(pid int) (all []mapping) {
@@ -32,7 +31,7 @@ func readMappings(pid int) (all []mapping) {
 		m.start, _ = strconv.ParseUint(start, 16, 64)
 		m.end, _ = strconv.ParseUint(end, 16, 64)
 		if at := strings.IndexAny(line, "/["); at >= 0 {
-			m.name = path.Base(strings.TrimSpace(line[at:]))
+			m.file = strings.TrimSpace(line[at:])
 		}
 		all = append(all, m)
 	}
@@ -47,22 +46,15 @@ func findMapping(all []mapping, address uint64) mapping {
 	return all[at]
 }
 
+// readMainStack returns the checksums of the main thread's stack; nil if it cannot be read.
 func readMainStack(pid int) map[uint64]uint64 {
 	stat, err := procstat.Read(pid)
 	if err != nil {
 		return nil
 	}
 	// The frames lie below the environment, which can be large.
-	top := stat.EnvironmentStart
-	return readStack(pid, findMapping(readMappings(pid), top), top)
-}
-
-// readStack returns the checksums of the blocks of a mapping below an address; nil if they cannot be read.
-func readStack(pid int, stack mapping, top uint64) map[uint64]uint64 {
-	// Reading a mapped file or device could block, or have effects.
-	isAnonymous := stack.name == "" || strings.HasPrefix(stack.name, "[")
-	end := min(stack.end, top) / blockBytes * blockBytes
-	if !isAnonymous || end <= stack.start {
+	stack, end := findMapping(readMappings(pid), stat.EnvironmentStart), stat.EnvironmentStart/blockBytes*blockBytes
+	if stack.file != "[stack]" {
 		return nil
 	}
 	memory, err := os.Open(fmt.Sprintf("/proc/%d/mem", pid))

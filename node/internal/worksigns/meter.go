@@ -71,6 +71,7 @@ type Meter struct {
 	learningPause time.Duration
 	// last is the last sample since the steps stopped.
 	last      sample
+	profilers map[int]profiler
 	nextCount time.Time
 }
 
@@ -126,13 +127,8 @@ func (m *Meter) Sample(ctx context.Context) Finding {
 			now.fabric = m.fabric.Read()
 		}
 		now.collectives = m.countCollectives(ctx, pids, before.collectives)
-		m.last = now
-
-		// Profiles take CPU time from the job, so they are left out if other signs show work.
-		if finding := decide(m.roles, before, now); finding.Verdict != Unknown {
-			return finding
-		}
-		now.addProfiles(ctx, before)
+		now.addProfiles(m.profilers)
+		m.last, m.profilers = now, startProfilers(interval{before, now}, m.roles.findProgram(now))
 		return decide(m.roles, before, now)
 	})
 }

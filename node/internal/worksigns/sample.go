@@ -48,19 +48,17 @@ type thread struct {
 	sleeps      uint64
 	// state is the kernel's letter.
 	state byte
-	// stack has a checksum for each block of its stack, by address. It is read for main threads and busy ones.
-	stack map[uint64]uint64
-	// profile is taken of busy threads.
+	// stack has a checksum for each block of its stack, by address. It is read for main threads.
+	stack   map[uint64]uint64
 	profile profile
 }
 
-// profile sums up some hundred looks at the registers of a running thread.
+// profile sums up the kernel's looks at a thread since the last sample.
 type profile struct {
-	looks int
-	// repeated counts the looks in which every register had a value that another look has too.
-	repeated int
-	// These count the looks in a library that waits for devices or peers, and those in the C library.
-	inWaitingLibrary, inCLibrary int
+	// code counts where the thread ran.
+	code [codeKinds]int
+	// states counts the looks at its registers, and repeated those that found only values that another look has too.
+	states, repeated int
 	// isRefused is set if the kernel allows no profile.
 	isRefused bool
 }
