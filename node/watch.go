@@ -19,6 +19,7 @@ func newWatcher(a *Agent) *jobwatch.Watcher {
 		Append:       a.append,
 		Remember:     a.rememberProgress,
 		Usage:        a.Usage,
+		Steps:        a.runningSteps,
 		UserOf:       a.userOf,
 		LacksStorage: a.lacksStorage,
 		FabricRoot:   fabricRoot(a.cfg.Dir),

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 
 	"github.com/muster-hpc/muster/node/internal/hook"
+	"github.com/muster-hpc/muster/node/internal/usage"
 	"github.com/muster-hpc/muster/node/progress"
 	"github.com/muster-hpc/muster/node/rights"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -22,6 +23,8 @@ type Config struct {
 	Remember func(name string, memory *nodev1.ProgressRecord)
 	// Usage samples the tasks of one step of a job, or of all steps.
 	Usage func(job uint32, step *uint32) ([]*nodev1.TaskUsage, bool)
+	// Steps returns the running steps that Usage samples.
+	Steps func(job uint32, step *uint32) []usage.Step
 	// UserOf looks up a job's user.
 	UserOf func(*apiv1.JobOwner) (rights.User, error)
 	// Processes returns the process ids of each running step of a job.

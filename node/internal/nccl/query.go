@@ -25,6 +25,10 @@ const (
 	maxAnswerBytes = 32 << 20
 )
 
+// QuietPause is the time between queries of a job that stands still. A query makes NCCL's threads talk on all nodes,
+// which looks like work, so the pause is much longer than a hung job has to stand still.
+const QuietPause = 15 * time.Minute
+
 // ErrNotOffered means that the job has no RAS port of its own on this node.
 var ErrNotOffered = errors.New("the job's processes have no NCCL RAS port of their own")
 

@@ -1,7 +1,7 @@
 // Package stacks collects the stacks of a hung job's processes on one node, and triggers PyTorch's flight recorder.
 //
 // Invariant: only programs that the site has installed run as root. Whatever the job names, a py-spy on its PATH or the recorder's
-// pipe, is used with the user's rights. It never signals or stops a process.
+// pipe, is used with the user's rights, and its py-spy runs inside the job. It never signals or stops a process of the job.
 package stacks
 
 import (
@@ -25,6 +25,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-hpc/muster/node/health"
+	"github.com/muster-hpc/muster/node/internal/usage"
 	"github.com/muster-hpc/muster/node/rights"
 	"github.com/muster-hpc/muster/ops/subprocess"
 	"github.com/muster-hpc/muster/ops/wake"
@@ -49,6 +50,8 @@ const (
 // Request says whose stacks to collect.
 type Request struct {
 	Tasks []*nodev1.TaskUsage
+	// Steps are those of the tasks.
+	Steps []usage.Step
 	User  rights.User
 	// Program is Settings.stack_program.
 	Program []string
@@ -59,6 +62,7 @@ type Request struct {
 type process struct {
 	pid  uint32
 	rank uint32
+	task *nodev1.TaskUsage
 	// environ has its variables, each followed by a zero byte.
 	environ string
 }
@@ -80,7 +84,7 @@ func (p process) isPython() bool {
 func listProcesses(tasks []*nodev1.TaskUsage) (all []process) {
 	for _, task := range tasks {
 		for _, pid := range task.Pids {
-			p := process{pid: pid, rank: task.Rank}
+			p := process{pid: pid, rank: task.Rank, task: task}
 			environ, _ := os.ReadFile(p.path("environ")) // It may have exited.
 			p.environ = string(environ)
 			if rank, err := strconv.ParseUint(p.lookup("RANK"), 10, 32); err == nil {
@@ -160,9 +164,7 @@ func (r Request) dump(ctx context.Context, p process) (frames string, err error)
 	}
 	output, err := runForOutput(subprocess.Command(ctx, "/bin/sh", "-c", runPySpy, pid))
 	if isNotFound(err) {
-		own := r.asUser(subprocess.Command(ctx, "/bin/sh", "-c", runPySpy, pid))
-		own.Env = []string{"PATH=" + p.lookup("PATH")}
-		output, err = runForOutput(own)
+		output, err = r.runInside(ctx, p, "/bin/sh", "-c", runPySpy, pid)
 	}
 	switch {
 	case isNotFound(err):

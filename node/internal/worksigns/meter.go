@@ -19,10 +19,8 @@ const (
 	// readLimit bounds a call. Files in /proc block for as long as a process is stuck with its memory map locked.
 	readLimit = 5 * time.Second
 
-	// A query makes NCCL's threads talk on all nodes, which looks like work. So once the counts have stopped, the pause
-	// is much longer than a job has to stand still.
-	risingCountsPause, stoppedCountsPause = 2 * Interval, 15 * time.Minute
-	countsLimit                           = 2 * time.Second
+	// NCCL is asked after each risingCountsPause while its counts rise, and has countsLimit to answer.
+	risingCountsPause, countsLimit = 2 * Interval, 2 * time.Second
 )
 
 // Verdict says what a job did between two samples.
@@ -175,7 +173,7 @@ func (m *Meter) countCollectives(ctx context.Context, pids []int, last uint64) u
 	defer cancel()
 	status, err := nccl.Query(ctx, pids)
 	if err != nil || status.Launched <= last {
-		m.nextCount = time.Now().Add(stoppedCountsPause)
+		m.nextCount = time.Now().Add(nccl.QuietPause)
 		return last
 	}
 	m.nextCount = time.Now().Add(risingCountsPause)
