@@ -36,15 +36,18 @@ func TestAHangBlamesTheFewNodesThatTheOthersWaitFor(t *testing.T) {
 	waiting := &apiv1.Stack{Frames: "all_reduce", Processes: 8}
 	stalled := []*apiv1.Stack{{Frames: "all_reduce", Processes: 7}, {Frames: "sleep", Processes: 1}}
 	for name, c := range map[string]struct {
-		stacks map[uint32][]*apiv1.Stack
-		behind []uint32
-		blamed []string
+		stacks  map[uint32][]*apiv1.Stack
+		behind  []uint32
+		lagging []uint32
+		blamed  []string
 	}{
 		"all alike":          {},
 		"a further process":  {stacks: map[uint32][]*apiv1.Stack{1: {waiting, {Frames: "logger", Processes: 1}}}},
 		"one rank elsewhere": {stacks: map[uint32][]*apiv1.Stack{1: {waiting, {Frames: "logger", Processes: 1}}, 6: stalled}, blamed: []string{"n6"}},
 		"many elsewhere":     {stacks: map[uint32][]*apiv1.Stack{2: stalled, 3: stalled, 4: stalled}},
 		"one behind":         {behind: []uint32{7}, blamed: []string{"n7"}},
+		"one lags in NCCL":   {lagging: []uint32{5}, behind: []uint32{7}, blamed: []string{"n5"}},
+		"half lag in NCCL":   {lagging: []uint32{1, 2, 3, 4}},
 		"half behind":        {behind: []uint32{1, 2, 3, 4}},
 	} {
 		r, job, fence, nodes := startLongRun(t, 8)
@@ -61,6 +64,9 @@ func TestAHangBlamesTheFewNodesThatTheOthersWaitFor(t *testing.T) {
 			}
 			if part.Ranks = []*apiv1.RankProgress{{Rank: node, Step: 50, Time: last}}; slices.Contains(c.behind, node) {
 				part.Ranks[0].Step = 49
+			}
+			if slices.Contains(c.lagging, node) {
+				part.Lag = &apiv1.CollectiveLag{Rank: node, Collectives: 1}
 			}
 			r.report(node, job, fence, part)
 		}

@@ -44,7 +44,7 @@ func Open(v *state.View, before *apiv1.HangReport, step *uint32, nodes []uint32,
 func shallowCopy(h *apiv1.HangReport) *apiv1.HangReport {
 	return &apiv1.HangReport{
 		Deadline: h.Deadline, Number: h.Number, StepId: h.StepId, Unanswered: h.Unanswered, Message: h.Message, LastTime: h.LastTime,
-		HighestStep: h.HighestStep, Behind: h.Behind, Groups: h.Groups, NoStacksMessage: h.NoStacksMessage,
+		HighestStep: h.HighestStep, Behind: h.Behind, Groups: h.Groups, NoStacksMessage: h.NoStacksMessage, Lags: h.Lags,
 	}
 }
 
@@ -75,6 +75,7 @@ func Merge(h *apiv1.HangReport, n *apiv1.Node, part *logv1.HangInspected) *apiv1
 		return cmp.Or(cmp.Compare(a.Step, b.Step), cmp.Compare(a.Rank, b.Rank))
 	})
 	next.Behind = next.Behind[:min(len(next.Behind), maxRanks)]
+	next.Lags = addLag(h.Lags, n.Spec.Name, part.Lag)
 	if len(part.Stacks) > 0 {
 		next.Groups = addToGroup(h.Groups, n.Number, part.Stacks)
 	} else if h.NoStacksMessage == "" && part.NoStacksMessage != "" {
@@ -151,9 +152,12 @@ func lacksStackOf(g, usual *apiv1.StackGroup) bool {
 	})
 }
 
-// Evidence returns the nodes of a complete report that have stalled first: those with odd stacks, or else the few that are behind.
-// Stacks are the job's data, so the messages do not quote them.
+// Evidence returns the nodes of a complete report that have stalled first: the few that NCCL waits for, or else those with
+// odd stacks, or else the few that are behind. Stacks are the job's data, so the messages do not quote them.
 func Evidence(h *apiv1.HangReport, nodes int) (found []*apiv1.Evidence) {
+	if lagging := findLaggingNodes(h.GetLags(), nodes); len(lagging) > 0 {
+		return lagging
+	}
 	add := func(node, message string) {
 		if !slices.ContainsFunc(found, func(e *apiv1.Evidence) bool { return e.Node == node }) {
 			found = append(found, &apiv1.Evidence{Kind: apiv1.Evidence_KIND_STALLED_FIRST, Node: node, Message: message})

@@ -16,12 +16,13 @@ import (
 
 // hang is what the nodes of a hung attempt showed; its JSON form is what `postmortem --json` prints.
 type hang struct {
-	LastProgress *time.Time   `json:"lastProgress,omitempty"`
-	HighestStep  uint64       `json:"highestStep,omitempty"`
-	Behind       []lateRank   `json:"behind,omitempty"`
-	Groups       []stackGroup `json:"stackGroups,omitempty"`
-	NoStacks     string       `json:"noStacks,omitempty"`
-	Unanswered   int          `json:"unansweredNodes,omitempty"`
+	LastProgress *time.Time      `json:"lastProgress,omitempty"`
+	HighestStep  uint64          `json:"highestStep,omitempty"`
+	Behind       []lateRank      `json:"behind,omitempty"`
+	Lags         []collectiveLag `json:"collectiveLags,omitempty"`
+	Groups       []stackGroup    `json:"stackGroups,omitempty"`
+	NoStacks     string          `json:"noStacks,omitempty"`
+	Unanswered   int             `json:"unansweredNodes,omitempty"`
 }
 
 type lateRank struct {
@@ -29,6 +30,13 @@ type lateRank struct {
 	Node string    `json:"node"`
 	Step uint64    `json:"step"`
 	Time time.Time `json:"time"`
+}
+
+type collectiveLag struct {
+	Rank uint32 `json:"rank"`
+	Node string `json:"node"`
+	// Collectives is 0 if the rank did not answer.
+	Collectives uint64 `json:"collectives"`
 }
 
 type stackGroup struct {
@@ -52,6 +60,9 @@ func describeHang(report *apiv1.HangReport) *hang {
 	h := &hang{LastProgress: instant(report.LastTime), HighestStep: report.HighestStep, NoStacks: report.NoStacksMessage, Unanswered: len(report.Unanswered)}
 	for _, r := range report.Behind {
 		h.Behind = append(h.Behind, lateRank{r.Rank, r.Node, r.Step, r.Time.AsTime()})
+	}
+	for _, lag := range report.Lags {
+		h.Lags = append(h.Lags, collectiveLag{lag.Rank, lag.Node, lag.Collectives})
 	}
 	for _, wantsOdd := range []bool{true, false} {
 		for _, g := range report.Groups {
@@ -81,6 +92,13 @@ func (h *hang) addFields(p *cli.Fields) {
 	}
 	for _, r := range h.Behind {
 		p.Add("  Behind", "rank %d on %s: step %d of %d, reported at %s", r.Rank, r.Node, r.Step, h.HighestStep, describe.DateTime(r.Time))
+	}
+	for _, lag := range h.Lags {
+		if lag.Collectives == 0 {
+			p.Add("  NCCL", "rank %d on %s did not answer", lag.Rank, lag.Node)
+		} else {
+			p.Add("  NCCL", "rank %d on %s was behind in its collectives, by %d", lag.Rank, lag.Node, lag.Collectives)
+		}
 	}
 	p.Add("  No stacks", "%s", value.Safe(h.NoStacks))
 	if h.Unanswered > 0 {

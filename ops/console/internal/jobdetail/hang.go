@@ -40,6 +40,7 @@ func (v *view) hang(attempt *apiv1.Attempt) g.Node {
 		g.If(report.Message != "", h.P(g.Text(sentence(report.Message)))),
 		h.P(g.Text("Last progress: "), v.clock.Time(report.LastTime), g.If(report.HighestStep > 0, g.Text(", at step "+ui.Number(report.HighestStep)))),
 		g.If(len(report.Behind) > 0, h.Ul(h.Aria("label", "Ranks behind"), g.Map(report.Behind, v.renderRankBehind))),
+		g.If(len(report.Lags) > 0, h.Ul(h.Aria("label", "Ranks that NCCL waits for"), g.Map(report.Lags, renderLag))),
 		odd, others,
 		g.If(len(report.Unanswered) > 0, h.P(g.Text(ui.Count(len(report.Unanswered), "node")+" did not answer."))),
 		g.If(report.NoStacksMessage != "", h.P(ui.Muted("Stacks are missing: "+report.NoStacksMessage)))))
@@ -47,6 +48,14 @@ func (v *view) hang(attempt *apiv1.Attempt) g.Node {
 
 func (v *view) renderRankBehind(rank *apiv1.RankProgress) g.Node {
 	return h.Li(g.Textf("Rank %d on ", rank.Rank), ui.NodeLink(rank.Node), g.Textf(" is behind, at step %s since ", ui.Number(rank.Step)), v.clock.Time(rank.Time))
+}
+
+func renderLag(lag *apiv1.CollectiveLag) g.Node {
+	state := " is behind in NCCL's collectives, by " + ui.Number(lag.Collectives)
+	if lag.Collectives == 0 {
+		state = " does not answer NCCL"
+	}
+	return h.Li(g.Textf("Rank %d on ", lag.Rank), ui.NodeLink(lag.Node), g.Text(state))
 }
 
 func renderStackGroup(group *apiv1.StackGroup) g.Node {
