@@ -30,6 +30,8 @@ var (
 const (
 	// fabricFloor, in bytes per second, lies above the subnet manager's queries and the pings of file systems.
 	fabricFloor = 256 << 10
+	// pagedFloor is high, because the kernel may count a huge page for one line of a logger.
+	pagedFloor = 1 << 20
 
 	// A thread that polls uses less than pollTime whenever it wakes, and less than pollShare of a CPU in total.
 	pollTime, pollShare = time.Millisecond, 0.1
@@ -141,7 +143,7 @@ func (i interval) findCounterSign(before, now process, least floors) string {
 		return "writes"
 	case i.rate(before.read, now.read) >= least.read:
 		return "reads"
-	case i.rate(before.paged, now.paged) >= least.read:
+	case i.rate(before.paged, now.paged) >= pagedFloor, i.rate(before.mainPaged, now.mainPaged) >= least.read:
 		return "uses storage"
 	case transferred >= least.transferred:
 		return "sends or receives data"

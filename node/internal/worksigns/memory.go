@@ -1,19 +1,21 @@
 package worksigns
 
 import (
+	"bufio"
 	"fmt"
 	"hash/crc32"
 	"os"
 	"sort"
 	"strconv"
 	"strings"
-
-	"github.com/muster-hpc/muster/ops/procstat"
 )
 
 // Calls that have returned leave their frames behind. So the memory of a stack can show what a thread did between two
 // samples, in any language, even if both find it in the same line. stackBytes of it are compared, in blocks.
-const stackBytes, blockBytes = 256 << 10, 256
+const stackBytes, blockBytes = 128 << 10, 256
+
+// maxMappings is ten times the libraries of a framework.
+const maxMappings = 4096
 
 // mapping is a line of /proc/PID/maps.
 type mapping struct {
@@ -22,10 +24,19 @@ type mapping struct {
 	file string
 }
 
+// readMappings returns the mappings of code, and that of the main thread's stack.
 func readMappings(pid int) (all []mapping) {
-	text, _ := readProc(pid, "maps") // Without them, no stack is known.
-	for line := range strings.Lines(text) {
-		addresses, _, _ := strings.Cut(line, " ")
+	maps, err := os.Open(fmt.Sprintf("/proc/%d/maps", pid))
+	if err != nil {
+		return nil // All code is then of an unknown kind.
+	}
+	defer maps.Close()
+	for lines := bufio.NewScanner(maps); lines.Scan() && len(all) < maxMappings; {
+		line := lines.Text()
+		addresses, rest, _ := strings.Cut(line, " ")
+		if !strings.HasPrefix(rest, "r-x") && !strings.HasSuffix(rest, " [stack]") {
+			continue
+		}
 		start, end, _ := strings.Cut(addresses, "-")
 		var m mapping
 		m.start, _ = strconv.ParseUint(start, 16, 64)
@@ -47,13 +58,8 @@ func findMapping(all []mapping, address uint64) mapping {
 }
 
 // readMainStack returns the checksums of the main thread's stack; nil if it cannot be read.
-func readMainStack(pid int) map[uint64]uint64 {
-	stat, err := procstat.Read(pid)
-	if err != nil {
-		return nil
-	}
-	// The frames lie below the environment, which can be large.
-	stack, end := findMapping(readMappings(pid), stat.EnvironmentStart), stat.EnvironmentStart/blockBytes*blockBytes
+func readMainStack(pid int, p process) map[uint64]uint64 {
+	stack, end := findMapping(p.mappings, p.stackTop), p.stackTop/blockBytes*blockBytes
 	if stack.file != "[stack]" {
 		return nil
 	}

@@ -5,7 +5,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -82,21 +81,20 @@ func startProfilers(i interval, program processSet) map[int]profiler {
 }
 
 func (s *sample) addProfiles(profilers map[int]profiler) {
-	for id, p := range s.processes {
-		mappings := sync.OnceValue(func() []mapping { return readMappings(id.pid) })
+	for _, p := range s.processes {
 		for tid, t := range p.threads {
-			t.profile = profilers[tid].finish(mappings)
+			t.profile = profilers[tid].finish(p.mappings)
 			p.threads[tid] = t
 		}
 	}
 }
 
-func (p profiler) finish(mappings func() []mapping) profile {
+func (p profiler) finish(mappings []mapping) profile {
 	result := profile{isRefused: p.err != nil && !errors.Is(p.err, unix.ESRCH)}
 	if p.code != nil {
 		byFile := map[string]int{}
 		for _, l := range p.code() {
-			byFile[findMapping(mappings(), l[0]).file]++
+			byFile[findMapping(mappings, l[0]).file]++
 		}
 		for file, looks := range byFile {
 			result.code[classifyCode(file)] += looks

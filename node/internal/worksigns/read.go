@@ -24,11 +24,18 @@ const (
 )
 
 // onlookers only start or watch other processes, which are sampled themselves. pt_elastic is torchrun.
-var onlookers = []string{"srun", "muster-srun", "muster-containe", "muster-pmix", "pt_elastic", "py-spy"}
+var onlookers = []string{"srun", "muster-srun", "muster-pmix", "pt_elastic", "py-spy"}
 
+// readProc reads a short file with three system calls. os.ReadFile needs ten, which adds up over thousands of threads.
 func readProc(pid int, name string) (string, error) {
-	data, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/" + name)
-	return string(data), err
+	fd, err := unix.Open("/proc/"+strconv.Itoa(pid)+"/"+name, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return "", err
+	}
+	defer unix.Close(fd)
+	var buffer [16 << 10]byte
+	n, err := unix.Read(fd, buffer[:])
+	return string(buffer[:max(n, 0)]), err
 }
 
 // findField returns the value in a line "label: value".
@@ -80,12 +87,15 @@ func readCounters(pids []int) sample {
 			parent:        processID{parent.PID, parent.StartTicks},
 			name:          stat.Name,
 			residentBytes: stat.ResidentPages * uint64(os.Getpagesize()),
+			virtualBytes:  stat.VirtualBytes,
+			stackTop:      stat.EnvironmentStart,
 			cpu:           cpu,
 			childCPU:      time.Duration(stat.ChildUserTicks) * tick,
 			faults:        stat.MinorFaults + stat.MajorFaults,
 			read:          findNumber(io, "rchar"),
 			written:       findNumber(io, "wchar"),
 			mainWritten:   findNumber(mainIO, "wchar"),
+			mainPaged:     findNumber(mainIO, "read_bytes") + findNumber(mainIO, "write_bytes"),
 			paged:         findNumber(io, "read_bytes") + findNumber(io, "write_bytes"),
 		}
 	}
@@ -114,6 +124,14 @@ func (s *sample) addDetails(before sample) (usesRDMA bool) {
 		old, existed := before.processes[id]
 		p.threads = readThreads(id.pid, old.threads)
 		threads += len(p.threads)
+
+		if p.mappings = old.mappings; p.virtualBytes != old.virtualBytes { // A framework has thousands.
+			p.mappings = readMappings(id.pid)
+		}
+		if main, exists := p.threads[id.pid]; exists && main.stack == nil {
+			main.stack = readMainStack(id.pid, p)
+			p.threads[id.pid] = main
+		}
 
 		p.lastWrite = old.lastWrite
 		if existed && p.mainWritten > old.mainWritten {
@@ -162,8 +180,5 @@ func readThread(pid, tid int, before thread) (t thread, exists bool) {
 		return t, false
 	}
 	t.state, t.sleeps = state[0], findNumber(status, "voluntary_ctxt_switches")
-	if tid == pid {
-		t.stack = readMainStack(pid)
-	}
 	return t, true
 }

@@ -22,20 +22,23 @@ type processID struct {
 
 type process struct {
 	// parent is zero if it is not in the sample.
-	parent        processID
-	name          string
-	residentBytes uint64
+	parent                      processID
+	name                        string
+	residentBytes, virtualBytes uint64
+	// stackTop is the address below which the main thread has its frames.
+	stackTop uint64
 	// cpu includes threads that have ended. childCPU is the user time of the children that have ended.
 	cpu, childCPU time.Duration
 	faults        uint64
 	// These are bytes, and include the children that have ended. paged counts storage, and so covers mapped files.
 	read, written, paged uint64
-	// mainWritten is what the main thread has written.
-	mainWritten uint64
+	// These are the main thread's parts of written and paged.
+	mainWritten, mainPaged uint64
 
 	// The rest is read only after the steps have stopped.
 
-	threads map[int]thread
+	threads  map[int]thread
+	mappings []mapping
 	// lastWrite is the time of the last sample in which mainWritten had risen.
 	lastWrite time.Time
 	// connections has the bytes of each TCP connection, by inode.
