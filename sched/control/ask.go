@@ -241,7 +241,7 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 	}
 	answer.Sentence = cmp.Or(job.Status.Intervention.GetMessage(), answer.Sentence)
 	obstacles := view.Obstacles(a.now, id, d.ExpectedStarts())
-	for _, o := range append(obstacles, a.avoided(job, obstacles)...) {
+	for _, o := range slices.Concat(obstacles, a.avoided(job, obstacles), a.avoidedByOwner(job, obstacles)) {
 		answer.Groups = append(answer.Groups, a.group(&o))
 	}
 	until := time.Now().Add(remediesFor)
@@ -278,6 +278,25 @@ func (a *around) avoided(job *apiv1.Job, listed []sched.Obstacle) []sched.Obstac
 		return nil
 	}
 	return []sched.Obstacle{found}
+}
+
+// avoidedByOwner returns the nodes on which the owner's jobs have shown errors lately, unless the planner has listed them.
+func (a *around) avoidedByOwner(job *apiv1.Job, listed []sched.Obstacle) (found []sched.Obstacle) {
+	const why = "avoided, because the output of a job of this user has shown an error of the node; an operator's `muster nodes resume` ends that"
+	if job.Status.Restarts > 0 || job.Status.Completing {
+		return nil
+	}
+	for number := range a.v.PartitionNodes(job.Status.Partition).All() {
+		id := sched.NodeID(number)
+		isListed := func(o sched.Obstacle) bool { return slices.Contains(o.Nodes, id) }
+		for _, f := range a.v.Node(number).GetFaults() {
+			until := mirror.Time(f.AvoidUntil)
+			if until > a.now && f.GetAvoidingUid() == job.Owner.GetUid() && !slices.ContainsFunc(listed, isListed) {
+				found = append(found, sched.Obstacle{Sentence: why, Free: until, Nodes: []sched.NodeID{id}})
+			}
+		}
+	}
+	return found
 }
 
 func describeCleanup(v *fsm.View, a *apiv1.Attempt) string {
