@@ -4,13 +4,15 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/doctor"
+	"github.com/muster-hpc/muster/fsm/recovery"
 )
 
 // pair is two nodes. In a second test, the suspect comes first.
-type pair [2]string
+type pair = [2]string
 
 // pairResult is the outcome of the site's command on a pair.
 type pairResult struct {
@@ -26,88 +28,81 @@ type isolation struct {
 	tolerancePercent uint32
 
 	median time.Duration
-	// good has the nodes of the first round's fast pairs.
-	good []string
-	// strikes describes the first bad test of each suspect.
-	strikes  map[string]string
-	findings doctor.Report
+	// good and bad are the pairs that have run the command.
+	good, bad []pair
+	// strikes describes the bad tests of each node, and obstacles why a suspect could not be tested again.
+	strikes   map[string][]string
+	obstacles map[string]string
 }
 
 // isolate returns the findings about at least two nodes, in their order.
-func (s *isolation) isolate(nodes []string) doctor.Report {
-	s.strikes = map[string]string{}
-	suspects := s.testNeighbours(nodes)
-	for round := 0; len(suspects) > 0 && len(s.good) > 0; round++ {
-		pairs := make([]pair, min(len(suspects), len(s.good)))
-		for i := range pairs {
-			pairs[i] = pair{suspects[i], s.good[(i+round)%len(s.good)]}
-		}
-		suspects = suspects[len(pairs):]
-		for i, result := range s.measure(pairs) {
-			if !s.judgeSuspect(pairs[i], result) {
-				suspects = append(suspects, pairs[i][0])
-			}
-		}
+func (s *isolation) isolate(nodes []string) (findings doctor.Report) {
+	s.strikes, s.obstacles = map[string][]string{}, map[string]string{}
+	culprits := s.findCulprits(slices.Clone(nodes))
+	for _, node := range nodes {
+		findings = append(findings, named("pair", s.judgeNode(node, slices.Contains(culprits, node)), node))
 	}
-	for _, node := range suspects {
-		message := "there is no good node to test it with; " + cmp.Or(s.strikes[node], "it had no partner")
-		s.add(doctor.Finding{Status: doctor.Warning, Message: message, Remedy: "check the command, or test more nodes"}, node)
-	}
-	position := map[string]int{}
-	for i, node := range nodes {
-		position[node] = i
-	}
-	slices.SortFunc(s.findings, func(a, b doctor.Finding) int { return position[a.Hosts[0]] - position[b.Hosts[0]] })
-	return s.findings
+	return findings
 }
 
-// testNeighbours is the first round. It returns the nodes of bad pairs, and the one without a partner.
-func (s *isolation) testNeighbours(nodes []string) (suspects []string) {
-	var pairs []pair
-	for ; len(nodes) >= 2; nodes = nodes[2:] {
-		pairs = append(pairs, pair{nodes[0], nodes[1]})
+func (s *isolation) findCulprits(nodes []string) []string {
+	pairs, culprits := recovery.PlanPairTests(nodes, nil, nil, 0)
+	for round := 0; len(pairs) > 0; round++ {
+		results := s.measure(pairs)
+		s.median = cmp.Or(s.median, medianOf(results))
+		for i, result := range results {
+			s.record(pairs[i], result, round)
+		}
+		if hasNothingRun := len(s.good)+len(s.bad) == 0; hasNothingRun {
+			break
+		}
+		nodes = slices.DeleteFunc(nodes, func(node string) bool { return s.obstacles[node] != "" })
+		pairs, culprits = recovery.PlanPairTests(nodes, s.good, s.bad, round)
 	}
-	results := s.measure(pairs)
+	return culprits
+}
+
+// medianOf returns 0 if the command has succeeded on no pair.
+func medianOf(results []pairResult) time.Duration {
 	var times []time.Duration
 	for _, result := range results {
 		if result.failure+result.obstacle == "" {
 			times = append(times, result.took)
 		}
 	}
-	if slices.Sort(times); len(times) > 0 {
-		s.median = times[(len(times)-1)/2]
+	if len(times) == 0 {
+		return 0
 	}
-	for i, result := range results {
-		p := pairs[i]
-		switch flaw := s.describeFlaw(result); {
-		case result.obstacle != "":
-			suspects = append(suspects, p[:]...)
-		case flaw != "":
-			suspects = append(suspects, p[:]...)
-			s.strikes[p[0]], s.strikes[p[1]] = "with "+p[1]+" "+flaw, "with "+p[0]+" "+flaw
-		default:
-			s.good = append(s.good, p[:]...)
-			s.add(s.passed(), p[:]...)
-		}
-	}
-	return append(suspects, nodes...)
+	slices.Sort(times)
+	return times[(len(times)-1)/2]
 }
 
-// judgeSuspect reports whether a test with a good partner has settled the matter.
-func (s *isolation) judgeSuspect(p pair, result pairResult) bool {
-	node, flaw := p[0], s.describeFlaw(result)
-	switch {
+func (s *isolation) record(p pair, result pairResult, round int) {
+	switch flaw := s.describeFlaw(result); {
+	case result.obstacle != "" && round == 0: // Either node may be the cause, so each gets another partner.
 	case result.obstacle != "":
-		s.add(skip(result.obstacle, whenIdle), node)
-	case flaw == "":
-		s.add(s.passed(), node)
-	case s.strikes[node] == "":
-		s.strikes[node] = "with " + p[1] + " " + flaw
-		return false
+		s.obstacles[p[0]] = result.obstacle
+	case flaw != "":
+		s.bad = append(s.bad, p)
+		s.strikes[p[0]] = append(s.strikes[p[0]], "with "+p[1]+" "+flaw)
+		s.strikes[p[1]] = append(s.strikes[p[1]], "with "+p[0]+" "+flaw)
 	default:
-		s.add(fail(s.strikes[node]+", and with "+p[1]+" "+flaw, "drain and repair the node"), node)
+		s.good = append(s.good, p)
 	}
-	return true
+}
+
+func (s *isolation) judgeNode(node string, isCulprit bool) doctor.Finding {
+	strikes := strings.Join(s.strikes[node], ", and ")
+	switch {
+	case isCulprit:
+		return fail(strikes, "drain and repair the node")
+	case slices.ContainsFunc(s.good, func(p pair) bool { return slices.Contains(p[:], node) }):
+		return pass(fmt.Sprintf("within %d %% of the median pair's %.3g s", s.tolerancePercent, s.median.Seconds()))
+	case s.obstacles[node] != "":
+		return skip(s.obstacles[node], whenIdle)
+	}
+	message := "there is no good node to test it with; " + cmp.Or(strikes, "it had no partner")
+	return doctor.Finding{Status: doctor.Warning, Message: message, Remedy: "check the command, or test more nodes"}
 }
 
 // describeFlaw returns "" for a good result.
@@ -119,12 +114,4 @@ func (s *isolation) describeFlaw(result pairResult) string {
 		return fmt.Sprintf("it took %.3g s instead of %.3g s", result.took.Seconds(), s.median.Seconds())
 	}
 	return ""
-}
-
-func (s *isolation) passed() doctor.Finding {
-	return pass(fmt.Sprintf("within %d %% of the median pair's %.3g s", s.tolerancePercent, s.median.Seconds()))
-}
-
-func (s *isolation) add(f doctor.Finding, nodes ...string) {
-	s.findings = append(s.findings, named("pair", f, slices.Clone(nodes)...))
 }
