@@ -9,6 +9,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/firsterrors"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
@@ -208,6 +209,7 @@ func (m *Machine) stepEnded(node uint32, line *logv1.TaskReport, e *logv1.StepEn
 		exits, refusal = m.takeExits(next, node, e.Exits)
 		m.measure(next, node, e)
 		m.takeFirstFailure(next, node, shape.Ranks(step, node), e.FirstFailure)
+		next.FirstError = firsterrors.Take(next.FirstError, e.FirstError, m.s.Node(node).Spec.Name)
 	}
 	next.EndSentence = cmp.Or(next.EndSentence, e.Sentence)
 	if next.FinalState == apiv1.StepState_STEP_STATE_UNSPECIFIED {

@@ -21,7 +21,7 @@ func mayReadJobData(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job) boo
 // HasJobData reports whether a step's record differs from caller to caller.
 func HasJobData(step *apiv1.Step) bool {
 	hasVariables := func(part *apiv1.StepSpec) bool { return len(withoutVariables(part.Args)) < len(part.Args) }
-	return step.GetFirstFailure().GetLastLines() != "" || step.GetResume() != nil ||
+	return step.GetFirstFailure().GetLastLines() != "" || step.GetFirstError() != nil || step.GetResume() != nil ||
 		slices.ContainsFunc(step.GetSpec().GetParts(), hasVariables)
 }
 
@@ -36,6 +36,7 @@ func Step(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job, step *apiv1.S
 		shown.FirstFailure = proto.CloneOf(step.FirstFailure)
 		shown.FirstFailure.LastLines = ""
 	}
+	shown.FirstError = withoutText(step.FirstError)
 	shown.Resume = withoutPath(step.Resume)
 	shown.Spec = proto.CloneOf(step.Spec)
 	for _, part := range shown.Spec.GetParts() {
@@ -69,10 +70,12 @@ func withoutVariables(args []string) []string {
 func Attempt(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job, attempt *apiv1.Attempt) *apiv1.Attempt {
 	hasStacks := attempt.Hang != nil || attempt.Inspection != nil || attempt.LastInspection != nil
 	hasJobData := attempt.Resume != nil || hasStacks || len(attempt.Samples) > 0 || attempt.Restart.GetPending() != nil
+	hasJobData = hasJobData || attempt.FirstError != nil
 	if !hasJobData || mayReadJobData(view, caller, job) {
 		return attempt
 	}
 	shown := state.CopyAttempt(attempt)
+	shown.FirstError = withoutText(attempt.FirstError)
 	shown.Resume = withoutPath(attempt.Resume)
 	if shown.Restart = proto.CloneOf(attempt.Restart); shown.Restart.GetPending() != nil {
 		shown.Restart.Pending = &apiv1.RestartRequest{}
@@ -98,4 +101,12 @@ func withoutPath(resume *apiv1.ResumePoint) *apiv1.ResumePoint {
 		return nil
 	}
 	return &apiv1.ResumePoint{Step: resume.Step, Attempt: resume.Attempt, SaveTime: resume.SaveTime}
+}
+
+// withoutText also drops the fingerprint, with which a guess at the text could be checked.
+func withoutText(e *apiv1.ProgramError) *apiv1.ProgramError {
+	if e = proto.CloneOf(e); e != nil {
+		e.Text, e.Location, e.Fingerprint = "", "", 0
+	}
+	return e
 }
