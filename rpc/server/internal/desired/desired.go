@@ -136,6 +136,7 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 	if d.LimitNotice != nil && job.Spec.GetWarnSignal() == nil { // Otherwise the job has chosen its signal, and gets no SIGTERM before the limit.
 		d.LimitNotice.GraceS = min(d.LimitNotice.LeadS, view.Settings().GetPreemptGraceS())
 	}
+	d.PairTest = orderPairTest(view, attempt.PairSearch, number)
 	d.WantsEvidence = attempt.Diagnosis.GetDeadline() != nil && attempt.Failure != apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT
 	d.WantsThoroughEvidence = d.WantsEvidence && attempt.Diagnosis.IsThorough
 	orderWatch(d, attempt, number)
