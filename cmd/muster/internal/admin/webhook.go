@@ -44,7 +44,7 @@ func addWebhookCommand(a *cli.App) *cobra.Command {
 Event types:
   job.submitted, job.placed, job.started, job.completing, job.ended, job.requeued, job.restarted,
   job.suspended, job.resumed, job.held, job.released, job.nodes_changed, job.straggler, job.gpus_idle,
-  job.array_ended, job.blocked, job.needs_intervention, job.group_stopped,
+  job.array_ended, job.blocked, job.needs_intervention, job.group_stopped, job.quiet,
   node.joined, node.down, node.released, node.drained, node.resumed, node.removed, node.needs_intervention`,
 		Example: "  muster webhook add pipeline --url https://ci.example.org/muster --events job.ended,'node.*'",
 		RunE: func(c *cobra.Command, args []string) error {
