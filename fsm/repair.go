@@ -108,7 +108,8 @@ func (m *Machine) recordRepairs(r *apiv1.RecordRepairRequest) *logv1.Result {
 		}
 		done := repair.Fault{Name: n.Repair.GetFault(), Message: m.cmd.Principal.Name + ": " + r.Reason}
 		incidents.RecordOfNode(m.tx(), apiv1.Incident_KIND_REPAIRED_BY_PERSON, n, done)
-		needsTest := n.Drain && len(n.Owners) == 0 && n.Power == nil
+		canBeTested := len(n.Owners) == 0 || m.s.Level() >= level.AwaitedTests
+		needsTest := n.Drain && canBeTested && n.Power == nil
 		m.withdrawNotices(n)
 		n = m.changeNode(n, func(n *apiv1.Node) {
 			n.Faults, n.Repairs, n.Repair, n.LaunchFailures = nil, nil, nil, 0

@@ -75,6 +75,9 @@ func (s *Step) Take() Outcome {
 		s.enter(queued, 0)
 		return Advanced
 	}
+	if isTestPending(s.Node.Repair) {
+		return s.awaitIdleForTest()
+	}
 	switch s.Node.Repair.GetState() {
 	case acting:
 		return s.awaitAction()
@@ -153,16 +156,14 @@ func (s *Step) awaitTurn() Outcome {
 // beginNextAction escalates by one action for each that the same rule has tried lately.
 func (s *Step) beginNextAction() Outcome {
 	n, rule := s.Node, ruleFor(s.View, s.Node.Repair.Fault)
-	n.Repairs = slices.DeleteFunc(slices.Clone(n.Repairs), func(r *apiv1.RepairRecord) bool {
-		return !records.Later(r.Time, after(s.View.Now(), -repeatWindowS))
-	})
+	recent := s.forgetOldRecords()
 	tried := 0
-	for _, r := range n.Repairs {
+	for _, r := range recent {
 		if ruleFor(s.View, r.Fault) == rule {
 			tried++
 		}
 	}
-	if tried >= len(rule.GetActions()) || len(n.Repairs) == maxRecords {
+	if tried >= len(rule.GetActions()) || len(recent) == maxRecords {
 		s.enter(needsPerson, 0)
 		return GaveUp
 	}
@@ -183,6 +184,20 @@ func (s *Step) beginNextAction() Outcome {
 		n.Reboot = &apiv1.NodeReboot{State: apiv1.RebootState_REBOOT_STATE_REQUESTED, RequestedBy: "muster", RequestTime: s.View.Now()}
 	}
 	return Advanced
+}
+
+// forgetOldRecords returns the records that count for the escalation. The node also keeps its last repair as a suspect,
+// which counts for longer.
+func (s *Step) forgetOldRecords() (recent []*apiv1.RepairRecord) {
+	asSuspect := lastRepairAsSuspect(s.View, s.Node)
+	recent = slices.DeleteFunc(slices.Clone(s.Node.Repairs), func(r *apiv1.RepairRecord) bool {
+		return !records.Later(r.Time, after(s.View.Now(), -repeatWindowS))
+	})
+	s.Node.Repairs = recent
+	if asSuspect != nil && !slices.Contains(recent, asSuspect) && s.View.Level() >= level.RememberedSuspects {
+		s.Node.Repairs = append([]*apiv1.RepairRecord{asSuspect}, recent...)
+	}
+	return recent
 }
 
 func (s *Step) hasResult() bool { return s.Result != nil && s.Result.Serial == s.Node.Repair.Serial }
@@ -217,10 +232,27 @@ func (s *Step) beginTest() Outcome {
 	return Advanced
 }
 
-// TestAfterPerson has a node tested that a person has seen to.
+// TestAfterPerson has a node tested that a person has seen to. The checks may need its devices, so its jobs leave first.
 func (s *Step) TestAfterPerson(f Fault) {
 	s.Node.Repair = &apiv1.NodeRepair{Fault: f.Name, FaultMessage: f.Message, Action: &apiv1.RepairAction{Kind: testOnly}}
+	if len(s.Node.Owners) > 0 {
+		s.enter(draining, 0)
+		return
+	}
 	s.beginTest()
+}
+
+// isTestPending reports whether TestAfterPerson waits. No other repair has an action while it drains its node.
+func isTestPending(r *apiv1.NodeRepair) bool { return r.GetState() == draining && r.Action != nil }
+
+func (s *Step) awaitIdleForTest() Outcome {
+	switch {
+	case s.IsLeftToPerson:
+		return s.dropIf(true)
+	case len(s.Node.Owners) > 0 || s.Node.Reboot != nil:
+		return Unchanged
+	}
+	return s.beginTest()
 }
 
 func (s *Step) awaitTest() Outcome {
@@ -269,6 +301,8 @@ func ActionName(kind apiv1.RepairAction_Kind) string {
 func Reason(n *apiv1.Node) string {
 	r := n.Repair
 	switch {
+	case isTestPending(r):
+		return "is tested when it is idle: " + r.FaultMessage
 	case r.State == draining:
 		return "waits for its repair: " + r.FaultMessage
 	case r.State == acting:

@@ -59,11 +59,16 @@ func faultsOf(v *state.View, n *apiv1.Node) []Fault {
 }
 
 // WasSuspect reports whether a node, which may be nil, was repaired on a suspicion lately.
-func WasSuspect(v *state.View, n *apiv1.Node) bool {
+func WasSuspect(v *state.View, n *apiv1.Node) bool { return lastRepairAsSuspect(v, n) != nil }
+
+func lastRepairAsSuspect(v *state.View, n *apiv1.Node) *apiv1.RepairRecord {
 	const latelyS = 30 * 86_400 // It may have been idle for most of that time.
-	return slices.ContainsFunc(n.GetRepairs(), func(r *apiv1.RepairRecord) bool {
-		return r.Fault == FaultSuspect && records.Later(r.Time, after(v.Now(), -latelyS))
-	})
+	for _, r := range slices.Backward(n.GetRepairs()) {
+		if r.Fault == FaultSuspect && records.Later(r.Time, after(v.Now(), -latelyS)) {
+			return r
+		}
+	}
+	return nil
 }
 
 // findRepairable returns the node's first fault that has a rule; the rule is nil if there is none.

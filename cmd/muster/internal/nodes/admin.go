@@ -66,7 +66,7 @@ func repairedNodesCommand(a *cli.App) *cobra.Command {
 				}
 				return a.ReportChange(answer, answer.Refusals, func() {
 					if changed := describeChangedNodes(names, answer.Refusals); changed != "" {
-						fmt.Fprintf(a.Out, "Recorded the repair of %s; a drained node returns when its checks have passed\n", changed)
+						fmt.Fprintf(a.Out, "Recorded the repair of %s; a drained node returns when it is idle and its checks have passed\n", changed)
 					}
 				})
 			})
