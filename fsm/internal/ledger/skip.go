@@ -10,6 +10,8 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
+// keptFailing is a code as well as a message, and must never be reworded. In the states of level 10 it alone tells
+// SkipTo's entries from other skipped ones, so replicas with two wordings would resume from different checkpoints.
 const keptFailing = "the job kept failing when it resumed from it"
 
 // SkipTo makes a job resume from one of its candidates, by skipping the better ones.
