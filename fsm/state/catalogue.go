@@ -43,6 +43,7 @@ const (
 	EntryUserGroups
 	EntryReservationUsage
 	EntryIncident
+	EntryNodeEvent
 	entryKinds
 )
 
@@ -58,7 +59,7 @@ var entryNames = [entryKinds]string{
 	"mailqueue", "mail", "arraymail", "mailtimer",
 	"pool",
 	"groups", "reservationusage",
-	"incident",
+	"incident", "nodeevent",
 }
 
 // String returns the kind as it is written in keys.
@@ -102,6 +103,9 @@ const MaxIncidents = 20_000
 // IncidentCount returns the number of entries of the kind EntryIncident.
 func (v *View) IncidentCount() int { return v.incidents }
 
+// NodeEventCount returns the number of entries of the kind EntryNodeEvent.
+func (v *View) NodeEventCount() int { return v.nodeEvents }
+
 // EntriesChanged returns when an entry of a kind was put or removed last. After a restore it is when it was restored: nothing less is known.
 func (v *View) EntriesChanged(kind EntryKind) Rev { return v.entriesAt[kind] }
 
@@ -112,6 +116,9 @@ func (s *State) PutEntry(e *logv1.Entry) {
 	s.keys.replace(old, e)
 	if old == nil && e.GetIncident() != nil {
 		s.incidents++
+	}
+	if old == nil && e.GetNodeEvent() != nil {
+		s.nodeEvents++
 	}
 	s.entries.Put(e.Key, e)
 	s.entryChanged(e.Key)
@@ -124,6 +131,9 @@ func (s *State) RemoveEntry(key string) {
 		s.keys.replace(old, nil)
 		if old.GetIncident() != nil {
 			s.incidents--
+		}
+		if old.GetNodeEvent() != nil {
+			s.nodeEvents--
 		}
 		s.entries.Delete(key)
 		s.entryChanged(key)
@@ -207,6 +217,8 @@ func itemKind(e *logv1.Entry) EntryKind {
 		return EntryReservationUsage
 	case *logv1.Entry_Incident:
 		return EntryIncident
+	case *logv1.Entry_NodeEvent:
+		return EntryNodeEvent
 	default:
 		return entryKinds
 	}

@@ -30,6 +30,7 @@ type View struct {
 	switchedOff   int // nodes of pools that are not up
 	faulty        FaultyNodes
 	incidents     int // entries of the kind EntryIncident
+	nodeEvents    int // entries of the kind EntryNodeEvent
 	now           *timestamppb.Timestamp
 	revision      *apiv1.Revision
 	healthDrains  []*timestamppb.Timestamp // oldest first; replaced, never changed in place

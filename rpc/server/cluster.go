@@ -41,6 +41,9 @@ func (s clusterService) ListNodes(ctx context.Context, request *apiv1.ListNodesR
 	if err != nil {
 		return nil, err
 	}
+	if request.EventsStartTime != nil {
+		return &apiv1.ListNodesResponse{Events: selectNodeEvents(ctx, view, request), Info: s.core.ReadInfo(view)}, nil
+	}
 	response := &apiv1.ListNodesResponse{Partitions: view.Configuration().GetPartitions(), Info: s.core.ReadInfo(view)}
 	if len(request.Names) == 0 {
 		response.Nodes = slices.Collect(view.Nodes())

@@ -43,7 +43,6 @@ func (c *call) showConfig(ctx context.Context) int {
 
 // unsupportedEntities have what to use instead in means.
 var unsupportedEntities = []keyword{
-	{name: "events", least: 2, means: "use sinfo -R, and `muster audit` for past changes of nodes"},
 	{name: "transactions", least: 3, means: "use `muster audit`"},
 	{name: "txn", least: 2, means: "use `muster audit`"},
 	{name: "reservations", least: 5, means: "use scontrol show reservation"},

@@ -51,6 +51,7 @@ const purpose = `Manages accounts, users and QOS.
   add|delete coordinator account=ACCOUNTS names=USERS
   show account|user|qos|association [where] [NAMES] [KEY=VALUE...] [format=FIELDS]
   show cluster|config|tres
+  show event [Nodes=LIST] [Start=TIME] [End=TIME] [All_Time] [States=DOWN,DRAIN] [format=FIELDS]
   dump CLUSTER [file=FILE]
   load file=FILE [cluster=CLUSTER] [clean]
   ping
@@ -67,6 +68,7 @@ var (
 	entities = []keyword{
 		{"accounts", 2, "", ""}, {"acct", 4, "accounts", ""}, {"users", 1, "", ""}, {"qos", 1, "", ""}, {"associations", 2, "", ""},
 		{"coordinators", 2, "", ""}, {"clusters", 2, "", ""}, {"configuration", 3, "", ""}, {"tres", 3, "", ""},
+		{"events", 1, "", ""},
 	}
 )
 
@@ -172,7 +174,7 @@ func checkEntity(s *session.Session, verb string, words []string) bool {
 	}
 	entity := entityOf(word)
 	unsupported, isUnsupported := findKeyword(unsupportedEntities, word)
-	isShownOnly := entity == "associations" || entity == "configuration" || entity == "tres"
+	isShownOnly := entity == "associations" || entity == "configuration" || entity == "tres" || entity == "events"
 	switch {
 	case isUnsupported:
 		s.Errorf("%s are not supported: %s", unsupported.name, unsupported.means)
@@ -228,6 +230,9 @@ func (c *call) run(ctx context.Context, verb string, words []string, shown *stri
 	}
 	if verb == "show" && entityOf(words[0]) == "tres" {
 		return c.showTres(parse(words[1:])), nil
+	}
+	if verb == "show" && entityOf(words[0]) == "events" {
+		return c.showEvents(ctx, words[1:]), nil
 	}
 	if verb == "show" {
 		return c.show(entityOf(words[0]), parse(words[1:])), nil
