@@ -27,6 +27,7 @@ type Layout struct {
 	Period            apiv1.UsagePeriod
 	Zone              *time.Location
 	ByAccount, ByUser bool
+	ByPartition       bool
 }
 
 // Job is what a report needs to know of a job.
@@ -35,6 +36,8 @@ type Job struct {
 	Account, User string
 	Spans         []checkpoint.Span
 	gpuRuns       []gpuRun
+	// Partition is where it ran last. It is no part of the encoded form.
+	Partition string
 }
 
 // JobOf returns the usage of a job until its end, or until now.
@@ -42,6 +45,7 @@ func JobOf(job *apiv1.Job, attempts []*apiv1.Attempt, ledger []*apiv1.Checkpoint
 	return Job{
 		ID: job.GetId(), UID: job.GetOwner().GetUid(), Account: job.GetSpec().GetAccount(), User: job.GetOwner().GetUser(),
 		Spans: checkpoint.Spans(job, attempts, ledger, now), gpuRuns: gpuRunsOf(attempts, now),
+		Partition: job.GetStatus().GetPartition(),
 	}
 }
 
@@ -57,8 +61,8 @@ type Report struct {
 }
 
 type rowKey struct {
-	period        int
-	account, user string
+	period                   int
+	partition, account, user string
 }
 
 // sums are device-milliseconds.
@@ -90,6 +94,9 @@ func (r *Report) Range() (start, end time.Time) { return r.layout.Start, r.layou
 func (r *Report) Add(job Job) error {
 	r.added++
 	var key rowKey
+	if r.layout.ByPartition {
+		key.partition = job.Partition
+	}
 	if r.layout.ByAccount {
 		key.account = job.Account
 	}
@@ -145,15 +152,16 @@ func (r *Report) rowFor(key rowKey) *sums {
 	return row
 }
 
-// Rows returns the rows by period, account and user.
+// Rows returns the rows by period, partition, account and user.
 func (r *Report) Rows() []*apiv1.UsageRow {
 	keys := slices.SortedFunc(maps.Keys(r.rows), func(a, b rowKey) int {
-		return cmp.Or(cmp.Compare(a.period, b.period), cmp.Compare(a.account, b.account), cmp.Compare(a.user, b.user))
+		return cmp.Or(cmp.Compare(a.period, b.period), cmp.Compare(a.partition, b.partition),
+			cmp.Compare(a.account, b.account), cmp.Compare(a.user, b.user))
 	})
 	rows := make([]*apiv1.UsageRow, len(keys))
 	for i, key := range keys {
 		rows[i] = r.rows[key].toRow(r.edges[key.period], r.edges[key.period+1])
-		rows[i].Account, rows[i].User = key.account, key.user
+		rows[i].Partition, rows[i].Account, rows[i].User = key.partition, key.account, key.user
 	}
 	return rows
 }

@@ -79,6 +79,26 @@ func TestADamagedUsageRowFailsTheScan(t *testing.T) {
 	}
 }
 
+func TestArchivedJobsAreReportedByPartition(t *testing.T) {
+	s, batch := openNew(t), Batch{Name: 1}
+	for i, partition := range []string{"early", "gpu", "debug", "gpu"} {
+		record := gpuJob(uint32(i+1), 10+100*i)
+		record.Job.Status.Partition = partition
+		batch.Jobs = append(batch.Jobs, record)
+	}
+	must(t, s.Append(t.Context(), batch))
+	report, err := usage.NewReport(usage.Layout{Start: second(10), End: second(1000), Zone: time.UTC, ByPartition: true})
+	must(t, err)
+	must(t, s.ScanUsageWithPartitions(t.Context(), second(10), second(1000), func(job usage.Job) bool { return report.Add(job) == nil }))
+	var got []string
+	for _, row := range report.Rows() {
+		got = append(got, fmt.Sprintf("%s %d %.0f", row.Partition, row.Jobs, row.GpuHours*3600))
+	}
+	if want := []string{"debug 1 800", "gpu 2 1600"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 // BenchmarkUsageReport compares a report from the table usage with one that decodes every record.
 func BenchmarkUsageReport(b *testing.B) {
 	const jobs = 100_000
@@ -112,7 +132,7 @@ func BenchmarkUsageReport(b *testing.B) {
 	}
 	run("usage", func(add func(usage.Job) bool) error { return s.ScanUsage(b.Context(), layout.Start, layout.End, add) })
 	run("records", func(add func(usage.Job) bool) error {
-		return s.ScanJobs(b.Context(), Query{}, func(r *logv1.ArchivedJob) bool { return add(usage.JobOf(r.Job, r.Attempts, r.Checkpoints, layout.End)) })
+		return s.ScanUsageWithPartitions(b.Context(), layout.Start, layout.End, add)
 	})
 }
 

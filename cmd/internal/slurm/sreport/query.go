@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 type report int
@@ -34,7 +35,7 @@ var reportNames = []struct {
 	{"cluster", "accountutilizationbyuser", 1, accountByUser, []string{"accounts", "users", "tree"}},
 	{"cluster", "userutilizationbyaccount", 2, userByAccount, []string{"accounts", "users"}},
 	{"user", "topusage", 1, topUsers, []string{"accounts", "users", "topcount", "group"}},
-	{"job", "sizesbyaccount", 1, jobSizes, []string{"accounts", "users", "grouping", "flatview", "printjobcount"}},
+	{"job", "sizesbyaccount", 1, jobSizes, []string{"accounts", "users", "grouping", "flatview", "printjobcount", "partitions", "nodes", "jobs", "gid"}},
 	{"reservation", "utilization", 1, reservationUtilization, nil},
 }
 
@@ -52,6 +53,9 @@ type query struct {
 	// accounts and users select jobs; empty means all.
 	accounts, users []string
 	topCount        uint32
+	// partitions, nodes, jobs and gids select the jobs of the report of sizes in the same way.
+	partitions, nodes []string
+	jobs, gids        []uint32
 	// sizes are the CPU counts at which the second and later size classes begin.
 	sizes                               []uint32
 	tree, groupAccounts, flat, jobCount bool
@@ -124,6 +128,14 @@ func (q *query) setCondition(key, text string, now time.Time) (err error) {
 		q.accounts = append(q.accounts, splitList(strings.ToLower(text))...)
 	case "users":
 		q.users = append(q.users, splitList(text)...)
+	case "partitions":
+		q.partitions = append(q.partitions, splitList(text)...)
+	case "nodes":
+		q.nodes, err = notation.Expand(text)
+	case "jobs":
+		q.jobs, err = parseIDs(text)
+	case "gid":
+		q.gids, err = parseIDs(text)
 	case "topcount":
 		q.topCount, err = value.Count(text, 1)
 	case "grouping":
@@ -142,6 +154,18 @@ func (q *query) setCondition(key, text string, now time.Time) (err error) {
 
 func splitList(list string) []string {
 	return strings.FieldsFunc(list, func(c rune) bool { return c == ',' })
+}
+
+func parseIDs(list string) ([]uint32, error) {
+	var ids []uint32
+	for _, word := range splitList(list) {
+		id, err := value.Count(word, 0)
+		if err != nil {
+			return nil, errors.New("give numeric ids, such as 17,18")
+		}
+		ids = append(ids, id)
+	}
+	return ids, nil
 }
 
 func parseSizes(list string) ([]uint32, error) {

@@ -40,6 +40,7 @@ const purpose = `Reports allocated resource time. The default period is yesterda
   cluster UserUtilizationByAccount [Accounts=LIST] [Users=LIST]
   user TopUsage [Accounts=LIST] [Users=LIST] [TopCount=N] [Group]
   job SizesByAccount [Accounts=LIST] [Users=LIST] [Grouping=N,...] [FlatView] [PrintJobCount]
+                     [Partitions=LIST] [Nodes=LIST] [Jobs=LIST] [GID=LIST]
   reservation Utilization
 
 Every report takes Start=TIME, End=TIME and Format=FIELDS.`

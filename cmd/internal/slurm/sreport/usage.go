@@ -53,7 +53,10 @@ func readUsage(ctx context.Context, s *session.Session, cluster session.Cluster,
 	if err := u.readCapacity(ctx, cluster); err != nil {
 		return nil, err
 	}
-	filter := &apiv1.JobFilter{EndedSince: timestamppb.New(u.start), SubmittedBefore: timestamppb.New(u.end)}
+	filter := &apiv1.JobFilter{
+		EndedSince: timestamppb.New(u.start), SubmittedBefore: timestamppb.New(u.end),
+		Partitions: q.partitions, Nodes: q.nodes, JobIds: q.jobs,
+	}
 	view := &record.View{Names: s}
 	for token := ""; ; {
 		page, err := cluster.Jobs().ListJobs(ctx, &apiv1.ListJobsRequest{Filter: filter, Brief: true, Page: &apiv1.Page{Size: pageSize, Token: token}})
@@ -61,6 +64,9 @@ func readUsage(ctx context.Context, s *session.Session, cluster session.Cluster,
 			return nil, err
 		}
 		for _, job := range page.GetJobs() {
+			if len(q.gids) > 0 && !slices.Contains(q.gids, job.GetOwner().GetGid()) {
+				continue
+			}
 			if err := u.addJob(ctx, cluster, &record.Row{Job: job, View: view}, q.sizes); err != nil {
 				return nil, err
 			}

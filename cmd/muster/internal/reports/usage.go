@@ -2,6 +2,7 @@ package reports
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -19,16 +20,16 @@ import (
 
 // usageOptions are the flags of `muster usage`.
 type usageOptions struct {
-	from, to, zone      string
-	by, accounts, users []string
-	csv, reservations   bool
+	from, to, zone                  string
+	by, accounts, users, partitions []string
+	csv, reservations               bool
 }
 
 // UsageCommand is `muster usage`.
 func UsageCommand(a *cli.App) *cobra.Command {
 	var o usageOptions
 	c := &cobra.Command{
-		Use: "usage", Short: "Report GPU-hours and goodput by account, user and period", Args: cli.NoArguments,
+		Use: "usage", Short: "Report GPU-hours and goodput by account, user, partition and period", Args: cli.NoArguments,
 		Long: `Report the GPU-hours and the goodput of running, finished and archived jobs. A job counts with the part of its time
 that lies in each period. CPU hours are those of jobs without GPUs.
 
@@ -54,6 +55,9 @@ A time is 2026-03 or 2026-03-01 (its first instant), 2026-03-01T08:00, or RFC 33
 				if err != nil {
 					return err
 				}
+				if (request.ByPartition || len(request.Partitions) > 0) && !answer.PartitionsApplied {
+					return errors.New("the controllers are too old to report by partition: upgrade them, or use sreport job SizesByAccount Partitions=LIST")
+				}
 				if answer.Restricted {
 					fmt.Fprintln(a.ErrOut, "Jobs are private on this cluster: the report covers only those that you may see.")
 				}
@@ -72,13 +76,14 @@ A time is 2026-03 or 2026-03-01 (its first instant), 2026-03-01T08:00, or RFC 33
 	flags := c.Flags()
 	flags.StringVar(&o.from, "from", "", "start `time`, inclusive (default: the start of this month)")
 	flags.StringVar(&o.to, "to", "", "end `time`, exclusive (default: now)")
-	flags.StringSliceVar(&o.by, "by", []string{"account"}, "`groups`: account, user, and one of day, week and month")
+	flags.StringSliceVar(&o.by, "by", []string{"account"}, "`groups`: account, user, partition, and one of day, week and month")
 	flags.StringVar(&o.zone, "timezone", "UTC", "IANA time `zone` of times and periods")
 	flags.StringSliceVarP(&o.accounts, "account", "A", nil, "only jobs of these `accounts`, without their sub-accounts")
 	flags.StringSliceVarP(&o.users, "user", "u", nil, "only jobs of these `users`")
+	flags.StringSliceVarP(&o.partitions, "partition", "p", nil, "only jobs of these `partitions`")
 	flags.BoolVar(&o.csv, "csv", false, "print CSV that is safe to open in a spreadsheet")
 	flags.BoolVar(&o.reservations, "reservations", false, "report how much of each reservation was used, lent and idle, in whole days of UTC")
-	for _, name := range []string{"by", "account", "user"} {
+	for _, name := range []string{"by", "account", "user", "partition"} {
 		c.MarkFlagsMutuallyExclusive("reservations", name)
 	}
 	return c
@@ -92,7 +97,7 @@ var usagePeriods = map[string]apiv1.UsagePeriod{
 
 // request translates the flags; now is in the report's time zone.
 func (o usageOptions) request(now time.Time) (*apiv1.GetUsageReportRequest, error) {
-	request := &apiv1.GetUsageReportRequest{TimeZone: now.Location().String(), Accounts: o.accounts, Users: o.users}
+	request := &apiv1.GetUsageReportRequest{TimeZone: now.Location().String(), Accounts: o.accounts, Users: o.users, Partitions: o.partitions}
 	var err error
 	request.StartTime, err = parseUsageTime("--from", cmp.Or(o.from, now.Format("2006-01")), now.Location())
 	if err != nil {
@@ -111,8 +116,10 @@ func (o usageOptions) request(now time.Time) (*apiv1.GetUsageReportRequest, erro
 			request.ByAccount = true
 		case group == "user":
 			request.ByUser = true
+		case group == "partition":
+			request.ByPartition = true
 		case !isPeriod:
-			return nil, cli.Usagef("--by: unknown group %q: use account, user, day, week or month", group)
+			return nil, cli.Usagef("--by: unknown group %q: use account, user, partition, day, week or month", group)
 		case request.Period != apiv1.UsagePeriod_USAGE_PERIOD_UNSPECIFIED:
 			return nil, cli.Usagef("--by takes only one of day, week and month")
 		default:
@@ -147,9 +154,12 @@ func (p usagePrinter) formatTime(t *timestamppb.Timestamp, layout string) string
 	return t.AsTime().In(p.zone).Format(layout)
 }
 
-// groupCells returns those of the two cells that the report is grouped by.
-func (p usagePrinter) groupCells(account, user string) []string {
+// groupCells returns those of the cells that the report is grouped by.
+func (p usagePrinter) groupCells(partition, account, user string) []string {
 	var cells []string
+	if p.request.ByPartition {
+		cells = append(cells, partition)
+	}
 	if p.request.ByAccount {
 		cells = append(cells, account)
 	}
@@ -161,11 +171,11 @@ func (p usagePrinter) groupCells(account, user string) []string {
 
 // writeCSV writes no total, so that a spreadsheet can add up the columns.
 func (p usagePrinter) writeCSV(w io.Writer) error {
-	rows := [][]string{slices.Concat([]string{"start", "end"}, p.groupCells("account", "user"),
+	rows := [][]string{slices.Concat([]string{"start", "end"}, p.groupCells("partition", "account", "user"),
 		[]string{"jobs", "gpu_hours", "useful_gpu_hours", "lost_gpu_hours", "cpu_hours", "goodput", "gpu_utilization", "max_gpu_memory_mb", "gpu_energy_kwh"})}
 	for _, r := range p.answer.Rows {
 		cells := []string{p.formatTime(r.StartTime, time.RFC3339), p.formatTime(r.EndTime, time.RFC3339)}
-		cells = append(cells, p.groupCells(r.Account, r.User)...)
+		cells = append(cells, p.groupCells(r.Partition, r.Account, r.User)...)
 		cells = append(cells, fmt.Sprint(r.Jobs))
 		for _, number := range []float64{r.GpuHours, r.UsefulGpuHours, r.LostGpuHours, r.CpuHours, r.Goodput} {
 			cells = append(cells, fmt.Sprintf("%.6f", number))
@@ -187,7 +197,7 @@ func (p usagePrinter) writeTable(w io.Writer, colour bool) {
 	total := p.answer.Total
 	fmt.Fprintf(w, "Usage from %s to %s (%s)\n", p.formatTime(total.GetStartTime(), minutes), p.formatTime(total.GetEndTime(), minutes), p.answer.TimeZone)
 
-	labels := p.labelCells("PERIOD", "ACCOUNT", "USER")
+	labels := p.labelCells("PERIOD", "PARTITION", "ACCOUNT", "USER")
 	t := cli.Table{Header: slices.Concat(labels, []string{"JOBS", "GPU HOURS", "USEFUL", "LOST", "CPU HOURS", "GOODPUT"}), Right: map[int]bool{}}
 	if hasGPUReadings(total) {
 		t.Header = append(t.Header, "GPU UTIL", "PEAK GIB", "GPU KWH")
@@ -196,7 +206,7 @@ func (p usagePrinter) writeTable(w io.Writer, colour bool) {
 		t.Right[column] = true
 	}
 	for _, r := range p.answer.Rows {
-		t.Add(append(p.labelCells(p.periodName(r), cmp.Or(r.Account, "(none)"), r.User), p.figureCells(r)...)...)
+		t.Add(append(p.labelCells(p.periodName(r), r.Partition, cmp.Or(r.Account, "(none)"), r.User), p.figureCells(r)...)...)
 	}
 	if len(labels) > 0 {
 		totalLabels := make([]string, len(labels))
@@ -207,11 +217,11 @@ func (p usagePrinter) writeTable(w io.Writer, colour bool) {
 }
 
 // labelCells is groupCells with the period in front, if the report has periods.
-func (p usagePrinter) labelCells(period, account, user string) []string {
+func (p usagePrinter) labelCells(period, partition, account, user string) []string {
 	if p.request.Period == apiv1.UsagePeriod_USAGE_PERIOD_UNSPECIFIED {
-		return p.groupCells(account, user)
+		return p.groupCells(partition, account, user)
 	}
-	return append([]string{period}, p.groupCells(account, user)...)
+	return append([]string{period}, p.groupCells(partition, account, user)...)
 }
 
 func (p usagePrinter) periodName(r *apiv1.UsageRow) string {

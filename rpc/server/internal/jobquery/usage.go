@@ -26,7 +26,8 @@ type usageService struct {
 
 // GetUsageReport adds up the jobs of one view and of the history store.
 func (s usageService) GetUsageReport(ctx context.Context, request *apiv1.GetUsageReportRequest) (*apiv1.GetUsageReportResponse, error) {
-	err := cmp.Or(intake.CheckCount("accounts", len(request.Accounts), intake.MaxNames), intake.CheckCount("users", len(request.Users), intake.MaxNames))
+	err := cmp.Or(intake.CheckCount("accounts", len(request.Accounts), intake.MaxNames), intake.CheckCount("users", len(request.Users), intake.MaxNames),
+		intake.CheckCount("partitions", len(request.Partitions), intake.MaxNames))
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +52,10 @@ func (s usageService) GetUsageReport(ctx context.Context, request *apiv1.GetUsag
 	if err != nil {
 		return nil, err
 	}
-	scan := usagescan.Scan{View: view, History: history, Caller: rpc.PrincipalOf(ctx), Accounts: request.Accounts, Users: request.Users}
+	scan := usagescan.Scan{
+		View: view, History: history, Caller: rpc.PrincipalOf(ctx),
+		Accounts: request.Accounts, Users: request.Users, Partitions: request.Partitions, ByPartition: request.ByPartition,
+	}
 	err = scan.Fill(ctx, report)
 	switch {
 	case ctx.Err() != nil:
@@ -63,6 +67,7 @@ func (s usageService) GetUsageReport(ctx context.Context, request *apiv1.GetUsag
 	}
 	return &apiv1.GetUsageReportResponse{
 		Rows: report.Rows(), Total: report.Total(), TimeZone: layout.Zone.String(), Restricted: scan.IsRestricted(), Info: s.core.ReadInfo(view),
+		PartitionsApplied: scan.NeedsPartitions(),
 	}, nil
 }
 
@@ -78,6 +83,7 @@ func usageLayout(request *apiv1.GetUsageReportRequest, now time.Time) (usage.Lay
 	}
 	layout := usage.Layout{
 		Start: request.StartTime.AsTime(), End: now, Period: request.Period, Zone: zone, ByAccount: request.ByAccount, ByUser: request.ByUser,
+		ByPartition: request.ByPartition,
 	}
 	if request.EndTime != nil {
 		layout.End = request.EndTime.AsTime()

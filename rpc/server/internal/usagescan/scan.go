@@ -17,9 +17,14 @@ type Scan struct {
 	// History has every job that has left View; nil if none has.
 	History *store.Store
 	Caller  *apiv1.Principal
-	// Accounts and Users select jobs by name; empty means all.
-	Accounts, Users []string
+	// Accounts, Users and Partitions select jobs by name; empty means all.
+	Accounts, Users, Partitions []string
+	// ByPartition is set for a report that is divided by partition.
+	ByPartition bool
 }
+
+// NeedsPartitions reports whether the jobs' partitions matter.
+func (s Scan) NeedsPartitions() bool { return s.ByPartition || len(s.Partitions) > 0 }
 
 // IsRestricted reports whether jobs may be hidden from the caller.
 func (s Scan) IsRestricted() bool { return !fsm.SeesAllJobs(s.View, s.Caller) }
@@ -36,7 +41,7 @@ func (s Scan) Fill(ctx context.Context, report *usage.Report) error {
 			return err
 		}
 		inState[job.Id] = true
-		if !selection.includes(owner{uid: job.Owner.Uid, user: job.Owner.User, account: job.Spec.Account}) {
+		if !selection.includes(owner{uid: job.Owner.Uid, user: job.Owner.User, account: job.Spec.Account, partition: job.Status.Partition}) {
 			continue
 		}
 		attempts := slices.Collect(s.View.Attempts(job.Id))
@@ -49,9 +54,14 @@ func (s Scan) Fill(ctx context.Context, report *usage.Report) error {
 	}
 	var addErr error
 	start, end := report.Range()
-	scanErr := s.History.ScanUsage(ctx, start, end, func(job usage.Job) bool {
+	scanHistory := s.History.ScanUsage
+	if s.NeedsPartitions() {
+		scanHistory = s.History.ScanUsageWithPartitions
+	}
+	scanErr := scanHistory(ctx, start, end, func(job usage.Job) bool {
 		isNewerThanView := job.ID >= s.View.NextJobID()
-		if !isNewerThanView && !inState[job.ID] && selection.includes(owner{uid: job.UID, user: job.User, account: job.Account}) {
+		o := owner{uid: job.UID, user: job.User, account: job.Account, partition: job.Partition}
+		if !isNewerThanView && !inState[job.ID] && selection.includes(o) {
 			addErr = report.Add(job)
 		}
 		return addErr == nil
@@ -61,8 +71,8 @@ func (s Scan) Fill(ctx context.Context, report *usage.Report) error {
 
 // owner is what decides whether a job is selected.
 type owner struct {
-	uid           uint32
-	user, account string
+	uid                      uint32
+	user, account, partition string
 }
 
 // selection decides once for each owner, because millions of jobs have few of them.
@@ -74,7 +84,7 @@ type selection struct {
 func (s selection) includes(o owner) bool {
 	verdict, isKnown := s.verdicts[o]
 	if !isKnown {
-		isNamed := isListed(s.scan.Accounts, o.account) && isListed(s.scan.Users, o.user)
+		isNamed := isListed(s.scan.Accounts, o.account) && isListed(s.scan.Users, o.user) && isListed(s.scan.Partitions, o.partition)
 		verdict = isNamed && fsm.MaySeeJobsOf(s.scan.View, s.scan.Caller, o.uid, o.account)
 		s.verdicts[o] = verdict
 	}
