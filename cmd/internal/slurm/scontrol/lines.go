@@ -73,6 +73,10 @@ func jobLines(r *record.Row, shares []*apiv1.NodeShare, details bool) []string {
 			lines = append(lines, "   "+text[0]+"="+text[1]+" ")
 		}
 	}
+	if options := value.SiteOptions(spec.GetTaskOptions()); options != "" {
+		escapeFields(fieldInText, &options)
+		lines = append(lines, "   SiteOptions="+options)
+	}
 	lines = append(lines, jobContainerLines(r.Job)...)
 	lines = append(lines, "   StdErr="+r.Stderr(), "   StdIn="+r.Stdin(), "   StdOut="+r.Stdout())
 	for _, t := range []struct{ name, text string }{

@@ -32,6 +32,19 @@ func DirectiveTable(declared []*apiv1.SiteOption) *option.Table {
 	return table
 }
 
+// SiteFlags returns the options that a cluster declares as flags of a muster command. Their Set methods store into parsed.
+func SiteFlags(declared []*apiv1.SiteOption, parsed *option.Set) []*Flag {
+	table := &option.Table{Options: SiteOptions(declared)}
+	var flags []*Flag
+	for _, o := range table.Options {
+		flags = append(flags, &Flag{
+			Name: o.Long, SlurmName: o.Long, Help: o.Help, Boolean: o.Arity == option.None,
+			meta: o.Meta, row: &row{name: o.Long, implied: o.Value}, table: table, parsed: parsed,
+		})
+	}
+	return flags
+}
+
 // IsBuiltIn reports whether one of the commands would take a name for an option of its own.
 func IsBuiltIn(name string) bool {
 	return slices.ContainsFunc([]Command{Sbatch, Srun, Salloc}, func(c Command) bool { return c.Table().Takes(name) })

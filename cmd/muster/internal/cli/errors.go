@@ -23,6 +23,9 @@ const (
 	ExitNoNotice = 4
 )
 
+// ErrFlagsAdded from a command's FlagErrorFunc makes Execute parse the command line a second time.
+var ErrFlagsAdded = errors.New("the command has further flags now")
+
 // Execute runs one command line and returns the exit code.
 func (a *App) Execute(ctx context.Context, root *cobra.Command, args []string) int {
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
@@ -33,6 +36,9 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command, args []string) i
 	root.SetOut(a.Out)
 	root.SetErr(a.ErrOut)
 	err := root.ExecuteContext(ctx)
+	if errors.Is(err, ErrFlagsAdded) {
+		err = root.ExecuteContext(ctx)
+	}
 	if err == nil {
 		return 0
 	}

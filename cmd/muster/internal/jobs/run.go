@@ -39,6 +39,7 @@ The job restarts after a failure only with --recover or --on-failure; the output
 	}
 	c.Flags().SetInterspersed(false)
 	r := newRequest(submit.MusterRun, c.Flags())
+	r.acceptSiteOptions(a, c)
 	c.Args = func(c *cobra.Command, args []string) error {
 		if r.Has("multi-prog") && len(args) == 0 {
 			return nil

@@ -39,6 +39,7 @@ Prints the job ID once the job is stored durably. sbatch's names for the flags (
 	}
 	c.Flags().SetInterspersed(false)
 	r := newRequest(submit.MusterSubmit, c.Flags())
+	r.acceptSiteOptions(a, c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		wrap := r.Text("wrap")
 		script, name, err := readScript(a, wrap, args)
