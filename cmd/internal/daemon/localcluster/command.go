@@ -51,7 +51,23 @@ func (s *State) command(p *Process) (string, []string, error) {
 	if block, leaf := s.placeOf(p.Name); block != "" {
 		args = append(args, "--block", block, "--switches", topSwitch+"."+leaf, "--features", block+","+leaf)
 	}
+	if s.RebootProgram != "" {
+		if err := s.writeRebootScript(); err != nil {
+			return "", nil, err
+		}
+		args = append(args, "--reboot-program", rebootScript)
+	}
 	return agent, append(args, cacheArgs...), nil
+}
+
+// rebootScript is relative to the cluster's directory, in which agents run: they would split a whole path at its blanks.
+const rebootScript = "./reboot-program"
+
+// writeRebootScript wraps the reboot program, so that `muster dev` in it means this build and this cluster.
+func (s *State) writeRebootScript() error {
+	bin := strings.ReplaceAll(s.Bin, "'", `'\''`)
+	script := fmt.Sprintf("#!/bin/sh\nexport PATH='%s':\"$PATH\" MUSTER_DEV_DIR=\"$PWD\"\n%s\n", bin, s.RebootProgram)
+	return atomicfile.Write(filepath.Join(s.Dir, rebootScript), []byte(script), 0o755)
 }
 
 // BinOf is the directory of a process's programs: its own, if it was started with another build than the rest.

@@ -37,13 +37,14 @@ type State struct {
 	MachineBoot      string     `json:"machine_boot"`   // the kernel's boot id when processes were last started
 	CPUs             int        `json:"cpus"`           // of each node
 	ImageCacheSize   string     `json:"image_cache_size,omitempty"`
-	Threads          int        `json:"threads,omitempty"`  // of each core
-	Memory           string     `json:"memory"`             // of each node, for example "512G"
-	GPUs             int        `json:"gpus"`               // of each node
-	GPUType          string     `json:"gpu_type"`           // lower case
-	Topology         string     `json:"topology,omitempty"` // nodes of a block x blocks at a switch
-	AgentsPerProcess int        `json:"agents_per_process"` // nodes that share one agent process
-	Processes        []*Process `json:"processes"`          // controllers first, in order of their names
+	Threads          int        `json:"threads,omitempty"`        // of each core
+	Memory           string     `json:"memory"`                   // of each node, for example "512G"
+	GPUs             int        `json:"gpus"`                     // of each node
+	GPUType          string     `json:"gpu_type"`                 // lower case
+	Topology         string     `json:"topology,omitempty"`       // nodes of a block x blocks at a switch
+	AgentsPerProcess int        `json:"agents_per_process"`       // nodes that share one agent process
+	RebootProgram    string     `json:"reboot_program,omitempty"` // shell command of the fixed nodes
+	Processes        []*Process `json:"processes"`                // controllers first, in order of their names
 }
 
 // Process is one controller, or one agent process with its nodes.

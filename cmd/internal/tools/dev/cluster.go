@@ -95,7 +95,7 @@ func (c *Cluster) plan(o Options) (*localcluster.State, error) {
 	configuration := o.configuration()
 	s := &localcluster.State{
 		Dir: c.dir, Cluster: configuration.ClusterName, Bin: o.Bin, CPUs: o.CPUs, Threads: o.Threads, Memory: o.Memory, GPUs: o.GPUs, GPUType: o.GPUType, Topology: o.Topology,
-		AgentsPerProcess: o.AgentsPerProcess, ImageCacheSize: o.ImageCacheSize, Timing: o.Timing,
+		AgentsPerProcess: o.AgentsPerProcess, ImageCacheSize: o.ImageCacheSize, Timing: o.Timing, RebootProgram: o.RebootProgram,
 	}
 	for i := range o.Controllers {
 		s.Processes = append(s.Processes, &localcluster.Process{Name: "c" + strconv.Itoa(i+1), Role: localcluster.RoleController, Listen: take(), Raft: take()})

@@ -78,13 +78,31 @@ func (c *Cluster) Start(ctx context.Context, name, bin string) (localcluster.Act
 			return a, fmt.Errorf("%s is already running (process %d)", p.Name, p.Pid)
 		}
 		p.Bin = cmp.Or(bin, p.Bin)
-		a.At = time.Now()
-		offset, err := s.Start(p, c.environment...)
-		if err != nil {
+		return c.startProcess(ctx, s, p)
+	})
+}
+
+func (c *Cluster) startProcess(ctx context.Context, s *localcluster.State, p *localcluster.Process) (a localcluster.Action, _ error) {
+	a.At = time.Now()
+	offset, err := s.Start(p, c.environment...)
+	if err != nil {
+		return a, err
+	}
+	a.Name, a.Role, a.Pid = p.Name, p.Role, p.Pid
+	return a, s.Admit(ctx, p, offset)
+}
+
+// Reboot is Kill and Start under one lock. It refuses a process that does not run, so a node's reboot program that
+// coincides with Down starts nothing.
+func (c *Cluster) Reboot(ctx context.Context, name string) (localcluster.Action, error) {
+	return c.change(ctx, name, func(s *localcluster.State, p *localcluster.Process) (a localcluster.Action, _ error) {
+		if !p.IsRunning() {
+			return a, fmt.Errorf("%s is not running: start it with `muster dev start %s`", p.Name, p.Name)
+		}
+		if _, err := s.Kill(p, false); err != nil {
 			return a, err
 		}
-		a.Name, a.Role, a.Pid = p.Name, p.Role, p.Pid
-		return a, s.Admit(ctx, p, offset)
+		return c.startProcess(ctx, s, p)
 	})
 }
 

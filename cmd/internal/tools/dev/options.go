@@ -48,6 +48,8 @@ type Options struct {
 	// Topology is BLOCKxSWITCH: so many nodes are in a block, so many blocks at a switch; empty: no network is known. The names of its block (b1, …) and
 	// switch (s1, …) are features of a node.
 	Topology string
+	// RebootProgram is the shell command with which the fixed nodes reboot; empty means that they cannot.
+	RebootProgram string
 	// Timing is the profile of the controllers' timeouts, development or production; default development.
 	Timing string
 	// Configuration the cluster begins with; nil: a partition main with all nodes.
@@ -119,6 +121,9 @@ func (o *Options) complete() error {
 	}
 	if err := o.checkPool(); err != nil {
 		return err
+	}
+	if o.RebootProgram != "" && o.AgentsPerProcess > 1 {
+		return errors.New("nodes that share a process cannot reboot alone: leave out --reboot-program or --agents-per-process")
 	}
 	if o.Threads < 0 || o.CPUs%max(o.Threads, 1) != 0 {
 		return fmt.Errorf("--threads-per-core is %d; it must divide the %d CPUs", o.Threads, o.CPUs)

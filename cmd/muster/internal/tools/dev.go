@@ -33,7 +33,8 @@ on loopback addresses; only the nodes' hardware is declared instead of detected.
 	c.AddCommand(devUp(a, &dir), devStatus(a, &dir), devKill(a, &dir),
 		devSignal(a, &dir, "pause", "Pause a process (SIGSTOP)", "paused", (*dev.Cluster).Pause),
 		devSignal(a, &dir, "resume", "Resume a paused process (SIGCONT)", "resumed", (*dev.Cluster).Resume),
-		devStart(a, &dir), devStop(a, &dir), devRejoin(a, &dir), devBreak(a, &dir), devMend(a, &dir), devEnv(a, &dir), devLogs(a, &dir), devDown(a, &dir), demoCommand(a))
+		devStart(a, &dir), devStop(a, &dir), devReboot(a, &dir), devRejoin(a, &dir),
+		devBreak(a, &dir), devMend(a, &dir), devEnv(a, &dir), devLogs(a, &dir), devDown(a, &dir), demoCommand(a))
 	return c
 }
 
@@ -129,6 +130,7 @@ If the directory already holds a cluster, its stopped processes are started; its
 	f.StringVar(&o.GPUType, "gpu-type", "h100", "GPU type")
 	f.StringVar(&o.ImageCacheSize, "image-cache-size", "", "`size` of each node's cache of container images (default 100G)")
 	f.StringVar(&o.Topology, "topology", "", "`BLOCKxSWITCH`: nodes per block and blocks per switch, such as 4x2; block and switch names become node features")
+	f.StringVar(&o.RebootProgram, "reboot-program", "", "shell `command` that reboots a fixed node, usually 'muster dev reboot $SLURM_NODE_NAME'")
 	f.StringVar(&file, "config", "", "initial configuration, a JSON `file` (default: one partition, main, with all nodes)")
 	f.StringVar(&o.Bin, "bin", "", "`directory` of the Muster binaries (default: the directory of this program)")
 	f.StringVar(&o.Timing, "timing", "development", "controller timeout `profile`: development or production")
@@ -302,6 +304,13 @@ func devStop(a *cli.App, dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "stop NAME|leader", Short: "Stop a process gracefully (SIGTERM): leadership is transferred and jobs keep running", Args: cli.ExactlyOne("a process name, or \"leader\""),
 		RunE: onProcess(a, dir, "stopped", (*dev.Cluster).Stop),
+	}
+}
+
+func devReboot(a *cli.App, dir *string) *cobra.Command {
+	return &cobra.Command{
+		Use: "reboot NAME", Short: "Kill a node with all its processes, and start it as a new boot", Args: cli.ExactlyOne("a name"),
+		RunE: onProcess(a, dir, "rebooted", (*dev.Cluster).Reboot),
 	}
 }
 
