@@ -1,6 +1,8 @@
 package trace
 
 import (
+	"bufio"
+	"cmp"
 	"encoding/csv"
 	"errors"
 	"fmt"
@@ -34,27 +36,22 @@ var dialects = []dialect{
 
 // CSV reads a table of jobs of a GPU cluster, with a line of names first. Jobs without a limit have none: see Workload.Estimate.
 func CSV(r io.Reader) (*Workload, error) {
-	table := csv.NewReader(r)
-	table.ReuseRecord = true
-	names, err := table.Read()
+	in := bufio.NewReader(r)
+	t, err := findHeader(in)
 	if err != nil {
-		return nil, fmt.Errorf("read the names of the columns: %w", err)
+		return nil, err
 	}
-	columns := map[string]int{}
-	for i, name := range names {
-		columns[strings.ToLower(strings.TrimSpace(strings.TrimPrefix(name, "\ufeff")))] = i
-	}
-	at := slices.IndexFunc(dialects, func(d dialect) bool {
-		return !slices.ContainsFunc([]string{d.submit, d.run, d.size}, func(name string) bool { _, ok := columns[name]; return !ok })
-	})
-	if at < 0 {
-		return nil, fmt.Errorf("the columns are %s; there must be %s, %s and %s", strings.Join(names, ", "), dialects[0].submit, dialects[0].run, dialects[0].size)
-	}
-	t := tableReader{dialect: dialects[at], columns: columns, w: &Workload{Unit: GPU}}
+	// Empty lines in the place of those that were read keep the line numbers right.
+	table := csv.NewReader(io.MultiReader(strings.NewReader(strings.Repeat("\n", t.headerLine)), in))
+	table.Comma, table.FieldsPerRecord, table.ReuseRecord = t.delimiter, t.width, true
 	for {
 		row, err := table.Read()
 		if errors.Is(err, io.EOF) {
 			break
+		}
+		isWhole := err == nil || errors.Is(err, csv.ErrFieldCount)
+		if isWhole && strings.TrimSpace(strings.Join(row, "")) == "" {
+			continue
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read the trace as a table: %w", err)
@@ -65,14 +62,72 @@ func CSV(r io.Reader) (*Workload, error) {
 		}
 	}
 	t.w.note(t.idle, "have no GPU or never ran, and were left out")
+	if t.mayHaveDayNumbers() {
+		t.w.note(len(t.w.Jobs), "have submit times that look like a spreadsheet's dates, but were not read as dates; "+
+			"write dates as 2026-01-31 12:00:00")
+	}
 	return t.w, t.w.settle()
+}
+
+// maxHeaderLine leaves room for a title and comments above the names of the columns.
+const maxHeaderLine = 20
+
+// findHeader reads up to the first line that has the needed columns of a dialect.
+func findHeader(in *bufio.Reader) (*tableReader, error) {
+	first := ""
+	for number := 1; number <= maxHeaderLine; number++ {
+		line, err := in.ReadString('\n')
+		if err != nil && !errors.Is(err, io.EOF) {
+			return nil, fmt.Errorf("read the names of the columns: %w", err)
+		}
+		for _, delimiter := range ",;\t" {
+			if t := parseHeader(strings.TrimPrefix(line, "\ufeff"), delimiter); t != nil {
+				t.headerLine = number
+				return t, nil
+			}
+		}
+		first = cmp.Or(first, strings.TrimSpace(line))
+	}
+	ours := dialects[0]
+	return nil, fmt.Errorf("the table begins with %.200q; among the names of the columns there must be %s, %s and %s",
+		first, ours.submit, ours.run, ours.size)
+}
+
+// parseHeader returns nil for any other line.
+func parseHeader(line string, delimiter rune) *tableReader {
+	header := csv.NewReader(strings.NewReader(line))
+	header.Comma = delimiter
+	names, err := header.Read()
+	if err != nil {
+		return nil
+	}
+	columns := map[string]int{}
+	for i, name := range names {
+		columns[strings.ToLower(strings.TrimSpace(name))] = i
+	}
+	isMissing := func(name string) bool { _, ok := columns[name]; return !ok }
+	for _, d := range dialects {
+		if !slices.ContainsFunc([]string{d.submit, d.run, d.size}, isMissing) {
+			return &tableReader{dialect: d, columns: columns, delimiter: delimiter, width: len(names), w: &Workload{Unit: GPU}}
+		}
+	}
+	return nil
+}
+
+// mayHaveDayNumbers reports whether all submit times could be days since 1900, of the years 1982 to 2119. Seconds
+// usually count from 0 or from 1970.
+func (t *tableReader) mayHaveDayNumbers() bool {
+	return !slices.ContainsFunc(t.w.Jobs, func(j Job) bool { return j.Submit < 30_000*t.unit || j.Submit >= 80_000*t.unit })
 }
 
 type tableReader struct {
 	dialect
-	columns map[string]int
-	w       *Workload
-	idle    int
+	columns   map[string]int
+	w         *Workload
+	idle      int
+	delimiter rune
+	// headerLine counts from 1; width is the number of its columns.
+	headerLine, width int
 }
 
 func (t *tableReader) take(row []string) error {
@@ -90,7 +145,7 @@ func (t *tableReader) take(row []string) error {
 	if err != nil {
 		return err
 	}
-	size, err := strconv.ParseUint(field(t.size), 10, 31)
+	size, err := strconv.ParseUint(strings.TrimSuffix(field(t.size), ".0"), 10, 31) // pandas writes 8 as 8.0
 	if err != nil {
 		return fmt.Errorf("%s is %q, which is no number of GPUs", t.size, field(t.size))
 	}
@@ -125,7 +180,7 @@ func (t *tableReader) time(name, text string) (time.Duration, error) {
 		}
 		return time.Duration(math.Round(n*t.unit.Seconds()*1000)) * time.Millisecond, nil
 	}
-	for _, layout := range []string{time.RFC3339, time.DateTime} {
+	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02T15:04:05"} {
 		if at, err := time.Parse(layout, text); err == nil {
 			return time.Duration(at.UnixMilli()) * time.Millisecond, nil
 		}

@@ -8,13 +8,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/sched/simulate"
 	"github.com/muster-hpc/muster/sched/simulate/trace"
 )
@@ -123,6 +126,7 @@ func (o *Options) load() (*simulate.Config, error) {
 	if o.Jobs > 0 && o.Jobs < len(w.Jobs) {
 		w.Jobs = w.Jobs[:o.Jobs]
 	}
+	noteUnknownPartitions(w, cluster)
 	switch factor, err := strconv.ParseFloat(o.Limits, 64); {
 	case o.Limits == "" || o.Limits == "trace":
 	case o.Limits == "exact":
@@ -140,6 +144,25 @@ func (o *Options) load() (*simulate.Config, error) {
 	return &simulate.Config{Cluster: cluster, Workload: w, Planner: o.Planner, Costs: simulate.Measured, Failures: simulate.Failures{MTTF: o.MTTF, Repair: o.Repair, Seed: o.Seed}}, nil
 }
 
+// noteUnknownPartitions says which jobs do not run in the partition that the trace names.
+func noteUnknownPartitions(w *trace.Workload, c *simulate.Cluster) {
+	isKnown := map[string]bool{"": true}
+	for _, p := range c.Configuration.GetPartitions() {
+		isKnown[p.Name] = true
+	}
+	count, unknown := 0, map[string]bool{}
+	for _, j := range w.Jobs {
+		if !isKnown[j.Queue] {
+			count++
+			unknown[j.Queue] = true
+		}
+	}
+	if count > 0 {
+		names := value.Safe(strings.Join(slices.Sorted(maps.Keys(unknown)), ", "))
+		w.Notes = append(w.Notes, fmt.Sprintf("%d jobs went to the default partition, because the cluster file lacks theirs: %.200s", count, names))
+	}
+}
+
 // ReadTrace reads a workload in any of the formats, compressed by gzip or not. What it is shows in its first lines.
 func ReadTrace(path string, c *simulate.Cluster) (*trace.Workload, error) {
 	file, err := os.Open(path)
@@ -155,7 +178,7 @@ func ReadTrace(path string, c *simulate.Cluster) (*trace.Workload, error) {
 		}
 		in = bufio.NewReaderSize(plain, 64<<10)
 	}
-	w, err := parseTrace(in, filepath.Dir(path), c)
+	w, err := parseTrace(bufio.NewReader(plainText(in)), filepath.Dir(path), c)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
@@ -175,7 +198,7 @@ func parseTrace(in *bufio.Reader, dir string, c *simulate.Cluster) (*trace.Workl
 	for line := range strings.Lines(string(head)) {
 		line = strings.TrimSpace(line)
 		switch {
-		case line == "" || line[0] == '#':
+		case strings.Trim(line, ",;") == "" || line[0] == '#':
 			continue
 		case strings.HasPrefix(line, "JobID") || strings.Count(line, "|") > 2 && line[0] != ';' && !strings.Contains(line, " sbatch"):
 			return nil, errors.New("sacct's output needs a header and delimiters; " + sacctAdvice)
@@ -187,7 +210,7 @@ func parseTrace(in *bufio.Reader, dir string, c *simulate.Cluster) (*trace.Workl
 				unit = trace.GPU
 			}
 			return sbatchLines(in, dir, unit)
-		case strings.Contains(line, ","):
+		case bytes.ContainsAny(head, ",;\t"): // The line may be a title.
 			return trace.CSV(in)
 		}
 		break

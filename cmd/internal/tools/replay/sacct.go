@@ -47,12 +47,15 @@ func (h *sacctHeader) has(names ...string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return slices.Contains(h.names, name) })
 }
 
-// split honours quotes unless the delimiter is sacct's own, because others come from spreadsheets.
+// split honours quotes, which spreadsheets add. sacct itself prints a name's quotes as they are, so with its own
+// delimiter they count only if that gives each column one field.
 func (h *sacctHeader) split(line string) []string {
-	if h.delimiter != "|" {
+	if strings.Contains(line, `"`) {
 		table := csv.NewReader(strings.NewReader(line))
 		table.Comma = rune(h.delimiter[0])
-		if fields, err := table.Read(); err == nil {
+		fields, err := table.Read()
+		fitsHeader := h.names == nil || len(fields) == len(h.names)
+		if err == nil && (fitsHeader || h.delimiter != "|") {
 			return fields
 		}
 	}
@@ -118,6 +121,7 @@ type sacctReader struct {
 	// places has the index of each run, by job id and start.
 	places       map[string]int
 	neverStarted map[string]bool
+	steps        int
 	unreadable   int
 	firstFailure error
 }
@@ -179,6 +183,7 @@ func (r *sacctReader) take(fields []string, number int) {
 	case err != nil:
 		r.fail(number, err)
 	case job.isStep:
+		r.steps++
 	case job.start.IsZero():
 		r.neverStarted[job.id] = true
 	case !isKnown:
@@ -191,6 +196,9 @@ func (r *sacctReader) take(fields []string, number int) {
 func (r *sacctReader) workload(c *simulate.Cluster) (*trace.Workload, error) {
 	if r.unreadable > len(r.jobs)/2 {
 		return nil, fmt.Errorf("%d records cannot be read; %w", r.unreadable, r.firstFailure)
+	}
+	if len(r.jobs) == 0 && r.steps > 0 {
+		return nil, errors.New("the only runs have ids such as 17.0, which name steps; " + sacctAdvice)
 	}
 	unit := trace.CPU
 	if c.Units(trace.GPU) > 0 && slices.ContainsFunc(r.jobs, func(j sacctJob) bool { return j.gpus > 0 }) {
@@ -205,6 +213,9 @@ func (r *sacctReader) workload(c *simulate.Cluster) (*trace.Workload, error) {
 	w, err := trace.New(unit, jobs)
 	if len(r.neverStarted) > 0 {
 		w.Notes = append(w.Notes, fmt.Sprintf("%d records never started, and were left out", len(r.neverStarted)))
+	}
+	if slices.ContainsFunc(r.jobs, func(j sacctJob) bool { return j.hasDayNumbers }) {
+		w.Notes = append(w.Notes, "times were read as a spreadsheet's numbers of days, which may be rounded; sacct's own output is exact")
 	}
 	if r.unreadable > 0 {
 		w.Notes = append(w.Notes, fmt.Sprintf("%d records cannot be read, and were left out; %v", r.unreadable, r.firstFailure))

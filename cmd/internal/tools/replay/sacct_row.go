@@ -21,6 +21,8 @@ import (
 type sacctJob struct {
 	id, user, account, partition string
 	isStep                       bool
+	// hasDayNumbers is set if a spreadsheet has rewritten its times.
+	hasDayNumbers bool
 	// eligible is when its wait began: after its dependencies, holds and begin time. start is zero if it never ran.
 	eligible, start             time.Time
 	run                         time.Duration
@@ -56,6 +58,7 @@ func (r sacctRow) parse() (j sacctJob, err error) {
 	if j.isStep = parts[2] != ""; j.isStep {
 		return j, nil
 	}
+	j.hasDayNumbers = r.restoreTimes()
 	var end time.Time
 	if err := errors.Join(readMoment(r.get("eligible", "submit"), &j.eligible), readMoment(r.get("start"), &j.start), readMoment(r.get("end"), &end)); err != nil || j.start.IsZero() {
 		return j, err
@@ -67,8 +70,11 @@ func (r sacctRow) parse() (j sacctJob, err error) {
 		j.eligible = j.start
 	}
 	j.limitS = trace.Unlimited // also for UNLIMITED and Partition_Limit
-	if seconds, err := value.TimeLimit(r.get("timelimit", "timelimitraw")); err == nil && seconds > 0 {
+	limit := r.get("timelimit", "timelimitraw")
+	if seconds, err := value.TimeLimit(limit); err == nil && seconds > 0 {
 		j.limitS = seconds
+	} else if err != nil && strings.ContainsAny(limit, "0123456789") {
+		return j, fmt.Errorf("%.40q is no time limit such as 1-12:00:00", limit)
 	}
 	if err := r.readSize(&j); err != nil || j.cpus > 0 {
 		return j, err
@@ -82,7 +88,8 @@ func readMoment(text string, into *time.Time) error {
 		return nil
 	}
 	since1970, err := moment(strings.Replace(text, " ", "T", 1))
-	if err != nil {
+	isRounded := strings.Contains(strings.ToUpper(text), "E+") // as a spreadsheet shows a long number
+	if err != nil || isRounded {
 		return fmt.Errorf("%.40q is no time such as 2026-01-31T12:00:00; export with SLURM_TIME_FORMAT unset", text)
 	}
 	*into = time.Unix(0, 0).Add(since1970)

@@ -38,11 +38,15 @@ func replaySacct(t *testing.T, text string) (string, error) {
 
 func TestSacctExportsGiveTheSameWaitsInAllTheirForms(t *testing.T) {
 	const want = ": 3 jobs, real 1560 min, simulated 1440 min; gpu: 2 jobs, real 1560 min, simulated 1440 min; old: 1 jobs, real 0 min, simulated 0 min; " +
-		"2 records never started, and were left out"
+		"2 records never started, and were left out; 3 jobs went to the default partition, because the cluster file lacks theirs: gpu, old"
 	for name, text := range map[string]string{
 		"plain":                 history,
 		"--parsable":            strings.ReplaceAll(history, "\n", "|\n"),
 		"Windows":               "\ufeff" + strings.ReplaceAll(history, "\n", "\r\n"),
+		"CR":                    strings.ReplaceAll(history, "\n", "\r"),
+		"UTF-16":                "\xff\xfe" + strings.Join(strings.Split(history, ""), "\x00") + "\x00",
+		"quoted fields":         `"` + strings.NewReplacer("|", `"|"`, "\n", "\"\n\"").Replace(strings.TrimSpace(history)) + `"`,
+		"quotes in two fields":  strings.NewReplacer("12_1|b|", `12_1|"b|`, "Limit||", `Limit|c"|`).Replace(history),
 		"tabs":                  strings.ReplaceAll(history, "|", "\t"),
 		"a title":               "Jobs of March\n\n" + history,
 		"overlapping exports":   strings.Replace(history, "1-01:00:00", "02:00:00", 1) + history,
@@ -59,10 +63,28 @@ func TestSacctExportsGiveTheSameWaitsInAllTheirForms(t *testing.T) {
 	}
 }
 
+func TestASpreadsheetsDatesAreNotTakenForSeconds(t *testing.T) {
+	const export = "JobID;Partition;Submit;Start;Elapsed;Timelimit;NCPUS\n" +
+		"1;main;46328.25;46328.25;0.125;0.25;32\n2;main;46328.25;46328.5;6.9E-04;0.25;32\n"
+	for _, text := range []string{export, strings.ReplaceAll(export, ".", ",")} {
+		got, err := replaySacct(t, text)
+		if !strings.Contains(got, "real 360 min, simulated 180 min; times were read as a spreadsheet's") || strings.Contains(got, "lacks") {
+			t.Errorf("%s, %v", got, err)
+		}
+	}
+	for submit, wantNote := range map[string]bool{"46328.3338": true, "0": false} {
+		got, err := replaySacct(t, "March\r\rsubmit;run;gpus\r"+submit+";60;1\r;;\r46329.5;60;1.0\r")
+		if err != nil || strings.HasPrefix(got, "2 jobs have submit times that look like") != wantNote {
+			t.Errorf("a table from %s: %s, %v", submit, got, err)
+		}
+	}
+}
+
 func TestAnUnusableSacctExportIsRefusedWithItsRemedy(t *testing.T) {
 	_, withoutHeader, _ := strings.Cut(history, "\n")
 	for text, want := range map[string]string{
 		withoutHeader: "needs a header",
+		"JobID|Submit|Start|End|NCPUS\n1.0|0|0|9|1\n":                              "name steps",
 		"JobID           JobName  Partition\n------------ ---------- ----------\n": "sacct -a -X",
 		"JobID|JobName|State\n1|a|COMPLETED\n":                                     "no column submit",
 		strings.ReplaceAll(history, "2026-03-01T", "01/03 "):                       "line 2: \"01/03 00:00:00\" is no time",
