@@ -33,6 +33,13 @@ func TestASitesOwnOptionsReachTheHookThePrologAndTheTasks(t *testing.T) {
 		{"srun and salloc", `
 			srun -Q --profiling sh -c "$(show)"; salloc -Q --project p srun sh -c "$(show)"; srun -Q --project=h -n1 sh -c "$(show)" : -n1 sh -c "$(show)"`,
 			`^PROFILING=1\nPROJECT=p\nPROJECT=h\nPROJECT=h$`},
+		{"muster's own commands", `
+			muster run --profiling --project p sh -c "$(show)" 2>/dev/null
+			job=$(muster submit --parsable --scratch-gb 7 --hold --project 'a JobState=X' --wrap true)
+			muster show job $job | grep '^Site options'; scontrol show job $job | grep SiteOptions
+			muster submit --profiling --projec=x --wrap true || echo exit $?`,
+			`^PROFILING=1\nPROJECT=p\nSite options:? +project="a JobState=X",scratch-gb=7\n` +
+				` +SiteOptions=project="a JobState\\x3dX",scratch-gb=7\nmuster: unknown flag: --projec.*\nexit 2$`},
 		{"the help", `srun --help | grep -e gpu-mode -e scratch-gb`, `--gpu-mode=shared\|alone +\(this site's own\) how GPUs are set up\n +--scratch-gb=N`},
 		{"wrong values", `
 			for option in --gpu-mode=both --scratch-gb=010 --profiling=1 --projec=x --project=forbidden; do sbatch $option --wrap true || echo exit $?; done
