@@ -308,6 +308,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	f := m.decideFollowUp(job, ended, e)
 	reason := m.recordOutcome(job, a, next, e, f)
 	closeWatch(next)
+	next.PairSearch = openPairSearch(&m.s.View, next)
 	if next.FinalState != jobCompleted {
 		m.forgetOutputs(next)
 	}

@@ -171,6 +171,7 @@ func (m *Machine) reviewAttempt(c *logv1.ReviewAttempt) *logv1.Result {
 // diagnoseIfDue makes the diagnoses of an attempt and its groups that no node can add to. Only the leader enforces deadlines, because
 // after an outage the nodes' reports may be on their way.
 func (m *Machine) diagnoseIfDue(a *apiv1.Attempt, enforcesDeadlines bool) {
+	a = m.reviewPairSearch(a, enforcesDeadlines)
 	isOverdue := func(d *apiv1.Diagnosis) bool { return enforcesDeadlines && !records.Later(d.Deadline, m.now()) }
 	if diagnosis.IsOpen(a.GetDiagnosis()) && (isOverdue(a.Diagnosis) || !m.awaitsEvidence(a)) {
 		m.concludeDiagnosis(a)
@@ -247,6 +248,7 @@ func (m *Machine) closeDiagnosis(a *apiv1.Attempt, d *apiv1.Diagnosis) {
 	job, f := m.s.Job(a.JobId), m.followDiagnosis(a, d)
 	next := state.CopyAttempt(a)
 	next.Failure, next.Revision = d.Failure, m.rev
+	m.dropPairSearch(next)
 	if d.Failure == classHardware && (a.Failure != classHardware || len(d.BlamedNodes) > 0) {
 		next.EndSentence = d.CauseMessage
 	}

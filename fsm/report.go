@@ -63,6 +63,8 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 			m.takeBadOutput(n.Number, line, event.BadOutput)
 		case *logv1.TaskReport_Warning:
 			m.takeWarning(m.attemptFrom(n.Number, line), event.Warning)
+		case *logv1.TaskReport_PairAnswer:
+			m.takePairAnswer(m.attemptFrom(n.Number, line), n.Number, event.PairAnswer)
 		case *logv1.TaskReport_LocalReplicated:
 			m.noteLocalCheckpoint(m.attemptFrom(n.Number, line), event.LocalReplicated)
 		case *logv1.TaskReport_UnusedCheckpointStep:

@@ -134,7 +134,7 @@ func (q *inquiry) restart(reason string) {
 
 // giveUp holds a job. A group stays stopped only under --auto-resume, and only while another group has the training's state.
 func (q *inquiry) giveUp(after string) {
-	q.Action, q.ActionMessage = hold, "held after "+after
+	q.Action, q.ActionMessage = hold, "held after "+after+q.describeSearch()
 	if q.IsGroup {
 		q.ActionMessage = "stopped after " + after
 	}

@@ -46,6 +46,7 @@ var actions = []row{
 	{(*inquiry).mayLeaveNamedNodes, (*inquiry).leaveNamedNodes},
 	{(*inquiry).blamesNewNode, (*inquiry).restartExcused},
 	{(*inquiry).isLastGroupToFail, (*inquiry).endAllGroups},
+	{(*inquiry).hasFailedPairs, (*inquiry).replaceFailedPairs},
 	{(*inquiry).keepsStartingOver, (*inquiry).stopUnsaved},
 	{(*inquiry).repeatsScriptError, (*inquiry).stopBrokenScript},
 	{(*inquiry).failsFromNewestAgain, (*inquiry).skipCheckpointForGood},
@@ -72,6 +73,7 @@ func Diagnose(c Case) *apiv1.Diagnosis {
 	q.chooseRule()
 	q.Action = q.rule.Action
 	q.countFailure()
+	q.countSearch()
 	q.applyFirstMatch(actions)
 	q.delayRepeatedRestart()
 	q.streak().Stalled = min(q.streak().Stalled, q.stalledTries())
