@@ -5,6 +5,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/firsterrors"
 	"github.com/muster-hpc/muster/fsm/internal/incidents"
+	"github.com/muster-hpc/muster/fsm/internal/nodeevents"
 	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -49,6 +50,7 @@ func (m *Machine) putNode(n *apiv1.Node) {
 	m.s.PutNode(n)
 	notify.NodeChanged(m.tx(), old, n)
 	incidents.RecordNewFaults(m.tx(), old, n)
+	nodeevents.Record(m.tx(), old, n)
 	m.queueRepairReview(n)
 }
 
