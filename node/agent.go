@@ -20,6 +20,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/contact"
 	"github.com/muster-hpc/muster/node/internal/containers"
 	"github.com/muster-hpc/muster/node/internal/extension"
+	"github.com/muster-hpc/muster/node/internal/firsterror"
 	"github.com/muster-hpc/muster/node/internal/flock"
 	"github.com/muster-hpc/muster/node/internal/gpuusage"
 	"github.com/muster-hpc/muster/node/internal/handover"
@@ -173,6 +174,7 @@ type Agent struct {
 	sessions    sessions.Manager
 	supervisors *run.Pool
 	watcher     *jobwatch.Watcher
+	firstErrors firsterror.Finder
 	checkpoints *checkpoints.Manager
 	containers  *containers.Manager
 	hooks       hook.List
@@ -329,6 +331,7 @@ func (a *Agent) serve(ctx context.Context) error {
 		start(a.health.imitatedGPUs.Run)
 	}
 	start(a.watcher.Run)
+	start(func(ctx context.Context) { a.firstErrors.Run(ctx, a.listSpools) })
 	if !a.isKeeper() {
 		start(a.health.site.Run)
 		start(a.health.repairs.Run)

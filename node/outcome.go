@@ -125,11 +125,14 @@ func (a *Agent) reportEnd(ctx context.Context, s *step) bool {
 	if !a.awaitReader(ctx, s) {
 		return false
 	}
-	failure := a.firstFailure(ctx, s)
+	failure, found := a.firstFailure(ctx, s), a.findFirstError(ctx, s)
+	if failure != nil {
+		failure.FollowsPeer = found.FollowsPeer
+	}
 	a.mu.Lock()
 	report := s.endReport(a.wanted(s))
 	if end := report.GetStepEnded(); end != nil {
-		end.FirstFailure = failure
+		end.FirstFailure, end.FirstError = failure, found.Error
 		leftOnNotice := a.noteExitOnNotice(s)
 		end.GraceSignalled = end.GraceSignalled || leftOnNotice || a.wasSignalledBeforeRollback(s.key)
 		end.Publications = a.publicationsToReport(s)

@@ -119,7 +119,11 @@ func OfAttempt(v *state.View, a *apiv1.Attempt, failed *apiv1.Step) *apiv1.Progr
 		}
 	}
 	// The script's output has the lines of all nodes, and does not say whose they are.
-	return cmp.Or(ofTasks, ofScript)
+	first := cmp.Or(ofTasks, ofScript)
+	if a.FaultNode != "" && !IsCause(first) { // The other ranks have only noticed the failure of that node.
+		return nil
+	}
+	return first
 }
 
 func hasEndedBefore(step, other *apiv1.Step) bool {

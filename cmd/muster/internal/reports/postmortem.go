@@ -31,8 +31,9 @@ func PostmortemCommand(a *cli.App) *cobra.Command {
 	var attempt uint32
 	c := &cobra.Command{
 		Use: "postmortem [JOB]", Short: "Explain why a job's attempts failed, what was lost and what happens next",
-		Long: `For each failed attempt of a job, show the evidence, what failed first, its last lines of output, the work lost, and what
-happens next and why. It also lists restarts on request, and the nodes, steps and replica groups that attempts outlived.
+		Long: `For each failed attempt of a job, show the program's first error, the evidence, what failed first, its last lines of output,
+the work lost, and what happens next and why.
+It also lists restarts on request, and the nodes, steps and replica groups that attempts outlived.
 Attempts that a user cancelled or requeued are shown only with --attempt.
 Inside a job, JOB defaults to the current job.`,
 		RunE: jobselect.OnJob(a, func(ctx context.Context, api *client.Client, job uint32) error {
@@ -155,6 +156,8 @@ type failure struct {
 	GroupFailures []string `json:"groupFailures,omitempty"`
 	// Hang is what the nodes showed when it, or one of its replica groups, last hung.
 	Hang *hang `json:"hang,omitempty"`
+	// FirstError is the error in its output that best explains its end.
+	FirstError *firstError `json:"firstError,omitempty"`
 	// Hidden names the members that the caller may not see, which are empty or 0.
 	Hidden []string `json:"hidden,omitempty"`
 
@@ -206,6 +209,7 @@ func (q *inquest) examine(i int) *failure {
 	if restart := at.Restart.GetMessage(); restart != at.EndSentence {
 		f.Restart = restart
 	}
+	f.FirstError = describeFirstError(at.FirstError)
 	notation.Sort(f.BlamedNodes)
 	for _, change := range at.Membership.GetChanges() {
 		f.NodeChanges = append(f.NodeChanges, describe.Timestamp(change.Time)+": "+jobreport.NodeChange(change))
@@ -314,6 +318,7 @@ func (f *failure) print(a *cli.App, q *inquest) {
 	what := cmp.Or(f.outcome, "did not fail")
 	fmt.Fprintf(a.Out, "Job %d %s, attempt %d of %d: %s\n", q.job.Id, value.Safe(q.job.Spec.GetName()), f.Attempt, q.job.Status.Attempt, what)
 	p := &cli.Fields{}
+	f.FirstError.addFields(p)
 	p.Add("  Cause", "%s", f.Sentence)
 	for _, evidence := range f.Evidence {
 		p.Add("  Evidence", "%s", value.Safe(evidence))

@@ -134,6 +134,10 @@ func (v *view) workLost(i int) string {
 
 func (v *view) cause(attempt *apiv1.Attempt, faultyNode *apiv1.Node) g.Node {
 	var lines g.Group
+	if e := attempt.FirstError; e.GetText() != "" {
+		origin := h.Span(h.Class("muted"), g.Text(jobreport.ErrorOrigin(e)))
+		lines = append(lines, h.Div(g.Text("First error: "), origin), h.Pre(h.Class("job-last-lines"), g.Text(plainText([]byte(e.Text)))))
+	}
 	if attempt.EndSentence != "" {
 		lines = append(lines, h.Div(g.Text(sentence(attempt.EndSentence))))
 	}

@@ -1,0 +1,237 @@
+package firsterror
+
+import (
+	"cmp"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/muster-hpc/muster/node/internal/trainlog"
+)
+
+// This file finds the errors in one stream of output.
+
+const (
+	// maxLineBytes bounds the matching of one line. An error says what it is long before that.
+	maxLineBytes = 2048
+	// stepsToSurvive is how many training steps after an error show that the program got over it. Another rank may
+	// still log one.
+	stepsToSurvive = 2
+)
+
+var (
+	colours = regexp.MustCompile("\x1b\\[[0-9;?]*[A-Za-z]")
+	// labels are what srun, torchrun, PyTorch and Ray put before the lines of one process.
+	labels = regexp.MustCompile(`^(?: *\d+: |\[[a-z_]+\d+\]: ?|\([^()]*pid=\d+[^()]*\) )+`)
+	frame  = regexp.MustCompile(`^File "([^"]*)", line (\d+)(?:, in (\S+))?`)
+	// exception matches the usual names of exceptions, and anyException what else can end a traceback.
+	exception    = regexp.MustCompile(`^(?:[\w.]+Error|[\w.]*Exception)(?::|$)`)
+	anyException = regexp.MustCompile(`^(?:\w+\.[\w.]+|[A-Z][a-z]+[A-Z]\w+)(?:: |$)`)
+	// workerEnd matches how torchrun, accelerate, DeepSpeed and torch.multiprocessing report their first failed worker.
+	workerEnd = regexp.MustCompile(
+		`(?:failed \(exitcode: |returned non-zero exit status |exits with return code = |terminated with exit code )(-?\d+)`)
+)
+
+// finding is an error in a stream.
+type finding struct {
+	*rule
+	stream *stream
+	// text is the line, and message the line without its labels.
+	text, message, location string
+	// isFatal is set if it has probably ended a process, and isUncaught if a traceback or a launcher shows that.
+	isFatal, isUncaught bool
+	workerCode          uint32
+	// time is when it was written, at the latest.
+	time time.Time
+	// lines and steps count the ordinary lines and the training steps before it.
+	lines, steps int
+}
+
+// traceback is where one process is in printing a Python traceback.
+type traceback struct {
+	isOpen bool
+	// location is the last frame so far.
+	location string
+	// isCaught is set if it begins below the program's top, so a handler has printed it.
+	isCaught bool
+	// isIgnored is set if Python says that it goes on, and isChained if it continues the traceback before.
+	isIgnored, isChained bool
+	// last is the exception of the traceback before; it may be nil.
+	last *finding
+}
+
+// scanner reads the lines of a stream in their order.
+type scanner struct {
+	stream    *stream
+	siteRules []rule
+	// tracebacks has an entry for each label, because the lines of processes are mixed.
+	tracebacks map[string]*traceback
+	found      []*finding
+	// offset is the end of the current line.
+	offset int64
+}
+
+// scan returns the errors of a stream after which it shows no more training.
+func scan(s *stream, siteRules []rule) []*finding {
+	sc := &scanner{stream: s, siteRules: siteRules, tracebacks: map[string]*traceback{}, offset: s.begin}
+	isSeen := map[uint64]bool{} // Several ranks may log each step. 0 stands for any step whose number is not known.
+	for line := range strings.Lines(strings.ReplaceAll(s.text, "\r", "\n")) {
+		sc.offset += int64(len(line))
+		line = strings.TrimRight(line[:min(len(line), maxLineBytes)], " \n")
+		if strings.Contains(line, "\x1b") {
+			line = colours.ReplaceAllString(line, "")
+		}
+		if step, isStep := trainlog.FindStep(line); isStep && !isSeen[step] {
+			isSeen[step] = step > 0
+			s.stepTimes = append(s.stepTimes, s.timeAt(sc.offset))
+		}
+		sc.readLine(line)
+	}
+	return slices.DeleteFunc(sc.found, func(f *finding) bool { return len(s.stepTimes)-f.steps >= stepsToSurvive })
+}
+
+func (sc *scanner) readLine(line string) {
+	label := labels.FindString(line)
+	message := strings.TrimLeft(line[len(label):], " \t|") // Exception groups are drawn with bars.
+	isIndented := len(label)+len(message) < len(line)
+	label = strings.TrimSpace(label)
+	if sc.tracebacks[label] == nil {
+		sc.tracebacks[label] = &traceback{}
+	}
+	tb := sc.tracebacks[label]
+	endsTraceback := tb.isOpen && !isIndented && anyException.MatchString(message)
+	switch {
+	case message == "" || tb.follow(message):
+	case endsTraceback || exception.MatchString(message):
+		sc.readException(sc.newFinding(line, message), tb)
+	case strings.HasPrefix(message, "what():"): // C++ has terminated the process.
+		sc.readException(sc.newFinding(line, message), &traceback{isOpen: true})
+	case tb.isOpen && isIndented: // The source code of a frame may quote any error.
+	case startsWithAny(message, "frame #", "+ ", "++ ", "srun: ", "muster: ", "slurmstepd: "):
+	default:
+		sc.readOtherLine(sc.newFinding(line, message))
+	}
+}
+
+// follow takes in a line if it is a part of a traceback before the exception.
+func (tb *traceback) follow(message string) bool {
+	switch {
+	case strings.HasSuffix(message, "Traceback (most recent call last):"):
+		tb.isOpen, tb.location, tb.isCaught = true, "", false
+	case startsWithAny(message, "Exception ignored ", "--- Logging error"):
+		tb.isIgnored = true
+	case startsWithAny(message, "During handling of the above exception", "The above exception was the direct cause"):
+		tb.isChained = true
+	default:
+		m := frame.FindStringSubmatch(message)
+		if m == nil {
+			return false
+		}
+		if tb.location == "" {
+			tb.isCaught = !slices.Contains(topFunctions, m[3])
+		}
+		tb.isOpen, tb.location = true, filepath.Base(m[1])+":"+m[2]
+	}
+	return true
+}
+
+// topFunctions are the outermost frames of uncaught exceptions: none for a syntax error, then those of a script, a
+// module, and the workers of multiprocessing and PyTorch.
+var topFunctions = []string{"", "<module>", "_run_module_as_main", "_bootstrap", "_wrap", "_worker_loop"}
+
+func (sc *scanner) newFinding(line, message string) *finding {
+	s := sc.stream
+	return &finding{stream: s, text: line, message: message, time: s.timeAt(sc.offset), lines: s.lines, steps: len(s.stepTimes)}
+}
+
+func (sc *scanner) readException(f *finding, tb *traceback) {
+	ended := *tb
+	*tb = traceback{}
+	lower := strings.ToLower(f.message)
+	f.rule = cmp.Or(match(sc.siteRules, lower), match(lineRules, lower), match(exceptionRules, lower), otherException)
+	f.location, f.isFatal = ended.location, !ended.isCaught
+	f.isUncaught = f.isFatal && ended.isOpen
+	if ended.isIgnored || f.kind == kindIgnore {
+		return
+	}
+	if strings.HasPrefix(lower, "subprocess.calledprocesserror") { // The child's own error comes before it.
+		f.rule = otherError
+	}
+	if isOfLauncher := startsWithAny(f.location, "launch.py:", "spawn.py:"); isOfLauncher {
+		f.readWorkerEnd()
+	}
+	if !ended.isChained || ended.last == nil {
+		sc.found, tb.last = append(sc.found, f), f
+		return
+	}
+	// A chain is one error, and its last traceback shows whether that was caught.
+	tb.last = ended.last
+	if f.explainsMoreThan(tb.last) {
+		*tb.last = *f
+	}
+	tb.last.isFatal, tb.last.isUncaught = f.isFatal, f.isUncaught
+}
+
+// explainsMoreThan compares an exception with the one from whose handler it was raised.
+func (f *finding) explainsMoreThan(handled *finding) bool {
+	switch handled.kind {
+	case kindNode, kindService:
+		return false
+	case kindScript, kindUnclear:
+		return f.isCause()
+	}
+	return f.kind == kindNode || f.kind == kindService
+}
+
+func (sc *scanner) readOtherLine(f *finding) {
+	lower := strings.ToLower(f.message)
+	f.rule = match(sc.siteRules, lower)
+	f.isFatal = f.rule != nil
+	if f.rule == nil && !f.readWorkerEnd() {
+		f.rule = builtInRuleFor(lower)
+	}
+	if f.rule == nil || f.kind == kindIgnore {
+		sc.stream.lines++
+		return
+	}
+	sc.found = append(sc.found, f)
+}
+
+// builtInRuleFor returns the rule for a line that is no exception; nil if the line is no error.
+func builtInRuleFor(lower string) *rule {
+	r := match(lineRules, lower)
+	switch {
+	case r != nil && r.kind == kindNode:
+		return r
+	case containsAny(lower, "warning", "retrying", "will retry"):
+		return nil
+	case r == nil && containsAny(lower, otherError.phrases...):
+		return otherError
+	}
+	return r
+}
+
+// readWorkerEnd takes in a launcher's report of a failed worker, if the line is one.
+func (f *finding) readWorkerEnd() bool {
+	if !strings.Contains(f.message, "exit") { // This is much cheaper than the expression.
+		return false
+	}
+	m := workerEnd.FindStringSubmatch(f.message)
+	if m == nil {
+		return false
+	}
+	code, _ := strconv.Atoi(m[1]) // One that overflows is out of range below.
+	f.rule, f.isFatal, f.isUncaught = workerExit, false, true
+	// Every exception gives 1, NCCL's watchdog aborts, and SIGTERM comes from outside. Those say nothing by themselves.
+	if slices.Contains([]int{1, -int(syscall.SIGABRT), -int(syscall.SIGTERM)}, code) {
+		f.rule = otherError
+	}
+	if code > 0 && code <= 255 {
+		f.workerCode = uint32(code)
+	}
+	return true
+}
