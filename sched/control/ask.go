@@ -213,7 +213,7 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 	}
 	switch s := job.Status; s.Reason { // The planner knows only that it may not start.
 	case apiv1.WaitReason_WAIT_REASON_DEPENDENCY:
-		return &apiv1.ExplainJobResponse{Sentence: "it waits for " + s.Dependency, Reason: s.Reason}, nil
+		return &apiv1.ExplainJobResponse{Sentence: "it waits for " + s.Dependency + describeBlockers(a.v, job), Reason: s.Reason}, nil
 	case apiv1.WaitReason_WAIT_REASON_DEPENDENCY_NEVER_SATISFIED:
 		text := fmt.Sprintf("its dependency can never be satisfied (%s): requeue that job, cancel this one, or change the dependency", s.Dependency)
 		if strings.Contains(s.Dependency, "aftercorr") {
