@@ -57,6 +57,12 @@ var (
 	bootTime             = flag.Duration("boot", 10*time.Minute, "that a node takes to boot")
 )
 
+// What feature level 11 finds. These have no published source either, and are independent of each other and of the stacks.
+var (
+	countsFoundPercent = flag.Int("counts-found", 50, "percent of the nodes that hang a job which are behind in NCCL's counts of collectives")
+	pairsFoundPercent  = flag.Int("pairs-found", 70, "percent of the nodes that hang a job which fail the pair check")
+)
+
 // What misleads a diagnosis. The bugs and outages come on top of the published counts, and none of these has a published source.
 var (
 	misleadingPercent = flag.Int("misleading", 25, "percent of a faulty node's crashes that show first on the node of the next rank")
@@ -89,8 +95,8 @@ func checkFlags() error {
 		return errors.New("-seeds, -nodes and -rack must be at least 1, and -save-every 1s")
 	case *livePercent+*crashPercent+*hangPercent > 100 || *resetPercent+*rebootPercent > 100:
 		return errors.New("-live, -crash and -hang may add up to 100 at most, and so may -reset-cures and -reboot-cures")
-	case max(*hangFoundPercent, *stackFoundPercent, *thoroughFoundPercent, *misleadingPercent) > 100:
-		return errors.New("-hang-found, -stack-found, -thorough-found and -misleading may be 100 at most")
+	case max(*hangFoundPercent, *stackFoundPercent, *thoroughFoundPercent, *countsFoundPercent, *pairsFoundPercent, *misleadingPercent) > 100:
+		return errors.New("-misleading and the flags that end in -found may be 100 at most")
 	case *lastingBugs > softwareFaults:
 		return fmt.Errorf("-bugs may be %d at most, the published count of software faults", softwareFaults)
 	case *shortestOutage > *longestOutage:
@@ -114,6 +120,7 @@ const (
 )
 
 const (
+	// hangTimeout holds below feature level 11.
 	hangTimeout      = 10 * time.Minute
 	managementOutage = 5 * time.Minute
 	// maxSpoiledRuns is when a person removes a faulty node from a job that saves between its failures, and so is never held.

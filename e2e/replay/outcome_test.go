@@ -14,6 +14,8 @@ type outcome struct {
 	// person, and went on retrying.
 	stops    map[fault]int
 	warnings int
+	// searches counts the times that its nodes were tested in pairs.
+	searches int
 	// These count the nodes without a fault that Muster took out of service: as suspects of the training, as suspects of other jobs,
 	// and for any other reason. soundToStaff of them did not return by themselves.
 	soundSuspected, soundSuspectedByOthers, soundDrained, soundToStaff int
@@ -57,6 +59,7 @@ func (o outcome) figures() map[string]float64 {
 	figures := map[string]float64{
 		"useful time in percent":                         100 * o.useful,
 		"warnings during retries":                        float64(o.warnings),
+		"searches in pairs":                              float64(o.searches),
 		"sound nodes drained as the training's suspects": float64(o.soundSuspected),
 		"sound nodes drained as other jobs' suspects":    float64(o.soundSuspectedByOthers),
 		"sound nodes drained otherwise":                  float64(o.soundDrained),

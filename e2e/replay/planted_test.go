@@ -14,14 +14,15 @@ import (
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
 )
 
-// plantedBugs each disable a rule of the diagnosis. stop is the cause for which the replay must then need a person.
+// plantedBugs each disable a rule of the diagnosis. stop is the cause for which the test must then need a person.
 var plantedBugs = []struct {
-	name, file, after string
-	stop              fault
+	name, file, after, test string
+	stop                    fault
 }{
-	{"no-retry", "tables.go", "func (q *inquiry) hasStalledTriesLeft() bool {", ""},
-	{"suspects-stay", "tables.go", "func (q *inquiry) hasSuspect() bool {\n", unfoundHang},
-	{"no-thorough-checks", "evidence.go", "func CallsForThoroughChecks(v *state.View, a *apiv1.Attempt) bool {\n", corruption},
+	{"no-retry", "actions.go", "func (q *inquiry) hasStalledTriesLeft() bool {", "Llama3", ""},
+	{"suspects-stay", "suspects.go", "func (q *inquiry) hasSuspect() bool {\n", "Llama3", unfoundHang},
+	{"no-thorough-checks", "evidence.go", "func CallsForThoroughChecks(v *state.View, a *apiv1.Attempt) bool {\n", "Llama3", corruption},
+	{"no-pair-search", "search.go", "func (q *inquiry) hasFailedPairs() bool {\n", "HiddenCulprit", unfoundHang},
 }
 
 func TestBugsInTheDiagnosisFailTheReplay(t *testing.T) {
@@ -53,7 +54,7 @@ func TestBugsInTheDiagnosisFailTheReplay(t *testing.T) {
 		t.Fatalf("%v: %s", err, output)
 	}
 	for _, bug := range plantedBugs {
-		replay := exec.Command(program, "-test.run", "Llama3", "-strict", "-nodes", "32", "-spares", "4", "-free", "64", "-rack", "8")
+		replay := exec.Command(program, "-test.run", bug.test, "-strict", "-nodes", "32", "-spares", "4", "-free", "64", "-rack", "8")
 		replay.Env = append(os.Environ(), "PLANTED_BUG="+bug.name)
 		if output, err := replay.CombinedOutput(); err == nil || !strings.Contains(string(output), "stops because of "+string(bug.stop)) {
 			t.Errorf("with the bug %s the replay says (%v):\n%s", bug.name, err, output)

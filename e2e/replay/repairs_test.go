@@ -10,19 +10,22 @@ import (
 
 const thoroughName, suspectFault = "thorough", "node/SUSPECT"
 
-// nature is what a node's fault yields to. It is drawn when the fault begins.
+// nature is what a node's fault yields to. It is drawn when the fault begins, so a test that misses it always does.
 type nature struct {
 	isCuredByReset, isCuredByBoot bool
 	showsInStacks, failsThorough  bool
+	showsInCounts, failsInPairs   bool
 	// spoiledRuns counts the runs that have begun to train with the fault.
 	spoiledRuns int
 }
 
 func (w *world) afflict(n *node, f fault) {
-	cure := w.rng.IntN(100)
+	cure, hangs := w.rng.IntN(100), f == foundHang || f == unfoundHang
 	n.fault, n.nature = f, nature{
 		isCuredByReset: cure < *resetPercent, isCuredByBoot: cure < *resetPercent+*rebootPercent,
-		showsInStacks: (f == foundHang || f == unfoundHang) && w.rng.IntN(100) < *stackFoundPercent,
+		showsInStacks: hangs && w.rng.IntN(100) < *stackFoundPercent,
+		showsInCounts: hangs && w.rng.IntN(100) < *countsFoundPercent,
+		failsInPairs:  hangs && w.rng.IntN(100) < *pairsFoundPercent,
 		failsThorough: f == corruption && w.rng.IntN(100) < *thoroughFoundPercent,
 	}
 }
@@ -41,6 +44,12 @@ func (w *world) settings() *apiv1.Settings {
 		Name: thoroughName, Command: []string{"/bin/check"}, TimeoutS: uint32(2 * *thoroughTime / time.Second),
 		Times: []apiv1.CheckTime{apiv1.CheckTime_CHECK_TIME_ON_REPEATED_FAILURE, apiv1.CheckTime_CHECK_TIME_AFTER_REPAIR},
 	})
+	if w.searchesHangs() {
+		s.HealthChecks = append(s.HealthChecks, &apiv1.HealthCheck{
+			Name: "pair", Command: []string{"/bin/check"}, TimeoutS: uint32(pairTimeout / time.Second),
+			Times: []apiv1.CheckTime{apiv1.CheckTime_CHECK_TIME_IN_PAIRS},
+		})
+	}
 	s.Repairs = []*apiv1.RepairRule{
 		{
 			Faults:  []string{checkName, thoroughName, suspectFault},
@@ -112,19 +121,6 @@ func (w *world) bootAfterRepair(n *node) {
 	if n.fault != deadNode {
 		w.boot(n)
 	}
-}
-
-// inspectHang has every node report its stacks.
-func (w *world) inspectHang(a *apiv1.Attempt) {
-	for _, n := range w.nodesOf(a) {
-		where := "all_reduce"
-		if n.fault != noFault && n.showsInStacks {
-			where = "synchronize"
-		}
-		part := &logv1.HangInspected{Number: a.Hang.Number, Stacks: []*apiv1.Stack{{Frames: where, Processes: 1}}}
-		w.reportTask(n, a, &logv1.TaskReport{Event: &logv1.TaskReport_HangInspected{HangInspected: part}})
-	}
-	w.after(a.Hang.Deadline.AsTime().Sub(w.now())+time.Second, func() {})
 }
 
 // spoil lets the loss become NaN. Collectives spread it, so nothing shows where it began. Below level 10 some rank crashes of it.

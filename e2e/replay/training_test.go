@@ -27,6 +27,10 @@ type training struct {
 	seen stage
 	// inspected is the last attempt whose hang they have inspected.
 	inspected uint32
+	lastHang  hangVerdict
+	// lastRound is the last round of a search in pairs that they have begun. The searched nodes wait for its end.
+	lastRound searchRound
+	searched  []*node
 	// reached is the training step that the last run got to, or began at.
 	reached uint64
 	// bugAt is the step at which a lasting bug crashes the program; 0 if there is none.
@@ -67,6 +71,9 @@ func (w *world) submitScript(user *apiv1.Principal, nodes, spares int, then func
 	script := []byte("#!/bin/sh\nsrun -K train\n")
 	blob := &logv1.BlobContent{Sha256: fmt.Sprintf("%x", sha256.Sum256(script)), Data: script}
 	policy := &apiv1.RecoveryPolicy{Spares: uint32(spares), AutoResume: new(true)}
+	if w.searchesHangs() {
+		policy.Hang = &apiv1.HangDetection{TimeoutS: uint32(unreachedTimeout / time.Second)}
+	}
 	if w.level < level.AutoResume {
 		policy.AutoResume, policy.Hang = nil, &apiv1.HangDetection{TimeoutS: uint32(hangTimeout / time.Second)}
 		policy.Rules = []*apiv1.RecoveryRule{{Failure: apiv1.FailureClass_FAILURE_CLASS_USER_CODE, Action: apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE}}
@@ -108,6 +115,7 @@ func (w *world) followJob() {
 		w.training.inspected = a.Number
 		w.inspectHang(a)
 	}
+	w.followPairSearch(a)
 	now := stage{a.Number, a.Fence.Placement, a.State, w.view.Step(a.JobId, a.Number, 0).GetState()}
 	before := w.training.seen
 	if w.training.seen = now; now == before {
@@ -305,13 +313,6 @@ func (w *world) reportStepEnd(n *node, a *apiv1.Attempt, ended *logv1.StepEnded)
 	w.reportTask(n, a, &logv1.TaskReport{Event: &logv1.TaskReport_StepEnded{StepEnded: ended}})
 }
 
-func (w *world) hang(r *run) {
-	w.stall(r)
-	w.during(r, hangTimeout, func() {
-		w.reportTask(r.nodes[0], r.attempt, &logv1.TaskReport{Event: &logv1.TaskReport_Hung{Hung: &logv1.Hung{SilentS: uint32(hangTimeout / time.Second)}}})
-	})
-}
-
 func (w *world) selfFence(r *run) {
 	if w.training.run != r {
 		return
@@ -332,12 +333,9 @@ func (w *world) cleanUp(a *apiv1.Attempt, grace time.Duration, crashed *node) {
 			others = append(others, n)
 		}
 	}
-	confirm := func(n *node) {
-		w.reportTask(n, a, &logv1.TaskReport{Event: &logv1.TaskReport_AttemptReaped{AttemptReaped: &logv1.AttemptReaped{}}})
-	}
 	w.after(grace, func() {
 		for _, n := range others {
-			confirm(n)
+			w.confirmCleanup(n, a)
 		}
 	})
 	checks, isThorough := *checkTime, a.Diagnosis.GetIsThorough()
@@ -350,7 +348,16 @@ func (w *world) cleanUp(a *apiv1.Attempt, grace time.Duration, crashed *node) {
 			if n.fault.isFoundByCheck() || n.hasFailedThorough {
 				w.reportHealth(n, false, nil)
 			}
-			confirm(n)
+			if w.view.Attempt(a.JobId, a.Number).GetPairSearch() == nil {
+				w.confirmCleanup(n, a)
+				continue
+			}
+			w.answerPairSearch(n, a, &apiv1.PairAnswer{})
+			w.training.searched = append(w.training.searched, n)
 		}
 	})
+}
+
+func (w *world) confirmCleanup(n *node, a *apiv1.Attempt) {
+	w.reportTask(n, a, &logv1.TaskReport{Event: &logv1.TaskReport_AttemptReaped{AttemptReaped: &logv1.AttemptReaped{}}})
 }
