@@ -37,8 +37,8 @@ const (
 	pollTime, pollShare = time.Millisecond, 0.1
 	// A thread that wants a CPU for busyShare of the time may be spinning.
 	busyShare = 0.5
-	// A loop that waits changes at most loopBlocks of its stack.
-	loopBlocks = 16
+	// A loop that waits changes at most loopBlocks of its stack, and runs at most loopPages of a framework's code.
+	loopBlocks, loopPages = 16, 8
 	// A profile needs leastLooks, and shows a spin if spinShare of them do.
 	leastLooks, spinShare = 100, 0.97
 )
@@ -162,8 +162,7 @@ func (i interval) judgeThread(before, now thread, leastShare float64, isProgram 
 	switch {
 	case (isProgram || isBusy) && countChanges(before.stack, now.stack) > loopBlocks:
 		return found(Working, "has a stack that moves")
-	case now.profile.code[interpreterCode] > 0 && now.profile.code[frameworkCode] > 0:
-		// A wait stays either in Python or in the framework. Feeding an accelerator takes both, but hardly any time.
+	case now.profile.showsCalls(rise(before.sleeps, now.sleeps)):
 		return found(Working, "calls its framework")
 	case isBusy:
 		return judgeBusyThread(now.profile)
@@ -208,6 +207,14 @@ func judgeBusyThread(p profile) Finding {
 		return still
 	}
 	return found(Unknown, doubt+"; set --hang-timeout to limit that")
+}
+
+// showsCalls reports whether Python calls a framework. That takes hardly any time if an accelerator does the work.
+// JAX's wait also runs both kinds of code whenever it checks for signals, but only a few instructions of them.
+func (p profile) showsCalls(sleeps uint64) bool {
+	python, framework := p.code[interpreterCode], p.code[frameworkCode]
+	isPoll := uint64(python+framework) < sleeps && p.frameworkPages <= loopPages
+	return python > 0 && framework > 0 && !isPoll
 }
 
 // showsSpin reports whether a thread never left a library that only waits, or a loop in which its registers repeat.

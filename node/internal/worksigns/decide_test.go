@@ -26,6 +26,10 @@ func TestOnlyWorkCounts(t *testing.T) {
 	busy := func(repeated int, code [codeKinds]int) process {
 		return inMain(thread{cpu: Interval, profile: profile{code: code, states: 800, repeated: repeated}})
 	}
+	inJAX := func(pages int) process {
+		p := profile{code: [codeKinds]int{interpreterCode: 5, frameworkCode: 12}, frameworkPages: pages}
+		return inMain(thread{cpu: 3 * ms, sleeps: 50, profile: p})
+	}
 	keepAlives := map[uint64]uint64{}
 	for inode := range uint64(1000) {
 		keepAlives[inode] = 500
@@ -36,6 +40,7 @@ func TestOnlyWorkCounts(t *testing.T) {
 		want Verdict
 	}{
 		"a rank sleeps":            {rank, process{}, Still},
+		"JAX checks for signals":   {rank, inJAX(3), Still},
 		"a rank polls":             {rank, inMain(thread{cpu: 100 * ms, sleeps: 1000}), Still},
 		"a logger thread runs":     {rank, inOther(thread{cpu: 30 * ms, sleeps: 2}), Still},
 		"a logger thread writes":   {rank, process{written: 2000, read: 20_000, paged: 2 << 20}, Still},
@@ -52,6 +57,7 @@ func TestOnlyWorkCounts(t *testing.T) {
 		"a rank feeds its GPU":      {rank, busy(800, [codeKinds]int{waitingCode: 9000, interpreterCode: 1, frameworkCode: 1}), Working},
 		"a rank computes a little":  {rank, inMain(thread{cpu: 20 * ms, sleeps: 5}), Working},
 		"a rank writes one result":  {rank, process{written: 9, mainWritten: 9}, Working},
+		"JAX launches slow kernels": {rank, inJAX(11), Working},
 		"a thread saves":            {rank, process{written: 100 << 10}, Working},
 		"a rank fills a mapping":    {rank, process{mainPaged: 512 << 10}, Working},
 		"a rank allocates":          {rank, process{faults: 2000}, Working},

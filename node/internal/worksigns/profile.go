@@ -92,12 +92,17 @@ func (s *sample) addProfiles(profilers map[int]profiler) {
 func (p profiler) finish(mappings []mapping) profile {
 	result := profile{isRefused: p.err != nil && !errors.Is(p.err, unix.ESRCH)}
 	if p.code != nil {
-		byFile := map[string]int{}
+		const pageBytes = 4096
+		byPage := map[uint64]int{}
 		for _, l := range p.code() {
-			byFile[findMapping(mappings, l[0]).file]++
+			byPage[l[0]/pageBytes]++
 		}
-		for file, looks := range byFile {
-			result.code[classifyCode(file)] += looks
+		for page, looks := range byPage {
+			kind := classifyCode(findMapping(mappings, page*pageBytes).file)
+			result.code[kind] += looks
+			if kind == frameworkCode {
+				result.frameworkPages++
+			}
 		}
 	}
 	if p.registers != nil {

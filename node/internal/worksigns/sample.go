@@ -60,6 +60,8 @@ type thread struct {
 type profile struct {
 	// code counts where the thread ran.
 	code [codeKinds]int
+	// frameworkPages counts the different pages of a framework's code among them.
+	frameworkPages int
 	// states counts the looks at its registers, and repeated those that found only values that another look has too.
 	states, repeated int
 	// isRefused is set if the kernel allows no profile.
