@@ -67,6 +67,7 @@ func (e *edit) run(ctx context.Context, api *client.Client, s store, command []s
 		return err
 	}
 	defer os.RemoveAll(dir)
+	shareDir(dir) // If this command is killed, any admin can prune it.
 	saved := filepath.Join(dir, "image.sqsh")
 	isTyped := len(command) == 0
 	failure := e.runStep(ctx, s, saved, command)

@@ -45,10 +45,16 @@ func (s store) note(number uint32) string {
 // whatever the admin's umask is.
 func (s store) lock() (unlock func() error, _ error) {
 	defer syscall.Umask(syscall.Umask(0o022))
-	if err := os.Mkdir(s.dir(), 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := os.Mkdir(s.dir(), 0o755); err == nil {
+		shareDir(s.dir())
+	} else if !errors.Is(err, fs.ErrExist) {
 		return nil, fmt.Errorf("%w; create %s on shared storage, writable for you", err, s.EnvironmentDir)
 	}
-	file, err := os.OpenFile(filepath.Join(s.dir(), "lock"), os.O_CREATE|os.O_RDWR, 0o600)
+	file, err := openShared(filepath.Join(s.dir(), "lock"))
+	if errors.Is(err, fs.ErrPermission) {
+		return nil, fmt.Errorf("%w; ask the owner of %s to make it and its lock writable for you, "+
+			"with `chgrp -R` to a group of admins and `chmod -R g+rwX`", err, s.dir())
+	}
 	if err != nil {
 		return nil, err
 	}
