@@ -13,6 +13,7 @@ mkdir -p etc/apt/apt.conf.d etc/apt/preferences.d var/lib/dpkg/updates var/lib/a
 for dir in bin lib lib64 sbin; do ln -s usr/$dir $dir; done
 printf 'root:x:0:0::/root:/bin/sh\n_apt:x:42:65534::/:/bin/false\n' >etc/passwd; echo root:x:0: >etc/group; : >var/lib/dpkg/status
 echo 'deb [trusted=yes] copy:/repository ./' >etc/apt/sources.list
+chown 42 var/*/apt/*/partial; chmod 700 var/*/apt/*/partial; install -m 640 -g 42 /dev/null etc/shadow # as in Debian
 cd ..; mksquashfs image base.sqsh -quiet -no-progress
 printf 'Package: demo\nVersion: 1\nArchitecture: all\nMaintainer: Test <test@example.org>\nDescription: demo\n' >package/DEBIAN/control
 printf '#!/bin/sh\necho installed\n' >package/opt/demo; chmod +x package/opt/demo
@@ -64,4 +65,28 @@ func TestAnEditReachesNewJobsAndShellsWhileAnOlderJobKeepsItsVersion(t *testing.
 	user.prints("old", `srun -Q sh -c "$1"`, probe)
 	admin.prints("1.json 1.sqsh 3.json 3.sqsh lock", "muster env prune main --keep 1 >/dev/null; ls versions/main | xargs")
 	admin.fails("there is no version 2", "muster env rollback main 2")
+}
+
+func TestRootEditsImagesWithSeveralOwnersAndOtherAdminsContinue(t *testing.T) {
+	if _, err := exec.LookPath("apt-get"); err != nil {
+		t.Skip("needs apt")
+	}
+	s := newSite(t, "--nodes", "1")
+	root := &account{t: t, site: s, home: filepath.Join(s.Dir, "admin")}
+	run(t, "mkdir", "-m", "755", root.home)
+	root.must(makeEnvironment)
+	first, second, outsider := s.newAccount(t), s.newAccount(t), s.newAccount(t)
+	root.must(`chown "$1:$2" versions && chmod 775 versions`, first.name, second.name)
+	root.must(`echo "settings: {operator_uids: [$(id -u "$@" | paste -sd,)]}" >>cluster.yaml`, first.name, second.name, outsider.name)
+
+	const change = "touch /var/cache/apt/archives/partial/x /etc/shadow"
+	root.must("srun --container-image=./base.sqsh --container-mounts=/usr:/usr:ro --container-writable " + change)
+	root.must("sed s/base.sqsh/image/ cluster.yaml | muster apply -f -")
+	root.must("umask 077; muster env edit main -- " + change)
+	root.prints("42", "cd image/var/cache/apt/archives/partial; ls; stat -c %u .")
+
+	first.must("umask 077; muster env edit main -- rm /var/cache/apt/archives/partial/x")
+	second.must("muster env edit main -- true && muster env rollback main")
+	second.prints("Deleted version 1.\nVersion 2 is in use, and stays.", "muster env prune main --keep 1")
+	outsider.fails("writable for you", "muster env rollback main 3")
 }

@@ -24,6 +24,8 @@ type initOrder struct {
 	// UID and GID are the user's in the container.
 	UID int `json:"uid"`
 	GID int `json:"gid"`
+	// HasAllIDs gives the tasks all ids of the runtime's namespace.
+	HasAllIDs bool `json:"has_all_ids,omitempty"`
 	// CloneFlags are the namespaces that the tasks do not share with the node, besides the user and mount namespaces.
 	CloneFlags uintptr `json:"clone_flags"`
 	// ReadOnly is not left to the runtime: crun before 1.26 applies it before the CDI hooks, which write into the root.
@@ -53,6 +55,11 @@ func Init(args []string) error {
 		UidMappings: []syscall.SysProcIDMap{{ContainerID: order.UID, HostID: 0, Size: 1}},
 		GidMappings: []syscall.SysProcIDMap{{ContainerID: order.GID, HostID: 0, Size: 1}},
 		AmbientCaps: []uintptr{unix.CAP_NET_ADMIN},
+	}
+	if order.HasAllIDs {
+		if err := mapAllIDs(cmd.SysProcAttr); err != nil {
+			return err
+		}
 	}
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("creating the namespaces of the tasks: %w", err)

@@ -138,6 +138,9 @@ func (s *session) runtimeCommand(top layer, spec *specs.Spec) (*exec.Cmd, error)
 	}
 	cmd := commandInUserNamespace(MountCommand, string(order))
 	cmd.Dir = s.dir
+	if s.needsAllIDs() {
+		return cmd, mapAllIDs(cmd.SysProcAttr)
+	}
 	return cmd, nil
 }
 

@@ -14,7 +14,7 @@ const specVersion = "1.0.2"
 
 // runtimeSpec describes the container to the OCI runtime. Its process is Init: the tasks are not the runtime's.
 func (s *session) runtimeSpec(root string, mounts []specs.Mount, hooks *specs.Hooks) *specs.Spec {
-	order := initOrder{ReadOnly: !s.options.GetWritable()}
+	order := initOrder{ReadOnly: !s.options.GetWritable(), HasAllIDs: s.needsAllIDs()}
 	if !s.options.GetRemapRoot() {
 		order.UID, order.GID = os.Getuid(), os.Getgid()
 	}
