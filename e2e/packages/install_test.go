@@ -80,6 +80,7 @@ func TestMusterFromEachPackageRunsJobs(t *testing.T) {
 		shell(t, prefix, "ls share/muster/monitoring/{alerts.yml,prometheus.yml,dashboards/{control-plane,cluster,job}.json}")
 		shell(t, prefix, "cd share/muster/site; ls muster_pam.te; test -x power-fence -a -x check-dcgm -a -x check-nccl")
 		shell(t, prefix, "gzip -t share/man/man1/muster-sbatch.1.gz share/man/man1/*.gz")
+		checkManualLinks(t, prefix)
 		checkCompletion(t, prefix)
 		wantJobRuns(t, startCluster(t, prefix+"/bin", ""))
 	}
@@ -120,6 +121,14 @@ if [ -L bin/sbatch ] && [ -e share/bash-completion/completions/sbatch ]; then
   test "${COMPREPLY[*]}" = --job-name
 fi`
 	shell(t, prefix, script)
+}
+
+func checkManualLinks(t *testing.T, prefix string) {
+	t.Helper()
+	shell(t, prefix+"/share/doc/muster", `test -f docs/dev/leases.md || exit 1
+		grep -roP --include='*.md' '\]\(\K[^):# ]+(?=[)#])' README.md docs | while IFS=: read -r page link; do
+			test -e "$(dirname "$page")/$link" || { echo "$page links to $link, which is not installed"; exit 1; }
+		done`)
 }
 
 func TestLintianFindsNoErrors(t *testing.T) {

@@ -60,6 +60,19 @@ install_units() {
   done
 }
 
+# name_source_links PAGE replaces an installed page's links to source files, which are not installed, with their paths.
+name_source_links() {
+  local page=$top/share/doc/muster/$1 link source
+  while read -r link; do
+    [[ -e ${page%/*}/${link%%#*} ]] && continue
+    source=$(realpath -m --relative-to=. "$(dirname "$1")/${link%%#*}")
+    link=${link//./\\.}
+    # A link whose text is the path already does not repeat it.
+    sed -i -z -E -e "s|\[\`?$source\`?\]\($link\)|\`$source\` (in the source)|g" \
+      -e "s|\[([^][]*)\]\($link\)|\1 (\`$source\` in the source)|g" "$page"
+  done < <(grep -oE '\]\([A-Za-z0-9_./#-]+\)' "$1" | tr -d ']()')
+}
+
 install_manual() {
   local shell file program
   for shell in "${!completions[@]}"; do
@@ -75,7 +88,10 @@ install_manual() {
   rm -rf "$top/share/doc/muster"
   while read -r file; do
     put 644 "share/doc/muster/$file" <"$file"
-  done < <(find README.md LICENSE docs -type f -not -path 'docs/dev/*')
+  done < <(find README.md LICENSE docs -type f)
+  while read -r file; do
+    name_source_links "$file"
+  done < <(find README.md docs -name '*.md')
   put 644 share/doc/muster/examples/pam-sshd <ops/deploy/files/pam-sshd
 }
 
