@@ -57,3 +57,23 @@ func TestAptInstallsAPackageWithFilesOfOtherOwners(t *testing.T) {
 	n.start(n.plan(options, "PATH=/usr/sbin:/usr/bin; apt-get update && apt-get install -y demo && tar -xf /repository/other.tar -C /tmp && cat /opt/demo /tmp/opt/demo")).
 		expectParts("0:0", "installed\ninstalled\n")
 }
+
+func TestRootHasTheFilesOfOtherOwnersOnlyInAContainerThatIsSaved(t *testing.T) {
+	n := newNode(t)
+	if _, err := exec.LookPath("mksquashfs"); err != nil {
+		t.Skip("needs squashfs-tools (.ci/install-containers)")
+	}
+	private := n.write("image/private", "old\n")
+	must(t, os.Chown(private, 42, 42))
+	must(t, os.Chmod(private, 0o600))
+	changeAsRoot := func(savePath string) *step {
+		plan := n.plan(&apiv1.Container{Writable: new(true), SavePath: savePath}, "echo new >>/private")
+		plan.Uid, plan.Gid = 0, 0
+		return n.start(plan)
+	}
+	changeAsRoot("").expectParts("1:0", "Permission denied")
+	changeAsRoot(n.data+"/saved.sqsh").expect("0:0", "")
+	if got, err := exec.Command("unsquashfs", "-cat", n.data+"/saved.sqsh", "private").Output(); string(got) != "old\nnew\n" {
+		t.Errorf("the saved file has %q: %v", got, err)
+	}
+}
