@@ -136,3 +136,32 @@ func TestTrainersHaveExitedUntilAnotherProgramMakesSteps(t *testing.T) {
 		t.Errorf("in a second training: %+v", got)
 	}
 }
+
+func TestALargeServerDoesNotHideTheEndOfATraining(t *testing.T) {
+	const training, server = 1, 2
+	job := func(number int, exited ...processID) sample {
+		s, cpu := newSample(number), time.Duration(1+number)*time.Second
+		s.processes[rank] = process{residentBytes: modelBytes, command: training, cpu: 9 * cpu}
+		s.processes[newcomer] = process{residentBytes: modelBytes, command: training, cpu: 8 * cpu}
+		s.processes[monitor] = process{residentBytes: modelBytes, command: server, cpu: cpu}
+		for _, id := range exited {
+			delete(s.processes, id)
+		}
+		return s
+	}
+	for name, c := range map[string]struct {
+		exited   []processID
+		lastStep int
+		want     bool
+	}{
+		"all ranks":                  {[]processID{rank, newcomer}, 6, true},
+		"one rank":                   {[]processID{rank}, 6, false},
+		"the server":                 {[]processID{monitor}, 6, false},
+		"all ranks, but steps go on": {[]processID{rank, newcomer}, 30, false},
+	} {
+		r := roles{}.learn(job(0)).learn(job(c.lastStep, c.exited...))
+		if got := decide(r, job(40, c.exited...), job(41, c.exited...)); got.TrainersExited != c.want {
+			t.Errorf("after the exit of %s: %+v", name, got)
+		}
+	}
+}

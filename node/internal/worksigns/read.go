@@ -3,6 +3,7 @@ package worksigns
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 	"maps"
 	"os"
@@ -58,7 +59,7 @@ func readCPUTime(pid int) (time.Duration, error) {
 	return time.Duration(used.Nano()), err
 }
 
-// readCounters takes the cheap part of a sample: three files for each process.
+// readCounters takes the cheap part of a sample: four files for each process.
 func readCounters(pids []int) sample {
 	s := sample{time: time.Now(), processes: map[processID]process{}}
 	stats := map[int]procstat.Stat{}
@@ -82,6 +83,7 @@ func readCounters(pids []int) sample {
 			}
 		}
 		mainIO, _ := readProc(pid, fmt.Sprintf("task/%d/io", pid)) // It fails like the other file.
+		command, _ := readProc(pid, "cmdline")                     // It may have exited.
 		parent := stats[stat.Parent]
 		s.processes[processID{pid, stat.StartTicks}] = process{
 			parent:        processID{parent.PID, parent.StartTicks},
@@ -89,6 +91,7 @@ func readCounters(pids []int) sample {
 			residentBytes: stat.ResidentPages * uint64(os.Getpagesize()),
 			virtualBytes:  stat.VirtualBytes,
 			stackTop:      stat.EnvironmentStart,
+			command:       crc32.ChecksumIEEE([]byte(command)),
 			cpu:           cpu,
 			childCPU:      time.Duration(stat.ChildUserTicks) * tick,
 			faults:        stat.MinorFaults + stat.MajorFaults,

@@ -1,6 +1,7 @@
 package worksigns
 
 import (
+	"maps"
 	"slices"
 	"time"
 )
@@ -12,6 +13,8 @@ const (
 	leastTrainingShare = 0.0005
 	// maxMonitorPause allows for a monitor that prints once a minute.
 	maxMonitorPause = 90 * time.Second
+	// maxNewsDelay is the time between two looks, plus the time until a node hears of a step or a save.
+	maxNewsDelay = 150 * time.Second
 	// maxLineage ends a cycle, which reused process ids can form.
 	maxLineage = 64
 )
@@ -25,6 +28,9 @@ type processSet map[processID]bool
 type roles struct {
 	// trainers were large and used the CPU.
 	trainers processSet
+	// command is that of the trainer that has computed most. Other trainers may be servers, such as TensorBoard.
+	command     uint32
+	commandSeen time.Time
 	// writers wrote something. Without trainers, as in a shell script, one of them printed the steps.
 	// Each has its ancestors.
 	writers map[processID][]processID
@@ -72,6 +78,21 @@ func (s sample) findLargest() processSet {
 	return s.filter(func(_ processID, p process) bool { return p.residentBytes >= min(most/3, modelBytes) })
 }
 
+func (s sample) runs(command uint32, among processSet) bool {
+	return len(s.filter(func(id processID, p process) bool { return among[id] && p.command == command })) > 0
+}
+
+// findBusiestCommand leaves out the trainers' children, because data loaders come and go.
+func (s sample) findBusiestCommand(trainers processSet) uint32 {
+	var busiest process
+	for id := range trainers {
+		if p := s.processes[id]; p.cpu > busiest.cpu && !s.descendsFrom(p.parent, trainers) {
+			busiest = p
+		}
+	}
+	return busiest.command
+}
+
 // learn takes in a sample of the processes that existed at a step.
 func (r roles) learn(now sample) roles {
 	before, largest := r.seen, now.findLargest()
@@ -80,7 +101,12 @@ func (r roles) learn(now sample) roles {
 		isActive := !before.has(id) || interval{before, now}.share(before.processes[id].cpu, p.cpu) >= leastTrainingShare
 		return isActive && largest[id] && p.residentBytes >= frameworkBytes
 	})
-	hasSuccessor := len(next.trainers) > 0
+	// Steps that go on long after the busiest trainer's exit are those of the others.
+	isOutlived := len(next.trainers) > 0 && now.time.Sub(r.commandSeen) > maxNewsDelay
+	hasSuccessor := isOutlived || now.runs(r.command, next.trainers)
+	for id := range next.trainers {
+		hasSuccessor = hasSuccessor || !r.trainers[id]
+	}
 	for id, p := range now.processes {
 		if p.mainWritten > before.processes[id].mainWritten && !slices.Contains(relays, p.name) {
 			next.writers[id] = now.listLineage(p.parent)
@@ -92,6 +118,10 @@ func (r roles) learn(now sample) roles {
 		if !hasSuccessor || now.has(id) {
 			next.trainers[id] = true
 		}
+	}
+	next.command, next.commandSeen = r.command, r.commandSeen
+	if hasSuccessor {
+		next.command, next.commandSeen = now.findBusiestCommand(next.trainers), now.time
 	}
 	isSilent := len(next.writers) == 0
 	for id, ancestors := range r.writers {
@@ -105,7 +135,10 @@ func (r roles) learn(now sample) roles {
 // findTrainers returns the processes that made the steps, including those that have exited; none if that is unknown.
 func (r roles) findTrainers(now sample) processSet {
 	if len(r.trainers) > 0 {
-		return r.trainers
+		hasEnded := !now.runs(r.command, r.trainers) && now.countAlive(r.trainers) < len(r.trainers)
+		trainers := maps.Clone(r.trainers)
+		maps.DeleteFunc(trainers, func(id processID, _ bool) bool { return hasEnded && now.has(id) })
+		return trainers
 	}
 	// The writer of the steps has fallen silent, while monitors go on. If none has, it may be any of them.
 	all, silent := processSet{}, processSet{}

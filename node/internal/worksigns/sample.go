@@ -22,8 +22,10 @@ type processID struct {
 
 type process struct {
 	// parent is zero if it is not in the sample.
-	parent                      processID
-	name                        string
+	parent processID
+	name   string
+	// command is a checksum of its command line, which the ranks of a program share.
+	command                     uint32
 	residentBytes, virtualBytes uint64
 	// stackTop is the address below which the main thread has its frames.
 	stackTop uint64
