@@ -36,13 +36,14 @@ type divergence struct {
 	// lastLoss is that of the last line without a symptom.
 	lastLoss      float64
 	hasFiniteLoss bool
+	// isFiniteBeside has the kinds of counter of such lines. A loop of another kind may be an evaluation.
+	isFiniteBeside [counterKinds]bool
 
 	symptom symptom
-	// lines counts those in a row with the symptom, from firstEpoch to the position last.
-	lines      int
-	firstEpoch float64
-	last       position
-	lossScale  float64
+	// lines counts those in a row with the symptom, from the position first to last.
+	lines       int
+	first, last position
+	lossScale   float64
 }
 
 func (d *divergence) findSymptom(e entry) symptom {
@@ -70,14 +71,14 @@ func (d *divergence) take(e entry) {
 	isScaleAdapting := e.lossScale > 0 && e.lossScale < d.lossScale
 	switch {
 	case found != d.symptom || isScaleAdapting:
-		d.symptom, d.lines, d.firstEpoch, d.last = found, 1, e.epoch, e.position
+		d.symptom, d.lines, d.first, d.last = found, 1, e.position, e.position
 	case e.isAfter(d.last) || e.format.has(coarseCounter): // Several ranks may print the same step.
 		d.lines++
 		d.last = e.position
 	}
 	d.lossScale = e.lossScale
 	if found == noSymptom {
-		d.lastLoss, d.hasFiniteLoss = e.loss, true
+		d.lastLoss, d.hasFiniteLoss, d.isFiniteBeside[e.kind] = e.loss, true, true
 	}
 }
 
@@ -89,7 +90,9 @@ func (d *divergence) isSure(e entry, isWithinEpoch bool) bool {
 		isZeroNormal := e.hasReward || d.hasFiniteLoss && d.lastLoss == 0
 		return d.lines >= needed && !isZeroNormal
 	case missingLoss:
-		return d.lines >= needed && e.lossScale > 0 && (d.hasFiniteLoss || e.hasNaNGradient)
+		// Such a line stands for all steps since the last one.
+		hasLasted := d.lines >= 3 && d.last.count >= d.first.count+uint64(needed)
+		return hasLasted && e.lossScale > 0 && (d.hasFiniteLoss || e.hasNaNGradient)
 	case nanLoss:
 		if e.format.has(fatalNaN) && e.lossKind == mainLoss && !isWithinEpoch {
 			return !e.isSkipped
@@ -97,9 +100,9 @@ func (d *divergence) isSure(e entry, isWithinEpoch bool) bool {
 		if e.isBar || e.kind == countsEpochs {
 			needed = nanMeansToFail
 		}
-		mayBeEpochMean := isWithinEpoch && !e.format.isKnown() && e.epoch == d.firstEpoch
+		mayBeEpochMean := isWithinEpoch && !e.format.isKnown() && e.epoch == d.first.epoch
 		// Some programs print NaN until they have a first loss.
-		return d.lines >= needed && d.hasFiniteLoss && !e.isSkipped && !e.isMean && !mayBeEpochMean
+		return d.lines >= needed && d.isFiniteBeside[e.kind] && !e.isSkipped && !e.isMean && !mayBeEpochMean
 	}
 	return false
 }

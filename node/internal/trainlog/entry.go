@@ -76,7 +76,7 @@ func interpret(fields []field) entry {
 		case f.hasUnit:
 		case strings.HasSuffix(f.key, "loss_scale"), f.qualifier == "loss" && f.key == "scale":
 			e.lossScale = f.value
-		case strings.Contains(f.key, "loss"):
+		case strings.Contains(f.key, "loss"), f.qualifier == "loss" && lossSuffixes[f.key]:
 			e.takeLoss(f)
 		case strings.HasSuffix(f.key, "grad_norm"), f.key == "gnorm", f.qualifier == "grad" && f.key == "norm":
 			e.hasNaNGradient = !isFinite(f.value)

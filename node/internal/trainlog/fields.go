@@ -27,6 +27,10 @@ func splitFields(fields []field, line string) (_ []field, isEvaluation bool) {
 	wordEnd := 0
 	isKeyValueRow := strings.HasPrefix(line, "|") && strings.Count(line, "|") == 3
 	for i := 0; i < len(line); {
+		if line[i] == ' ' {
+			i++
+			continue
+		}
 		if f, length := readNumber(line[i:]); length > 0 {
 			f.qualifier, f.key, f.isEvaluation = qualifier, key, isEvaluation
 			fields = append(fields, f)
@@ -35,7 +39,7 @@ func splitFields(fields []field, line string) (_ []field, isEvaluation bool) {
 			continue
 		}
 		if !isLetter(line[i]) {
-			joinsKeyAndValue := strings.IndexByte(" \t:='\"[(#", line[i]) >= 0 || line[i] == '|' && isKeyValueRow
+			joinsKeyAndValue := strings.IndexByte("\t:='\"[(#", line[i]) >= 0 || line[i] == '|' && isKeyValueRow
 			if !joinsKeyAndValue {
 				qualifier, key = "", ""
 			}
@@ -149,13 +153,15 @@ func skipDigits(text string, i int) int {
 
 // measureWord returns the length of the name at the start of a text, such as "actor/pg_loss".
 func measureWord(text string) int {
-	for i := 0; ; i++ {
-		c := at(text, i)
-		joinsParts := (c == '/' || c == '.' || c == '-') && isLetter(at(text, i+1))
-		if !isLetter(c) && !isDigit(c) && !joinsParts {
+	for i, c := range []byte(text) {
+		if isLetter(c) || isDigit(c) {
+			continue
+		}
+		if joinsParts := (c == '/' || c == '.' || c == '-') && isLetter(at(text, i+1)); !joinsParts {
 			return i
 		}
 	}
+	return len(text)
 }
 
 // at returns 0 outside the text.

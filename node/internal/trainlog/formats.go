@@ -54,6 +54,7 @@ var formats = sync.OnceValue(func() []format {
 		{"composer", "[batch=", re(`(?:^|\s)\[batch=\d+/\d+\]:`), globalStep},
 		{"lightning", "v_num", re(`epoch \d+.* \d+(?:/|it )`), optionalLoss},
 		{"levanter", "progress on:train", re(`on:train (?P<step>[\d.]+k?)it/`), optionalLoss | coarseCounter},
+		{"pytorch-tutorial", "] loss: ", re(`\[\d+, +(?P<step>\d+)\] loss: `), 0},
 		{"modded-nanogpt", "train_time:", re(`\bstep:\d+/\d+ `), optionalLoss},
 	}
 })

@@ -39,12 +39,14 @@ var examples = map[string]string{
 	`{"train/loss": $, "val_loss": NaN, "step": @}`:                                                "shown global fails",
 	"step @ of 900, loss is tensor($), aux_loss nan, best loss inf":                                "shown global fails",
 	"Step  Training Loss  Validation Loss\n@  $  nan":                                              "shown global fails",
+	"iter 7 step @ | loss train: $, val: n/a":                                                      "shown global fails",
 	"step,lr,loss\n@,1e-4,$": "shown global fails",
 
 	"Progress on:train @.0it/1.20kit rate:1.2s/it remaining:10:00 postfix:loss=$":     "shown fails",
 	"Steps:  5%|▌ | @/900 [00:10<05:00, 2.9it/s, lr=1e-5, step_loss=$]":               "shown fails",
 	"|    iterations  | @ |\n|    loss  | $ |":                                        "shown fails",
 	`:::MLLOG {"value": {"reduced_train_loss": $}, "metadata": {"samples_count": @}}`: "fails",
+	"[2,  @] loss: $":      "shown fails",
 	"Epoch @/900, Loss: $": "fails",
 
 	"Epoch 4/9\n@/900 [==>....] - ETA: 7:56 - loss: $ - accuracy: 0.6": "",
@@ -149,6 +151,7 @@ func TestOnlyASureDivergenceFails(t *testing.T) {
 		"skipped batches":            {nanoGPT, steps(nanoGPT+", skipping", 10, 30, "nan"), "warns"},
 		"a spoilt mean":              {nanoGPT, steps("iter @ avg loss $", 10, 90, "nan"), "warns"},
 		"a term on its own line":     {nanoGPT, steps("iter @ router loss $", 10, 90, "nan"), ""},
+		"another loop":               {nanoGPT, steps("batch @ loss $", 1, 90, "nan"), "warns"},
 		"no loss yet":                {"", steps(nanoGPT, 1, 90, "nan"), "warns"},
 		"a second training":          {torchtitan, steps(torchtitan, 1, 3, "2") + steps(torchtitan, 4, 4, "nan"), "fails after 0"},
 		"an earlier pipeline stage":  {torchtitan, steps(torchtitan, 10, 10, "-1.0") + steps(torchtitan, 10, 10, "nan"), "fails after 9"},

@@ -13,7 +13,9 @@ var (
 
 	// mainLossWords make up the label of the loss that is optimised. With any other word, it is one of its terms.
 	mainLossWords = setOf("loss losses train training tr lm total reduced ce crossentropyloss step batch global " +
-		"current avg average mean running smoothed info")
+		"current avg average mean running smoothed value info")
+	// lossSuffixes may follow the word "loss" in a label.
+	lossSuffixes = setOf("train total avg mean value")
 	// meanWords mark a loss that a single bad batch can spoil for long.
 	meanWords = setOf("avg average mean running smoothed ema epoch")
 	// notLossWords mark a setting, a record, or something else that is lost.
