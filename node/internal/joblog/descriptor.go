@@ -33,7 +33,15 @@ func (d descriptor) isOpen() bool {
 func (d descriptor) openHandle() (*os.File, error) { return os.OpenFile(d.link(), unix.O_PATH, 0) }
 
 func (d descriptor) readState() (s descriptorState, ok bool) {
-	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/fdinfo/%s", d.pid, d.number))
-	_, err := fmt.Sscanf(string(text), "pos: %d\nflags: %o\nmnt_id: %d", &s.position, &s.flags, &s.mount)
+	// This runs for each writer in each round, and os.ReadFile makes three times as many system calls.
+	fd, err := unix.Open(fmt.Sprintf("/proc/%d/fdinfo/%s", d.pid, d.number), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return s, false
+	}
+	defer unix.Close(fd)
+	var text [128]byte
+	if _, err = unix.Read(fd, text[:]); err == nil {
+		_, err = fmt.Sscanf(string(text[:]), "pos: %d\nflags: %o\nmnt_id: %d", &s.position, &s.flags, &s.mount)
+	}
 	return s, err == nil
 }

@@ -189,7 +189,7 @@ func (f *Follower) runRound(ctx context.Context, q question) (hasFailed bool) {
 		if err != nil { // The name service may come back.
 			return false
 		}
-		f.reader.user, f.hasUser = user, true
+		f.reader.user, f.hasUser = userThreads{user, make(chan func())}, true
 	}
 	f.mu.Lock()
 	f.files.takeNames(f.steps, f.cfg.ProgressFile)

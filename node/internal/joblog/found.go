@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"math"
+	"slices"
 
 	"github.com/muster-hpc/muster/ops/clustertime"
 )
@@ -29,8 +30,8 @@ type foundFile struct {
 func (n *finding) findPosition() int64 {
 	position := int64(-1)
 	for _, d := range n.writers {
-		if state, ok := d.readState(); ok && d.isOpen() {
-			position = max(position, state.position)
+		if state, ok := d.readState(); ok && state.position > position && d.isOpen() {
+			position = state.position
 		}
 	}
 	return position
@@ -55,13 +56,13 @@ func (r *reader) readFound(ctx context.Context, f *file, isLast bool) error {
 	if f.isDone {
 		return nil
 	}
-	switch position := n.findPosition(); {
-	case position < 0 || n.isBinary:
+	switch {
+	case n.isBinary || !slices.ContainsFunc(n.writers, descriptor.isOpen):
 		return r.readClosed(ctx, f, isLast)
 	case n.keepsContent:
 		return r.readAppended(ctx, f, isLast)
 	default:
-		return r.readUntil(ctx, f, position, isLast)
+		return r.readUntil(ctx, f, n.findPosition(), isLast)
 	}
 }
 

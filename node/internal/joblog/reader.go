@@ -40,7 +40,7 @@ var (
 
 // reader passes the new lines of files to their scanners.
 type reader struct {
-	user rights.User
+	user userThreads
 	// budget is the time that is left for lines in this round, and hasOutput says whether there were any.
 	budget    time.Duration
 	hasOutput bool

@@ -12,13 +12,11 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/muster-hpc/muster/node/rights"
 )
 
 const (
 	// searchShare: searches take one part in so many of a core, so they are rarer for a job with many open files.
-	searchShare = 300
+	searchShare = 500
 	// searchCredit is for how long that share is saved up.
 	searchCredit = time.Minute
 	// maxDescriptors bounds those that are looked at in a process. Logs are opened early, and have low numbers.
@@ -53,7 +51,7 @@ type search struct {
 }
 
 // run returns nothing if no search is due.
-func (s *search) run(ctx context.Context, user rights.User, processes func() map[uint32][]int) []*finding {
+func (s *search) run(ctx context.Context, user userThreads, processes func() map[uint32][]int) []*finding {
 	now := time.Now()
 	if now.Before(s.next) {
 		return nil
@@ -90,7 +88,7 @@ func readThreadTime() time.Duration {
 
 // pass is one search.
 type pass struct {
-	user     rights.User
+	user     userThreads
 	findings []*finding
 	// byName spares the file system a question for each process that has inherited a file. A value may be nil.
 	byName map[mountedPath]*finding

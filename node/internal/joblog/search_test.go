@@ -3,6 +3,7 @@ package joblog
 import (
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"syscall"
 	"testing"
@@ -100,7 +101,10 @@ func BenchmarkEightRanks(b *testing.B) {
 	go j.Run(b.Context())
 	b.Cleanup(func() { <-j.done })
 	before, step := readProcessTime(), 0
+	var printing time.Duration // This is the job's work.
 	for b.Loop() {
+		runtime.LockOSThread()
+		printing -= readThreadTime()
 		var text []byte
 		for range 10 {
 			step++
@@ -110,9 +114,11 @@ func BenchmarkEightRanks(b *testing.B) {
 			_, err := f.Write(text)
 			j.must(err)
 		}
+		printing += readThreadTime()
+		runtime.UnlockOSThread()
 		time.Sleep(time.Second)
 	}
-	b.ReportMetric(100*float64(readProcessTime()-before)/float64(b.Elapsed()), "%core")
+	b.ReportMetric(100*float64(readProcessTime()-before-printing)/float64(b.Elapsed()), "%core")
 	if j.ReadToEnd(b.Context()); len(j.FoundLogs(0)) != 8 || !slices.Contains(j.events, fmt.Sprint("step ", step)) {
 		b.Errorf("found %v, and reported %v", j.FoundLogs(0), j.events)
 	}
