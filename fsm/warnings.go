@@ -17,7 +17,9 @@ func (m *Machine) warn(a *apiv1.Attempt, kind apiv1.AttemptWarning_Kind, message
 	m.changeAttempt(a, func(a *apiv1.Attempt) {
 		a.Warnings = append(slices.Clone(a.Warnings), &apiv1.AttemptWarning{Kind: kind, Message: message})
 	})
-	if job := m.s.Job(a.JobId); a.State == attemptRunning && job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH {
+	job := m.s.Job(a.JobId)
+	mayMatchPattern := job.Spec.Recovery.GetHang().GetFailurePattern() != ""
+	if a.State == attemptRunning && job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH && !mayMatchPattern {
 		_ = m.signal(&logv1.CancelJobs{Notification: message}, job) // The record says it also if there were too many signals.
 	}
 	return m.s.Attempt(a.JobId, a.Number)
