@@ -2,8 +2,6 @@ package jobwatch
 
 import (
 	"context"
-	"sync"
-	"time"
 
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/nccl"
@@ -18,26 +16,6 @@ const (
 	// that square.
 	maxAskingNodes = 256
 )
-
-// lagFinder repeats NCCL's answer within one silence. A query makes the ranks talk, so a job that was asked at every
-// inspection would never stand still for long. It is safe for concurrent use.
-type lagFinder struct {
-	mu  sync.Mutex
-	lag *apiv1.CollectiveLag
-	// silentSince is the last sign of progress before the query at asked.
-	asked, silentSince time.Time
-}
-
-func (f *lagFinder) find(ctx context.Context, order *nodev1.DesiredAttempt, tasks []*nodev1.TaskUsage) *apiv1.CollectiveLag {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	silentSince := order.GetWatch().GetLastSignTime().AsTime()
-	isCurrent := silentSince.Equal(f.silentSince) && time.Since(f.asked) < nccl.QuietPause
-	if !isCurrent || !order.GetWatch().GetMayBeSound() {
-		f.lag, f.asked, f.silentSince = findLag(ctx, order, tasks), time.Now(), silentSince
-	}
-	return f.lag
-}
 
 // findLag returns the rank among the tasks that NCCL shows the others to wait for; nil if there is none.
 func findLag(ctx context.Context, order *nodev1.DesiredAttempt, tasks []*nodev1.TaskUsage) *apiv1.CollectiveLag {

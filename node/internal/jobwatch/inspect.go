@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/hook"
@@ -13,31 +14,31 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// inspections has the number of the last inspected hang of each attempt, and what NCCL has answered.
+// inspections has the number of the last inspected hang of each attempt, and its probes.
 // The zero value is ready for use.
 type inspections struct {
-	mu   sync.Mutex
-	last map[string]uint32
-	lags map[string]*lagFinder
+	mu     sync.Mutex
+	last   map[string]uint32
+	probed map[string]*probes
 }
 
 // begin reports whether a hang has not been inspected yet, and remembers it.
-func (i *inspections) begin(name string, hang uint32) (lags *lagFinder, isNew bool) {
+func (i *inspections) begin(name string, hang uint32) (probed *probes, isNew bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if hang == 0 || hang == i.last[name] {
 		return nil, false
 	}
 	if i.last == nil {
-		i.last, i.lags = map[string]uint32{}, map[string]*lagFinder{}
+		i.last, i.probed = map[string]uint32{}, map[string]*probes{}
 	}
-	i.last[name], i.lags[name] = hang, cmp.Or(i.lags[name], &lagFinder{})
-	return i.lags[name], true
+	i.last[name], i.probed[name] = hang, cmp.Or(i.probed[name], &probes{})
+	return i.probed[name], true
 }
 
 // inspectHang reports the ranks' progress and stacks, if the order asks for that anew.
 func (w *Watcher) inspectHang(ctx context.Context, at hook.Attempt) {
-	lags, isNew := w.inspections.begin(at.Name, at.Order.GetInspectsHang())
+	probed, isNew := w.inspections.begin(at.Name, at.Order.GetInspectsHang())
 	if !isNew {
 		return
 	}
@@ -47,9 +48,12 @@ func (w *Watcher) inspectHang(ctx context.Context, at hook.Attempt) {
 		var measuring sync.WaitGroup // Each part may take most of the time that the controllers wait.
 		measuring.Go(func() { part.Work = w.describeWork(ctx, at) })
 		all, _ := w.cfg.Usage(at.Job, nil)
-		looksHung := !at.Order.GetWatch().GetMayBeSound() || w.gauges.find(at.Name).standsStill()
-		if looksHung {
-			measuring.Go(func() { part.Lag = lags.find(ctx, at.Order, all) })
+		watch := at.Order.GetWatch()
+		isHung := !watch.GetMayBeSound()
+		looksHung := isHung || w.hasStoodStill(at)
+		isProbed := isHung || looksHung && probed.begin(watch.GetLastSignTime().AsTime(), time.Now())
+		if isProbed {
+			measuring.Go(func() { probed.lag.Store(findLag(ctx, at.Order, all)) })
 		}
 		isScript := func(t *nodev1.TaskUsage) bool { return t.StepId == environ.BatchStep }
 		tasks := slices.DeleteFunc(slices.Clone(all), isScript)
@@ -59,10 +63,13 @@ func (w *Watcher) inspectHang(ctx context.Context, at hook.Attempt) {
 		if user, err := w.cfg.UserOf(at.Order.GetJob().GetOwner()); err == nil {
 			part.Stacks, part.NoStacksMessage = stacks.Collect(ctx, stacks.Request{
 				Tasks: tasks, Steps: w.cfg.Steps(at.Job, nil), User: user,
-				Program: at.Settings.GetStackProgram(), SkipsFlightRecorder: !looksHung,
+				Program: at.Settings.GetStackProgram(), SkipsFlightRecorder: !isProbed,
 			})
 		}
 		measuring.Wait()
+		if looksHung {
+			part.Lag = probed.lag.Load()
+		}
 		w.report(ctx, at.Order, &logv1.TaskReport{Event: &logv1.TaskReport_HangInspected{HangInspected: part}})
 	})
 }
@@ -71,5 +78,5 @@ func (w *Watcher) forgetInspections(at hook.Attempt) {
 	w.inspections.mu.Lock()
 	defer w.inspections.mu.Unlock()
 	delete(w.inspections.last, at.Name)
-	delete(w.inspections.lags, at.Name)
+	delete(w.inspections.probed, at.Name)
 }

@@ -25,7 +25,7 @@ const (
 	maxAnswerBytes = 32 << 20
 )
 
-// QuietPause is the time between queries of a job that stands still. A query makes NCCL's threads talk on all nodes,
+// QuietPause is the least time between queries of a job that stands still. A query makes NCCL's threads talk on all nodes,
 // which looks like work, so the pause is much longer than a hung job has to stand still.
 const QuietPause = 15 * time.Minute
 

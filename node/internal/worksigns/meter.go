@@ -68,9 +68,10 @@ type Meter struct {
 	roles         roles
 	learningPause time.Duration
 	// last is the last sample since the steps stopped.
-	last      sample
-	profilers map[int]profiler
-	nextCount time.Time
+	last       sample
+	profilers  map[int]profiler
+	countPause time.Duration
+	nextCount  time.Time
 }
 
 // NewMeter returns a Meter that has seen no step.
@@ -117,7 +118,7 @@ func (m *Meter) Sample(ctx context.Context) Finding {
 	m.hasProgressed = false
 	return m.runBounded(ctx, func() Finding {
 		if isFirst {
-			m.last, m.nextCount = sample{}, time.Time{}
+			m.last, m.nextCount, m.countPause = sample{}, time.Time{}, 0
 		}
 		pids := m.listPIDs()
 		before, now := m.last, readCounters(pids)
@@ -173,7 +174,8 @@ func (m *Meter) countCollectives(ctx context.Context, pids []int, last uint64) u
 	defer cancel()
 	status, err := nccl.Query(ctx, pids)
 	if err != nil || status.Launched <= last {
-		m.nextCount = time.Now().Add(nccl.QuietPause)
+		m.countPause = max(2*m.countPause, nccl.QuietPause) // A longer silence needs a longer standstill.
+		m.nextCount = time.Now().Add(m.countPause)
 		return last
 	}
 	m.nextCount = time.Now().Add(risingCountsPause)
