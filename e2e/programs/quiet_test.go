@@ -33,10 +33,11 @@ func TestNoSoundJobIsKilledInAnHourOfSilence(t *testing.T) {
 		{"slow steps", loop, loop.command, 35, "take ten times as long", 3 * time.Second},
 		{"no training", loop, noTraining, 0, "", 0},
 	}
+	site := startNodes(t, 2)
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			j := newJob(t, startCluster(t, c.program), c.program, "quiet")
+			j := newJob(t, site.For(t), c.program, c.name)
 			j.stepTime, j.quietTime = c.stepTime, 70*time.Minute
 			needsRestart := c.order != "" && c.step == atStart
 			if needsRestart {
@@ -45,7 +46,7 @@ func TestNoSoundJobIsKilledInAnHourOfSilence(t *testing.T) {
 				j.planStop(c.step)
 				j.order(c.step, c.order)
 			}
-			j.submit(c.script, c.program.options()...)
+			j.submit(c.script, append(c.program.options(), "--cpus-per-task=4", "--mem=8G")...)
 			if needsRestart {
 				j.awaitStop(hangStep)
 				j.order(atStart, c.order)

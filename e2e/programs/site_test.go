@@ -41,12 +41,15 @@ settings:
 
 // startCluster returns a cluster with the program's nodes, a replacement, and n1, whose agent serves the test's commands.
 func startCluster(t *testing.T, p *program) *cluster.Cluster {
+	p.findPython(t) // Skip before a cluster is started.
+	return startNodes(t, p.nodes+2)
+}
+
+func startNodes(t *testing.T, nodes int) *cluster.Cluster {
 	if os.Getenv(isolatedVariable) == "" {
 		t.Skip("needs root, unshare and ip (package iproute2) to make a network namespace")
 	}
-	p.findPython(t) // Skip before a cluster is started.
 	cluster.IP(t, "link set lo up")
-	nodes := p.nodes + 2
 	c := cluster.Up(t, "--controllers", "1", "--nodes", strconv.Itoa(nodes))
 	c.Must(c.Dir, "muster", "apply", "-f", c.Script("site.yaml", fmt.Sprintf(configuration, nodes)))
 	return c
