@@ -31,6 +31,7 @@ func TestEveryOptionChangesTheSpecification(t *testing.T) {
 	for word, want := range map[string]string{
 		"--on-failure=hardware:in-place":                      `recovery{rules{failure:FAILURE_CLASS_HARDWARE action:RECOVERY_ACTION_IN_PLACE}} automatic_recovery:true`,
 		"--on-failure=user-code:requeue:3,Out_Of_Memory:hold": `recovery{rules{failure:FAILURE_CLASS_USER_CODE action:RECOVERY_ACTION_REQUEUE tries:3} rules{failure:FAILURE_CLASS_OUT_OF_MEMORY action:RECOVERY_ACTION_HOLD}}`,
+		"--on-failure=exit=16-17:requeue:3":                   `recovery{exit_rules{first_code:16 last_code:17 action:RECOVERY_ACTION_REQUEUE tries:3}}`,
 		"--on-failure=hang:requeue-front":                     `recovery{rules{failure:FAILURE_CLASS_HANG action:RECOVERY_ACTION_REQUEUE_FRONT} hang{}}`,
 		"--on-failure=time-limit:requeue,preemption:fail":     `recovery{rules{failure:FAILURE_CLASS_TIME_LIMIT action:RECOVERY_ACTION_REQUEUE} rules{failure:FAILURE_CLASS_PREEMPTION action:RECOVERY_ACTION_FAIL}}`,
 		"--spares=2":                `recovery{spares:2} automatic_recovery:true`,
@@ -69,6 +70,9 @@ func TestEveryOptionChangesTheSpecification(t *testing.T) {
 func TestWrongValuesGetASentenceWithThePossibleOnes(t *testing.T) {
 	for word, want := range map[string]string{
 		"--on-failure=hardware":                         "CLASS:ACTION",
+		"--on-failure=exit=0:requeue":                   "from 1 to 255",
+		"--on-failure=exit=9-256:hold":                  "from 1 to 255",
+		"--on-failure=exit=1-9:hold,exit=9:fail":        "two rules",
 		"--on-failure=gpu:requeue":                      "hardware, hang, preemption, user-code, out-of-memory, time-limit",
 		"--on-failure=launch:requeue":                   "hardware, hang",
 		"--on-failure=hardware:restart":                 "in-place, requeue, requeue-front, hold, fail",
