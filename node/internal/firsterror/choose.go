@@ -95,6 +95,8 @@ func withoutSurvived(found []*finding, streams []*stream, end time.Time) []*find
 	return slices.DeleteFunc(found, func(f *finding) bool {
 		later := cmp.Or(lastCrash[f.stream], f)
 		hasCrashedAgain := later.time.Sub(f.time) > crashTime || later.lines-f.lines > crashLines
+		wasOnlyLogged := f.isCause() && f.kind != kindNode && !f.isFatal && !f.isUncaught
+		hasWrittenOn := wasOnlyLogged && f.stream.lines-f.lines > crashLines
 		// Buffered steps come out when their process exits, which may be some time after the error.
 		hasTrainedOn := trainedAt.Sub(f.time) > crashTime
 		// A task that has failed ended with its last line, however long the other tasks have run on.
@@ -102,7 +104,7 @@ func withoutSurvived(found []*finding, streams []*stream, end time.Time) []*find
 		if f.stream.hasFailed && f.isUncaught {
 			taskEnd = f.stream.modified
 		}
-		return hasCrashedAgain || hasTrainedOn || taskEnd.Sub(f.time) > maxAge
+		return hasCrashedAgain || hasWrittenOn || hasTrainedOn || taskEnd.Sub(f.time) > maxAge
 	})
 }
 

@@ -90,6 +90,7 @@ func TestCausesGoBeforeConsequencesAndSurvivedErrors(t *testing.T) {
 		{"much output between", uncaught(http503) + strings.Repeat("working\n", 300) + uncaught("KeyError: 1\n"), "EXCEPTION"},
 		{"one step of all ranks after it", ecc + strings.Repeat("step: 7  loss: 2.5\n", 8), "ECC"},
 		{"training after it", uncaught(ecc) + steps, ""},
+		{"much output after a logged error", raisedIn("upload", http503) + strings.Repeat("working\n", 300), ""},
 		{"only advice", advice, ""},
 		{"a retry", "503 Service Unavailable. Retrying in 1s\n", ""},
 		{"a health report", "Uncorrectable ECC errors: 0\n", ""},
