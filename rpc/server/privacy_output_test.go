@@ -5,11 +5,13 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/internal/privacy"
 )
 
 const secretOutput = "password=hunter2"
@@ -26,6 +28,9 @@ func (g guarded) failTask() uint32 {
 	g.apply(memberPrincipal, &logv1.Command{Op: &logv1.Command_StartAttempt{StartAttempt: &logv1.StartAttempt{JobId: job, Fence: fence,
 		Prepared: []*apiv1.PreparedNode{{Node: first, Address: "10.0.0.2", Port: 1000}, {Node: second, Address: "10.0.0.3", Port: 1000}}}}})
 	ended := &logv1.StepEnded{Exits: []*apiv1.TaskExit{{Count: 1, Code: 3}}, FirstFailure: &apiv1.FailedTask{Code: 3, LastLines: secretOutput}}
+	ended.FirstError = &apiv1.ProgramError{
+		Kind: apiv1.ErrorKind_ERROR_KIND_SCRIPT, Text: secretOutput, Location: secretOutput, Time: timestamppb.Now(),
+	}
 	g.apply(&apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_NODE, Name: "n2"}, &logv1.Command{Op: &logv1.Command_ReportTasks{
 		ReportTasks: &logv1.ReportTasks{Node: first, Epoch: epoch, Instance: instance("n2"), Reports: []*logv1.TaskReport{
 			{JournalId: 1, JobId: job, Fence: fence, Event: &logv1.TaskReport_StepEnded{StepEnded: ended}}}}}})
@@ -58,6 +63,21 @@ func TestNoProcedureQuotesOutputToACallerWhoMayNotReadTheLogs(t *testing.T) {
 			if answer := answersAbout(t, reader, method, job); !strings.Contains(answer, secretOutput) {
 				t.Errorf("%s hides the output from %s:\n%s", method.Name(), name, answer)
 			}
+		}
+	}
+}
+
+func TestOnlyItsOwnerSeesTheTextOfAnAttemptsFirstError(t *testing.T) {
+	g := newSecretive(t)
+	job := g.failTask()
+	view := g.members[0].View()
+	attempt := &apiv1.Attempt{FirstError: view.Step(job, 1, 0).FirstError}
+	stranger := &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: 4711, Name: "eve"}
+	owner := &apiv1.Principal{Kind: stranger.Kind, Uid: view.Job(job).Owner.Uid, Name: "the owner"}
+	for _, caller := range []*apiv1.Principal{stranger, owner} {
+		shown := privacy.Attempt(view, caller, view.Job(job), attempt)
+		if strings.Contains(shown.String(), secretOutput) == (caller == stranger) {
+			t.Errorf("%s sees %v", caller.Name, shown)
 		}
 	}
 }

@@ -56,6 +56,7 @@ func TestSiteIsConverted(t *testing.T) {
 func TestEachLineIsCarriedOrNamed(t *testing.T) {
 	for _, c := range []struct{ conf, dump, inFile, inReport string }{
 		{conf: "\ufeffKillWait=7\r\nPartitionName=p Nodes=n1,\\\r\nn2\r\n", inFile: "nodes: n[1-2]"},
+		{conf: "RequeueExit=1-3,18\nRequeueExitHold=0,20", inFile: "requeue_exit: [1, 2, 3, 18]", inReport: `"0" is not an exit code`},
 		{conf: "SelectType=select/linear\nPartitionName=p Nodes=ALL", inFile: "exclusive: true"},
 		{conf: "PreemptType=preempt/partition_prio\nPreemptMode=SUSPEND,GANG", inFile: "preempt_mode: suspend", inReport: ":2: PreemptMode=SUSPEND,GANG: GANG"},
 		{conf: "SelectType=select/cons_tres", inReport: ":1: SelectType: Muster behaves so"},

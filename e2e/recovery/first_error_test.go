@@ -1,0 +1,58 @@
+package recovery
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/muster-hpc/muster/e2e/cluster"
+)
+
+func TestAProgramsFirstErrorIsShownAndDecidesWhatFollows(t *testing.T) {
+	t.Parallel()
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "3")
+	says := func(command string, texts ...string) {
+		t.Helper()
+		words := strings.Fields(command)
+		got := strings.Join(strings.Fields(c.Must(c.Dir, words[0], words[1:]...)), " ")
+		for _, text := range texts {
+			if !strings.Contains(got, text) {
+				t.Errorf("%s lacks %q:\n%s", command, text, got)
+			}
+		}
+	}
+	recorded, err := filepath.Abs("../../node/internal/firsterror/testdata")
+	if err != nil {
+		t.Fatal(err)
+	}
+	replay := c.Script("replay", "#!/bin/sh\ncat "+recorded+"/torchrun-$1.txt >&2; exit 1\n")
+
+	sbatch(c, "module", "srun "+replay+" import", "--auto-resume")
+	sbatch(c, "piped", replay+" shape 2>&1 | tee log; echo done", "--auto-resume")
+	sbatch(c, "code", "[ $MUSTER_ATTEMPT = 2 ] && exit 1; srun "+replay+" exit", "--on-failure=exit=16:requeue")
+	awaitOutcome(t, c, "module", "PENDING USER_CODE USER_CODE")
+	says("muster postmortem 1", "user-code First error ModuleNotFoundError: No module named 'flash_attn'", "train.py:4")
+	awaitOutcome(t, c, "piped", "COMPLETED -")
+	says("muster postmortem 2", "mat1 and mat2", "ends in an uncaught error")
+	awaitOutcome(t, c, "code", "FAILED USER_CODE USER_CODE") // The file still has the first attempt's summary.
+	checkNothingCharged(t, c, "n1", "n2", "n3")
+
+	// The rank on the sound node fails first, and the script's file on that node has the lines of both.
+	task := c.Script("task", `#!/bin/sh
+case $SLURMD_NODENAME/$SLURM_JOB_NODELIST in
+n2/*) echo 'RuntimeError: CUDA error: uncorrectable ECC error encountered' >&2; seq 40 >&2; touch printed; sleep 0.5; exit 1;;
+*2*) until [ -e printed ]; do sleep 0.1; done; echo 'RuntimeError: Connection closed by peer' >&2; exit 1;;
+esac
+`)
+	sbatch(c, "ecc", "srun "+task, "--requeue")
+	awaitOutcome(t, c, "ecc", "COMPLETED HARDWARE -")
+	says("muster postmortem 4", "hardware First error RuntimeError: CUDA error: uncorrectable ECC", "Written on n2;", "Blamed nodes n2")
+	says("muster failures --by node", "n2", "output/ECC")
+
+	c.Must(c.Dir, "muster", "nodes", "resume", "n2")
+	c.Run(c.Dir, "sbatch", "--wait", "-J", "array", "--array=1-9", "--exclusive", "--wrap", task+" && sleep 0.6")
+	if states := c.Must(c.Dir, "sacct", "-nX", "--name=array", "-o", "State,NodeList"); strings.Count(states, "FAILED") != 1 {
+		t.Errorf("one task of the array should have failed:\n%s", states)
+	}
+	says("sinfo -h -n n2 -o %T", "idle")
+}
