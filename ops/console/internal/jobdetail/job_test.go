@@ -371,6 +371,7 @@ func TestAHangShowsRanksBehindAndOddStacksFirstAsText(t *testing.T) {
 	at := c.job.Attempts[38].FaultTime
 	report := &apiv1.HangReport{
 		Message: "no progress for 10m", LastTime: at, HighestStep: 1201, Behind: []*apiv1.RankProgress{{Rank: 50, Node: "n7", Step: 1200, Time: at}},
+		Lags: []*apiv1.CollectiveLag{{Node: "n7", Rank: 51, Collectives: 2}, {Node: "n8", Rank: 60}},
 		Groups: []*apiv1.StackGroup{
 			{NodeList: "n[1-6,8]", Stacks: []*apiv1.Stack{{Frames: "all_reduce (c10d.py:2050)\nmain (train.py:88)", Processes: 56, Ranks: []uint32{0, 1}}}},
 			{NodeList: "n7", IsOdd: true, Stacks: []*apiv1.Stack{{Frames: "read (data.py:7)\n<module> (train.py:1)", Processes: 1}}},
@@ -380,6 +381,7 @@ func TestAHangShowsRanksBehindAndOddStacksFirstAsText(t *testing.T) {
 	console := c.console(t)
 	body := console.Get("/jobs/12").Body
 	mustContain(t, body, "Rank 50 on", "at step 1,200 since", "&lt;module&gt;", "ranks: 0 1", "#hang-3")
+	mustContain(t, body, "Rank 51 on", "collectives, by 2", "does not answer NCCL")
 	if strings.Count(body, "all_reduce") != 1 || strings.Index(body, "data.py") > strings.Index(body, "all_reduce") {
 		t.Error("the odd stack is not first, or an old attempt has stacks")
 	}
