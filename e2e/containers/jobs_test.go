@@ -43,6 +43,7 @@ func TestContainerJobs(t *testing.T) {
 		{"an existing named container needs no image file", namedWithoutImage},
 		{"enroot's variables set defaults", enrootDefaults},
 		{"a named container is listed and removed", removeNamed},
+		{"the image's py-spy runs inside, and ends with the job", pySpyOfTheImage},
 		{"MPI runs over two nodes", mpi},
 	} {
 		t.Run(test.name, func(t *testing.T) {
