@@ -135,7 +135,7 @@ func (s *fileSet) takeFindings(findings []*finding) {
 // awaitsName reports whether a finding is a named file that has not been opened yet.
 func (s *fileSet) awaitsName(n *finding) bool {
 	return slices.ContainsFunc(s.all, func(f *file) bool {
-		return f.found == nil && f.Path == n.path && n.isOnHost
+		return f.found == nil && f.Path == n.path && (n.isOnHost || f.IsSpool)
 	})
 }
 
@@ -177,7 +177,7 @@ func (s *fileSet) dropEnded() {
 func (s *fileSet) listLogs() map[uint32][]Log {
 	logs := map[uint32][]Log{}
 	for _, f := range s.all {
-		if n := f.found; n != nil && n.isOnHost && !n.hasOtherWriters && !n.isBinary {
+		if n := f.found; n != nil && n.isOnHost && !n.hasOtherWriters && n.sharedFor == 0 && !n.isBinary {
 			logs[n.step] = append(logs[n.step], Log{f.Path, f.start})
 		}
 	}

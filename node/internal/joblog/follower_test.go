@@ -182,6 +182,19 @@ func TestTheNextAgentRepeatsNoProgressAndMissesNoFailure(t *testing.T) {
 	}
 }
 
+func TestTheNextAgentDoesNotTakeASpoolForANewLog(t *testing.T) {
+	j := newJob(t)
+	j.must(os.Mkdir(j.path("step"), 0o700))
+	out := j.open("step/out", os.O_APPEND)
+	j.AddStep(0, []Task{{Stdout: Source{out.Name(), true}}})
+	j.expect("")
+	j.spawn(out)
+	train(out, 5, "1")
+	j.expect("first 5, step 5")
+	j.startAgent("")
+	j.expect("")
+}
+
 func TestTheMemoryOfAnOlderAgentIsUsed(t *testing.T) {
 	j := newJob(t)
 	fmt.Fprint(j.name("out"), "FATAL\nstep: 5  loss: 1\nstep: 6  loss: nan\n")

@@ -89,7 +89,10 @@ func (r *reader) readAppended(ctx context.Context, f *file, isLast bool) error {
 	n.sharedFor = max(0, n.sharedFor-1)
 	foreignStart := max(position, f.offset)
 	hasForeignEnd := state.size > foreignStart
-	if hasForeignEnd {
+	switch {
+	case hasForeignEnd && position == 0: // Nothing was written here yet, and the lines may be those of the script's last command.
+		n.sharedFor, f.start = max(1, n.sharedFor), state.size
+	case hasForeignEnd:
 		foreign, err := r.fetch(ctx, f, foreignStart, min(maxLine, state.size-foreignStart))
 		if err != nil {
 			return err
