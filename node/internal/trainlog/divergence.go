@@ -78,7 +78,8 @@ func (d *divergence) take(e entry) {
 	}
 	d.lossScale = e.lossScale
 	if found == noSymptom {
-		d.lastLoss, d.hasFiniteLoss, d.isFiniteBeside[e.kind] = e.loss, true, true
+		d.lastLoss, d.hasFiniteLoss = e.loss, true
+		d.isFiniteBeside[e.kind] = e.lossKind > likelyLoss // What may be a metric is no ground for a failure.
 	}
 }
 

@@ -25,6 +25,8 @@ type lossKind uint8
 
 const (
 	noLoss lossKind = iota
+	// likelyLoss is named after a function, such as "mse". It may be a mere metric, so it never fails a job.
+	likelyLoss
 	// partialLoss stands for the loss as long as a program prints no main one.
 	partialLoss
 	mainLoss
@@ -77,7 +79,9 @@ func interpret(fields []field) entry {
 		case strings.HasSuffix(f.key, "loss_scale"), f.qualifier == "loss" && f.key == "scale":
 			e.lossScale = f.value
 		case strings.Contains(f.key, "loss"), f.qualifier == "loss" && lossSuffixes[f.key]:
-			e.takeLoss(f)
+			e.takeLoss(f, partialLoss)
+		case !f.isInteger && lossFunctions[f.key[strings.LastIndexAny(f.key, "_/.-")+1:]]:
+			e.takeLoss(f, likelyLoss)
 		case strings.HasSuffix(f.key, "grad_norm"), f.key == "gnorm", f.qualifier == "grad" && f.key == "norm":
 			e.hasNaNGradient = !isFinite(f.value)
 		case strings.Contains(f.key, "reward"):
@@ -89,7 +93,7 @@ func interpret(fields []field) entry {
 	return e
 }
 
-func (e *entry) takeLoss(f field) {
+func (e *entry) takeLoss(f field, kind lossKind) {
 	label := f.qualifier + " " + f.key
 	followsEvaluation := (f.isEvaluation || e.isEvaluation) && !trainingWords.hasAnyPart(label)
 	if followsEvaluation || evaluationWords.hasAnyPart(label) {
@@ -99,8 +103,7 @@ func (e *entry) takeLoss(f field) {
 	if notLossWords.hasAnyPart(label) {
 		return
 	}
-	kind := partialLoss
-	if mainLossWords.hasAllParts(label) {
+	if kind == partialLoss && mainLossWords.hasAllParts(label) {
 		kind = mainLoss
 	}
 	// A term without samples in its batch is NaN, and so is a mean after one bad batch. Any finite one outweighs them.

@@ -59,11 +59,11 @@ type Scanner struct {
 	sinceHeading int
 	lastOther    position
 
-	series      [counterKinds]series
-	divergence  divergence
-	hasMainLoss bool
-	hasTrained  bool
-	good        Good
+	series       [counterKinds]series
+	divergence   divergence
+	bestLossKind lossKind
+	hasTrained   bool
+	good         Good
 	// lastLossStep is the global step of the last finite loss.
 	lastLossStep uint64
 	firstSteps   []uint64
@@ -189,6 +189,9 @@ func (s *Scanner) parse(line string, isBar bool) entry {
 		return entry{isEvaluation: mentionsEvaluation}
 	}
 	e := interpret(s.fields)
+	if e.lossKind == likelyLoss && (s.bestLossKind > likelyLoss || e.kind == noCounter) {
+		e.lossKind = noLoss // Apart from a counter, or in a program that prints a loss, it is a metric.
+	}
 	e.identify(line)
 	isStep := e.lossKind != noLoss || e.format.has(optionalLoss) && !mentionsEvaluation
 	e.isEvaluation = (e.isEvaluation || mentionsEvaluation) && !isStep
@@ -293,8 +296,8 @@ func (s *Scanner) takeStep(e entry, printed time.Time) {
 		s.noteFirstSteps(before, series)
 	}
 	s.summary.StepsWithoutLoss++
-	s.hasMainLoss = s.hasMainLoss || e.lossKind == mainLoss
-	if e.lossKind == partialLoss && s.hasMainLoss {
+	s.bestLossKind = max(s.bestLossKind, e.lossKind)
+	if e.lossKind < s.bestLossKind {
 		e.lossKind = noLoss
 	}
 	if e.lossKind != noLoss || e.format.has(omitsNaN) {

@@ -152,6 +152,7 @@ func TestOnlyASureDivergenceFails(t *testing.T) {
 		"a spoilt mean":              {nanoGPT, steps("iter @ avg loss $", 10, 90, "nan"), "warns"},
 		"a term on its own line":     {nanoGPT, steps("iter @ router loss $", 10, 90, "nan"), ""},
 		"another loop":               {nanoGPT, steps("batch @ loss $", 1, 90, "nan"), "warns"},
+		"only a metric so far":       {"iter @ mse $", steps(nanoGPT, 10, 90, "nan"), "warns"},
 		"no loss yet":                {"", steps(nanoGPT, 1, 90, "nan"), "warns"},
 		"a second training":          {torchtitan, steps(torchtitan, 1, 3, "2") + steps(torchtitan, 4, 4, "nan"), "fails after 0"},
 		"an earlier pipeline stage":  {torchtitan, steps(torchtitan, 10, 10, "-1.0") + steps(torchtitan, 10, 10, "nan"), "fails after 9"},

@@ -14,6 +14,8 @@ var (
 	// mainLossWords make up the label of the loss that is optimised. With any other word, it is one of its terms.
 	mainLossWords = setOf("loss losses train training tr lm total reduced ce crossentropyloss step batch global " +
 		"current avg average mean running smoothed value info")
+	// lossFunctions end the label of a number that is likely the loss.
+	lossFunctions = setOf("xent xentropy crossentropy ce bce nll ppl perplexity mse smoothl1 huber elbo")
 	// lossSuffixes may follow the word "loss" in a label.
 	lossSuffixes = setOf("train total avg mean value")
 	// meanWords mark a loss that a single bad batch can spoil for long.
