@@ -91,6 +91,7 @@ func TestCausesGoBeforeConsequencesAndSurvivedErrors(t *testing.T) {
 		{"one step of all ranks after it", ecc + strings.Repeat("step: 7  loss: 2.5\n", 8), "ECC"},
 		{"training after it", uncaught(ecc) + steps, ""},
 		{"much output after a logged error", raisedIn("upload", http503) + strings.Repeat("working\n", 300), ""},
+		{"dash", "/spool/script: 4: pyhton: not found\n", "MISSING_PROGRAM"},
 		{"only advice", advice, ""},
 		{"a retry", "503 Service Unavailable. Retrying in 1s\n", ""},
 		{"a health report", "Uncorrectable ECC errors: 0\n", ""},

@@ -31,6 +31,8 @@ var (
 	// exception matches the usual names of exceptions, and anyException what else can end a traceback.
 	exception    = regexp.MustCompile(`^(?:[\w.]+Error|[\w.]*Exception)(?::|$)`)
 	anyException = regexp.MustCompile(`^(?:\w+\.[\w.]+|[A-Z][a-z]+[A-Z]\w+)(?:: |$)`)
+	// missingCommand is how dash, which runs --wrap on Debian, says "command not found".
+	missingCommand = regexp.MustCompile(`^\S+: \d+: \S+: not found$`)
 	// workerEnd matches how torchrun, accelerate, DeepSpeed and torch.multiprocessing report their first failed worker.
 	workerEnd = regexp.MustCompile(
 		`(?:failed \(exitcode: |returned non-zero exit status |exits with return code = |terminated with exit code )(-?\d+)`)
@@ -203,6 +205,9 @@ func (sc *scanner) readOtherLine(f *finding) {
 
 // builtInRuleFor returns the rule for a line that is no exception; nil if the line is no error.
 func builtInRuleFor(lower string) *rule {
+	if missingCommand.MatchString(lower) {
+		lower = "command not found"
+	}
 	r := match(lineRules, lower)
 	switch {
 	case r != nil && r.kind == kindNode:
