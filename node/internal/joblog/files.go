@@ -42,6 +42,8 @@ type file struct {
 	readAt, lastReadAt time.Time
 	// hasEnded is set when no running step names the file, and isDone after its last reading.
 	hasEnded, isDone bool
+	// hasNamedFormat is set once an output file or the progress file has had a step of a framework with a pattern name.
+	hasNamedFormat bool
 	// failures counts the rounds in a row in which it could not be read.
 	failures int
 	// isBusy is set while a call waits for its file system.

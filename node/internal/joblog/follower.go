@@ -33,9 +33,12 @@ type Config struct {
 	ProgressFile string
 	// Processes returns the process ids of each step. If it is nil, only added files are read.
 	Processes func() map[uint32][]int
-	// TrustsAnyOutput makes each line progress after the first step, unless the user has chosen the pattern. It is for
-	// feature levels at which silence alone ends a job.
-	TrustsAnyOutput bool
+	// IsSilenceFatal is set if silence alone ends the job, after a time that its user has not chosen. Unless the user has
+	// chosen the lines, each one is then progress after the first step, so that an evaluation does not look like a hang.
+	IsSilenceFatal bool
+	IsFirstNode    bool
+	// HadProgress is set if an earlier agent has seen progress, perhaps too far back in the output to be read again.
+	HadProgress bool
 
 	// Progressed says that the training has advanced. The step is 0 if it is not known, and lossMicros may be nil.
 	Progressed func(step uint64, lossMicros *int64)
@@ -103,10 +106,10 @@ func New(cfg Config) (*Follower, error) {
 	if err != nil || patterns == (trainlog.Patterns{}) {
 		return nil, err
 	}
-	cfg.TrustsAnyOutput = cfg.TrustsAnyOutput && name == "auto"
+	cfg.IsSilenceFatal = cfg.IsSilenceFatal && name == "auto"
 	f := &Follower{cfg: cfg, asked: make(chan question), done: make(chan struct{}), steps: map[uint32][]Task{}}
-	f.reporter = reporter{cfg: cfg}
-	f.files = fileSet{patterns: patterns, memory: memory{path: cfg.Memory, began: time.Now()}}
+	f.reporter = reporter{cfg: cfg, isMute: cfg.IsSilenceFatal && cfg.Policy.GetHang().GetProgressPattern() == ""}
+	f.files = fileSet{patterns: patterns, memory: memory{path: cfg.Memory, began: time.Now(), hadProgress: cfg.HadProgress}}
 	return f, nil
 }
 

@@ -24,6 +24,8 @@ type job struct {
 	pids   []int
 	events []string
 	bad    *apiv1.BadOutput
+
+	isSilenceFatal bool
 }
 
 func newJob(t testing.TB) *job {
@@ -60,6 +62,9 @@ func (j *job) startAgent(failurePattern string) {
 		FiniteLoss: func(*apiv1.FiniteLoss) {},
 		Failed:     func(_ context.Context, bad *apiv1.BadOutput) { j.bad = bad; note("failed after ", bad.GoodStep) },
 		Warn:       func(_ context.Context, w *apiv1.AttemptWarning) { note(w.Kind) },
+
+		IsSilenceFatal: j.isSilenceFatal,
+		IsFirstNode:    true,
 	})
 	j.must(err)
 	if j.Follower != nil {
@@ -136,10 +141,11 @@ func TestOnlyWholeLinesOfThisAttemptCount(t *testing.T) {
 	}
 }
 
-func TestOtherLinesAreProgressOnlyAtOlderLevels(t *testing.T) {
-	for trustsAnyOutput, want := range map[bool]string{true: "step 5", false: ""} {
+func TestOtherLinesAreProgressOnlyWhereSilenceIsFatal(t *testing.T) {
+	for isSilenceFatal, want := range map[bool]string{true: "step 5", false: ""} {
 		j := newJob(t)
-		j.reporter.cfg.TrustsAnyOutput = trustsAnyOutput
+		j.isSilenceFatal = isSilenceFatal
+		j.startAgent("")
 		out := j.name("out")
 		j.expect("")
 		fmt.Fprintln(out, "loading")
@@ -149,6 +155,27 @@ func TestOtherLinesAreProgressOnlyAtOlderLevels(t *testing.T) {
 		fmt.Fprintln(out, "GET /metrics 200")
 		j.expect(want)
 	}
+}
+
+func TestAnUpgradeStartsNoFatalTimeoutAndLetsNoneRunOut(t *testing.T) {
+	j := newJob(t)
+	j.isSilenceFatal = true
+	j.startAgent("")
+	out, redirected := j.name("out"), j.open("other", 0)
+	j.spawn(redirected)
+	j.expect("")
+	fmt.Fprint(out, "iter 1: loss 2.5\niter 2: loss 2.4\n")
+	train(redirected, 5, "1")
+	j.expect("")
+
+	t.Log("an older agent has seen steps, which the end of the log no longer shows")
+	fmt.Fprintf(j.open("memory", os.O_TRUNC), `[{"Path":%q}]`, out.Name())
+	j.must(out.Truncate(0))
+	j.startAgent("")
+	j.pids, j.files.memory.hadProgress = nil, true
+	j.expect("")
+	fmt.Fprintln(out, "evaluating")
+	j.expect("step 0")
 }
 
 func TestNothingIsReadWithoutAPattern(t *testing.T) {

@@ -17,6 +17,8 @@ type memory struct {
 	path string
 	// began is when this agent began to follow the attempt.
 	began time.Time
+	// hadProgress stands in for HasNamedFormat in the marks of release 0.10.
+	hadProgress bool
 	// unclaimed are the marks of an earlier agent whose files have not been added yet.
 	unclaimed []mark
 	saved     []mark
@@ -26,11 +28,12 @@ type memory struct {
 type mark struct {
 	Path string `json:",omitempty"`
 	// Offset is where the attempt's output begins.
-	Offset int64
-	Key    string
-	Read   int64
-	ReadAt time.Time
-	Good   trainlog.Good
+	Offset         int64
+	Key            string
+	Read           int64
+	ReadAt         time.Time
+	Good           trainlog.Good
+	HasNamedFormat bool
 }
 
 func (m *memory) load() {
@@ -48,8 +51,9 @@ func (m *memory) restore(f *file) {
 	k := m.unclaimed[i]
 	m.unclaimed = slices.Delete(m.unclaimed, i, i+1)
 	f.start, f.offset, f.isPlaced, f.replayUntil = k.Offset, k.Offset, true, math.MaxInt64
+	f.hasNamedFormat = m.hadProgress
 	if k.Key != "" {
-		f.replayUntil, f.readAt = k.Read, k.ReadAt
+		f.replayUntil, f.readAt, f.hasNamedFormat = k.Read, k.ReadAt, k.HasNamedFormat
 	}
 	if f.found != nil && f.found.keepsContent { // Some of what was passed may be another job's.
 		f.offset = k.Read
@@ -64,7 +68,7 @@ func (m *memory) save(files []*file) {
 	for _, f := range files {
 		k := mark{Offset: f.start, Key: f.key(), Read: max(f.offset, f.replayUntil), ReadAt: f.readAt, Good: f.scanner.Good()}
 		if f.found == nil && !f.IsSpool {
-			k.Path = f.Path
+			k.Path, k.HasNamedFormat = f.Path, f.hasNamedFormat
 		}
 		if f.isPlaced {
 			marks = append(marks, k)

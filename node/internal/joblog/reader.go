@@ -172,10 +172,13 @@ func (r *reader) scanLine(f *file, line []byte) {
 	}
 	if f.offset < f.replayUntil {
 		f.scanner.Replay(line, f.readAt)
-		return
+	} else {
+		r.hasOutput = true
+		f.scanner.Scan(line, f.readAt)
 	}
-	r.hasOutput = true
-	f.scanner.Scan(line, f.readAt)
+	if f.found == nil && !f.IsSpool && f.scanner.WasNamedFormat() {
+		f.hasNamedFormat = true
+	}
 }
 
 // fetch reads up to length bytes at an offset. It opens the file anew, which makes NFS look for changes.

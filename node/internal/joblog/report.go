@@ -17,6 +17,9 @@ import (
 type reporter struct {
 	cfg    Config
 	warned []apiv1.AttemptWarning_Kind
+	// isMute withholds progress, which would start a fatal timeout, until release 0.10 would have seen some too.
+	// Otherwise an upgrade could end a job that has run for weeks at its next evaluation.
+	isMute bool
 	// first is the scanner that has shown the first progress; toldSteps counts its first steps that were reported.
 	first     *trainlog.Scanner
 	toldSteps int
@@ -53,17 +56,21 @@ func (r *reporter) reportRound(ctx context.Context, files []*file, hasOutput boo
 	if warning != "" {
 		r.warn(ctx, apiv1.AttemptWarning_KIND_LIKELY_DIVERGED, warning)
 	}
+	if r.cfg.IsFirstNode && slices.ContainsFunc(files, func(f *file) bool { return f.hasNamedFormat }) {
+		r.isMute = false
+	}
+	isTimed := !r.isMute && slices.ContainsFunc(files, hasTrained)
 	switch {
-	case len(stepped) > 0:
+	case len(stepped) > 0 && !r.isMute:
 		slices.Reverse(stepped) // The script's file has all streams in their order, so it wins a tie.
 		r.reportProgress(stepped)
-	case hasOutput && r.cfg.TrustsAnyOutput && slices.ContainsFunc(files, hasTrained):
+	case hasOutput && r.cfg.IsSilenceFatal && isTimed:
 		r.cfg.Progressed(r.last.Step, toMicros(r.last.Loss))
 	}
 	return false
 }
 
-func hasTrained(f *file) bool { return f.scanner.HasTrained() }
+func hasTrained(f *file) bool { return f.hasNamedFormat || f.scanner.HasTrained() }
 
 // provesFailure allows for another job's NaN among the sound lines of a file to which both append.
 func (s reading) provesFailure() bool {

@@ -127,6 +127,7 @@ func (w *Watcher) followerOf(ctx context.Context, order *nodev1.DesiredAttempt) 
 
 func (w *Watcher) startFollower(ctx context.Context, name string, order *nodev1.DesiredAttempt) *joblog.Follower {
 	job := order.GetJob()
+	hang := job.GetSpec().GetRecovery().GetHang()
 	cfg := joblog.Config{
 		Policy:     job.GetSpec().GetRecovery(),
 		Memory:     w.cfg.NoticeFile(job.GetId(), order.GetFence().GetAttempt()) + OffsetsSuffix,
@@ -150,12 +151,14 @@ func (w *Watcher) startFollower(ctx context.Context, name string, order *nodev1.
 				w.report(ctx, order, &logv1.TaskReport{Event: &logv1.TaskReport_Warning{Warning: warning}})
 			}
 		},
-		TrustsAnyOutput: !readsEverywhere(order),
+		IsSilenceFatal: !readsEverywhere(order) || hang.GetTimeoutS() == 0 && !hang.GetNeedsTwoSignals(),
+		IsFirstNode:    order.GetNodeIndex() == 0,
+		HadProgress:    order.GetProgress().GetStep() > 0,
 	}
 	if readsEverywhere(order) {
 		cfg.Processes = func() map[uint32][]int { return w.cfg.Processes(job.GetId()) }
 	}
-	if order.GetNodeIndex() == 0 {
+	if cfg.IsFirstNode {
 		cfg.ProgressFile = w.progressFile(order)
 	}
 	follower, err := joblog.New(cfg)

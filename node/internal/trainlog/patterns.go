@@ -16,13 +16,15 @@ type Patterns struct {
 	progress, failure *expression
 }
 
+var patternNames = setOf("megatron torchtitan hf olmo")
+
 // Compile takes the values of --progress-pattern and --failure-pattern. Both may be empty.
 func Compile(progress, failure string) (p Patterns, err error) {
-	switch progress {
-	case "", "none":
-	case "auto":
+	switch {
+	case progress == "", progress == "none":
+	case progress == "auto":
 		p.recognises = true
-	case "megatron", "torchtitan", "hf", "olmo":
+	case patternNames[progress]:
 		p.recognises, p.framework = true, progress
 	default:
 		p.progress, err = compileExpression(progress)

@@ -50,6 +50,8 @@ type Scanner struct {
 	patterns Patterns
 	// fields is reused for every line.
 	fields []field
+	// lastFormat is the name of the last line's format, if that line was a step.
+	lastFormat string
 
 	// What earlier lines say about later ones.
 	bars         bars
@@ -90,6 +92,10 @@ func (s *Scanner) Good() Good { return s.good }
 
 // HasTrained reports whether any line has shown progress.
 func (s *Scanner) HasTrained() bool { return s.hasTrained }
+
+// WasNamedFormat reports whether the last line was a step of a framework that --progress-pattern can name. NeMo counts
+// as Megatron-LM.
+func (s *Scanner) WasNamedFormat() bool { return patternNames[s.lastFormat] || s.lastFormat == "nemo" }
 
 // FirstSteps returns up to two global steps with which the training has begun; none if its beginning was not seen.
 func (s *Scanner) FirstSteps() []uint64 { return s.firstSteps }
@@ -142,6 +148,7 @@ func (s *Scanner) Scan(line []byte, printed time.Time) {
 	if !s.patterns.recognises {
 		return
 	}
+	s.lastFormat = ""
 	// A bar does not end its line, so the next message may follow it directly.
 	for text := strings.ToLower(string(line)); text != ""; {
 		b, end := findBar(text)
@@ -289,6 +296,7 @@ func (s *Scanner) noteOther(e entry) {
 
 // takeStep takes in a line of the training.
 func (s *Scanner) takeStep(e entry, printed time.Time) {
+	s.lastFormat = e.format.name
 	series := &s.series[e.kind]
 	before := series.globalStep()
 	if series.advance(e.counter, e.format.isKnown()) {
