@@ -35,6 +35,7 @@ func TestContainerJobs(t *testing.T) {
 		{"a slow fetch is shown and can be cancelled", slowFetch},
 		{"a full cache keeps the images of unfinished jobs", fullCache},
 		{"heartbeats and requeue work inside", heartbeatAndRequeue},
+		{"a log inside is read", logInside},
 		{"a local checkpoint is committed inside", localCheckpoint},
 		{"a restart and a later step wait for the registry", registryOutage},
 		{"a restart leaves a node whose cache is full", restartWithFullCache},
@@ -199,6 +200,15 @@ func heartbeatAndRequeue(t *testing.T, s *site, user *account) {
 		t.Errorf("the job is %s:\n%s", state, output)
 	}
 	user.prints("moved", "srun -Q --container-image=$1 cat /mark", image)
+}
+
+func logInside(t *testing.T, s *site, user *account) {
+	image := s.squash(t, markedRoot(t, "log"), "log.sqsh")
+	const script = `exec >/tmp/train.log; echo "step: 7  loss: 2.5"; echo "step: 8  loss: nan"; sleep 600`
+	for _, option := range []string{"--no-container-remap-root", "--container-remap-root"} {
+		job := user.must(`sbatch --parsable --progress-pattern=auto --container-image=$1 $2 --wrap "$3"`, image, option, script)
+		user.waitFor("good step was 7", "muster postmortem "+job+" | grep -o 'good step was 7' | head -1")
+	}
 }
 
 func saveOverImage(t *testing.T, s *site, user *account) {
