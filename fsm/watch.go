@@ -257,7 +257,8 @@ func (w *progressWatcher) announce() {
 		return // That timeout also ends a job without signs.
 	}
 	// The progress file may be the output, and a job's own pattern may match any line.
-	mayBeMisread := hang.GetFile() != "" || hang.GetFailurePattern() != ""
+	hasOwnPattern := !slices.Contains([]string{"", "auto", "none"}, hang.GetProgressPattern())
+	mayBeMisread := hasOwnPattern || hang.GetFailurePattern() != "" || hang.GetFile() != ""
 	if w.job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH && !mayBeMisread {
 		_ = w.m.signal(&logv1.CancelJobs{Notification: message}, w.job) // The watch says it also after too many signals.
 	}

@@ -229,7 +229,7 @@ func (b *beats) describe(r Rules) *logv1.Hung {
 	h := &logv1.Hung{SilentS: uint32(b.quiet / time.Second)}
 	silent := b.quiet.Round(time.Second)
 	switch {
-	case b.memory.Signs == 0:
+	case b.memory.Signs == 0 && r.Order.GetLastSignTime() == nil:
 		h.Sentence = fmt.Sprintf("no sign of progress for %v, nor any since the beginning", silent)
 	case r.Hang.GetTimeoutS() > 0, r.Several && b.heardAt == 0: // Other nodes report only once a minute, which hides their pauses.
 		h.Sentence = fmt.Sprintf("no sign of progress for %v", silent)

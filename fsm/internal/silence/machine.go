@@ -207,7 +207,9 @@ func (m *Machine) scheduleReview() {
 		return
 	}
 	waitS := min(max(m.rules.StillS, m.silentS()/2), maxReviewPauseS)
-	if w.Phase == quiet && m.rules.Decides && w.WatchedSince != nil {
+	if w.WatchedSince == nil { // A node may only have been late, and nothing counts until it answers.
+		waitS = min(waitS, m.silentS()/3)
+	} else if w.Phase == quiet && m.rules.Decides {
 		waitS = min(waitS, m.untilVerdictS(limits))
 	}
 	if untilPersonS := limits.personS - m.silentS(); untilPersonS > 0 {
