@@ -12,6 +12,20 @@ var switches = []replacement{
 	{"sched/control/manual.go", "_ Faults", "faults Faults"},
 	{"sched/control/manual.go", "New(Config{", "OLD Faults: faults,"},
 
+	// A sound job is killed, or a hang is missed. fsm/watch_planted_test.go selects these bugs by name.
+	{"fsm/internal/silence/doc.go", "package silence", `OLD; import "os"; var bug = os.Getenv("PLANTED_SILENCE")`},
+	{"fsm/internal/silence/machine.go", "stillS() int64 {", `OLD if bug == "one signal" { return m.watchedS() };`},
+	{"fsm/internal/silence/machine.go", "hasFinished() bool {", `OLD if bug == "never finished" { return false }`},
+	{"fsm/internal/silence/machine.go", "Excuse(until int64) {", `OLD if bug == "no excuse" { return }`},
+	{"fsm/internal/silence/machine.go", "HearSave(at int64, step uint64) {", `OLD if bug == "no saves" { return }`},
+	{"fsm/internal/silence/machine.go", `obstacle != ""`, `OLD && bug != "no obstacle"`},
+	{"fsm/internal/silence/machine.go", "before.GetPhase() == finished", `OLD || bug == "no memory"`},
+	{"fsm/internal/silence/work.go", "if answer == nil {", `if bug == "last node only" { sum = nil }; OLD`},
+	{"fsm/internal/silence/limits.go", "rememberVerdict(l limits) {", `OLD if bug == "no growth" { return }`},
+	{"fsm/internal/silence/limits.go", "var l limits", `OLD
+		if bug == "no rhythm" { toleratedS = 0 }
+		if bug == "longest pause" { toleratedS = 5 * usualQuietS }`},
+
 	// A repeated request is executed again (G1).
 	{"fsm/gate.go", `if cmd.RequestId != "" {`, `if cmd.RequestId != "" && !m.faults.SkipRequestIDs {`},
 	{"fsm/gate.go", `cmd.RequestId != "" && m.s.Bootstrapped()`, "OLD && !m.faults.SkipRequestIDs"},
