@@ -45,6 +45,7 @@ func TestEveryOptionChangesTheSpecification(t *testing.T) {
 		"--resume-args=--resume_'{path}'":                              `checkpoint{resume_args:"--resume_{path}"}`,
 		`--resume-args='{"at":{step}}'`:                                `checkpoint{resume_args:"{\"at\":{step}}"}`,
 		"--hang-timeout=auto":                                          `recovery{hang{}}`,
+		"--hang-timeout=auto --auto-resume=1":                          `recovery{auto_resume:true hang{least_timeout_s:600}} automatic_recovery:true`,
 		"--hang-timeout=90s":                                           `recovery{hang{timeout_s:90}}`,
 		"--hang-timeout=10":                                            `recovery{hang{timeout_s:600}}`,
 		"--hang-timeout=0:30:00 --progress-file=log/%x":                `recovery{hang{timeout_s:1800 file:"/home/u%%1/log/%x"}}`,
