@@ -3,5 +3,5 @@
 // A task's processes are those in its cgroup. Without cgroups they are the processes whose environment has the step's cookie, and
 // their descendants; a process that has both cleared its environment and left its parents is then missed.
 //
-// Package node calls it, without a lock: it has no state, and only reads /proc and cgroups.
+// Package node calls it, without a lock: it only reads /proc and cgroups, and its only state is a cache.
 package usage

@@ -5,23 +5,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-
-	"github.com/muster-hpc/muster/ops/procstat"
 )
-
-// processTable is one snapshot of the live processes, by id.
-type processTable map[int]procstat.Stat
-
-func readProcessTable() processTable {
-	all, _ := procstat.All() // without /proc nothing is known
-	table := make(processTable, len(all))
-	for _, p := range all {
-		if !p.Exited() {
-			table[p.PID] = p
-		}
-	}
-	return table
-}
 
 // readProcFile returns a file of a process; empty if the process is gone or is not the agent's to read.
 func readProcFile(pid int, name string) string {

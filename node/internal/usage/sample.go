@@ -36,17 +36,11 @@ type Step struct {
 // Sample returns the usage of each task of the steps, in their order. fromCgroups reports that cgroups accounted the CPU time,
 // which then includes processes that have exited.
 func Sample(steps []Step) (tasks []*nodev1.TaskUsage, fromCgroups bool) {
-	if len(steps) == 0 {
-		return nil, false
-	}
-	table := readProcessTable()
+	all := sync.OnceValue(takeCensus)
 	for _, step := range steps {
-		pids := step.pidsFromCgroup()
-		if len(pids) == 0 {
-			pids = table.pidsByCookie(step.Cookie)
-		}
+		pids := step.findPIDs(all)
 		for _, rank := range step.Ranks {
-			task := table.sumUsage(pids[rank])
+			task := sumUsage(pids[rank])
 			task.StepId, task.Rank = step.ID, rank
 			tasks = append(tasks, task)
 			if step.Cgroup == nil {
@@ -61,16 +55,12 @@ func Sample(steps []Step) (tasks []*nodev1.TaskUsage, fromCgroups bool) {
 	return tasks, fromCgroups
 }
 
-// ListProcesses returns the process ids of each step. With cgroups it is much cheaper than Sample.
+// ListProcesses returns the process ids of each step. It is much cheaper than Sample.
 func ListProcesses(steps []Step) map[uint32][]int {
-	table := sync.OnceValue(readProcessTable)
+	all := sync.OnceValue(takeCensus)
 	byStep := map[uint32][]int{}
 	for _, step := range steps {
-		byRank := step.pidsFromCgroup()
-		if len(byRank) == 0 {
-			byRank = table().pidsByCookie(step.Cookie)
-		}
-		for _, pids := range byRank {
+		for _, pids := range step.findPIDs(all) {
 			byStep[step.ID] = append(byStep[step.ID], pids...)
 		}
 	}
@@ -103,6 +93,14 @@ func BelongsToCheck(pid int) bool {
 	return isOwn && readEnviron(pid).lookup("MUSTER_CHECK") != ""
 }
 
+// findPIDs returns the processes of each rank.
+func (s Step) findPIDs(all func() census) map[uint32][]int {
+	if byRank := s.pidsFromCgroup(); len(byRank) > 0 {
+		return byRank
+	}
+	return all().pidsByCookie(s.Cookie)
+}
+
 // pidsFromCgroup returns the processes of each rank; nothing if tasks have no cgroups of their own.
 func (s Step) pidsFromCgroup() map[uint32][]int {
 	if s.Cgroup == nil || !s.Cgroup.CountsTasks() {
@@ -117,48 +115,16 @@ func (s Step) pidsFromCgroup() map[uint32][]int {
 	return byRank
 }
 
-// pidsByCookie returns the processes of each rank: those with the cookie and the rank in their environment, and their descendants.
-func (t processTable) pidsByCookie(cookie string) map[uint32][]int {
-	marked := map[int]uint32{}
-	for pid := range t {
-		env := readEnviron(pid)
-		if env.lookup(run.CookieVariable) != cookie {
-			continue
-		}
-		if rank, err := strconv.ParseUint(env.lookup("SLURM_PROCID"), 10, 32); err == nil {
-			marked[pid] = uint32(rank)
-		}
-	}
-	byRank := map[uint32][]int{}
-	for pid := range t {
-		if rank, ok := t.inheritedRank(pid, marked); ok {
-			byRank[rank] = append(byRank[rank], pid)
-		}
-	}
-	return byRank
-}
-
-// inheritedRank returns the rank of the nearest marked ancestor of a process, itself included.
-func (t processTable) inheritedRank(pid int, marked map[int]uint32) (uint32, bool) {
-	for depth := 0; pid > 1 && depth < len(t); depth++ { // reused ids can form a cycle
-		if rank, ok := marked[pid]; ok {
-			return rank, true
-		}
-		pid = t[pid].Parent
-	}
-	return 0, false
-}
-
 // sumUsage adds up the processes of one task. MaxRssKb is a lower bound: the peak of the largest process, or the current sum.
-func (t processTable) sumUsage(pids []int) *nodev1.TaskUsage {
+func sumUsage(pids []int) *nodev1.TaskUsage {
 	slices.Sort(pids)
 	pageKB := uint64(os.Getpagesize()) / 1024
 	sum := new(nodev1.TaskUsage)
 	var earliestStart uint64
 	for _, pid := range pids {
-		p, ok := t[pid]
-		if !ok {
-			continue // it started after the table was read, or has exited
+		p, err := procstat.Read(pid)
+		if err != nil || p.Exited() {
+			continue
 		}
 		if sum.Pid == 0 || p.StartTicks < earliestStart {
 			sum.Pid, earliestStart = uint32(pid), p.StartTicks
