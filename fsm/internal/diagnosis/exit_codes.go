@@ -71,6 +71,19 @@ func (q *inquiry) chooseRule() {
 	}
 }
 
+// excuseRequestedExit forgets which node has failed first if the program has asked for a restart by its exit code. That
+// speaks against the node neither now nor at a later crash.
+func (q *inquiry) excuseRequestedExit() {
+	asksByOwnRule := q.ExitCode != 0 && !isStop(q.rule.Action)
+	asksByClusterRule := q.Failure == userCode && slices.Contains(q.Settings.GetRequeueExit(), q.JobExitCode)
+	if !asksByOwnRule && !asksByClusterRule {
+		return
+	}
+	isFailedFirst := func(e *apiv1.Evidence) bool { return e.Kind == apiv1.Evidence_KIND_FAILED_FIRST }
+	q.Case.Evidence = slices.DeleteFunc(slices.Clone(q.Case.Evidence), isFailedFirst)
+	q.Diagnosis.Evidence = q.Case.Evidence
+}
+
 func hasRuleFor(spec *apiv1.JobSpec, settings *apiv1.Settings, class apiv1.FailureClass) bool {
 	return findRule(spec.GetRecovery().GetRules(), class) != nil || findRule(settings.GetRecovery(), class) != nil
 }

@@ -72,6 +72,7 @@ func Diagnose(c Case) *apiv1.Diagnosis {
 	q.applyFirstMatch(causes)
 	q.chooseRule()
 	q.Action = q.rule.Action
+	q.excuseRequestedExit()
 	q.countFailure()
 	q.countSearch()
 	q.applyFirstMatch(actions)

@@ -145,3 +145,22 @@ func TestAHangLeavesRoomForTwoNodesThatKeepFailing(t *testing.T) {
 		t.Errorf("the remedies are %s", got)
 	}
 }
+
+func TestARestartThatAnExitCodeAsksForBlamesNoNode(t *testing.T) {
+	for codes, want := range map[[4]uint32]string{
+		{16, 16, 16, 16}: "rrrh",
+		{99, 99, 99, 99}: "rrrh",
+		{16, 99, 1, 16}:  "rrrh",
+		{1, 16, 1, 99}:   "rrsh",
+	} {
+		got := failUntilHeld(func(failure int) Case {
+			c := crashOf(autoResumed(), on(failedFirst, "a"))
+			c.Spec.Recovery.ExitRules = []*apiv1.ExitRule{{FirstCode: 16, LastCode: 16, Action: inPlace}}
+			c.Settings.RequeueExit, c.JobExitCode = []uint32{99}, codes[failure%len(codes)]
+			return c
+		})
+		if got != want {
+			t.Errorf("exit codes %v: %s, want %s", codes, got, want)
+		}
+	}
+}
