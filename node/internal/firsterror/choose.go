@@ -86,14 +86,20 @@ func withoutSurvived(found []*finding, streams []*stream, end time.Time) []*find
 			trainedAt = s.stepTimes[n-stepsToSurvive]
 		}
 	}
-	lastCrash := map[*stream]*finding{}
+	lastCrash, hasWorkers := map[*stream]*finding{}, map[*stream]bool{}
 	for _, f := range found {
+		if isLaunchersReport := f.isUncaught && !f.isFatal; isLaunchersReport {
+			hasWorkers[f.stream] = true
+		}
 		if f.isCause() && f.isFatal {
 			lastCrash[f.stream] = f
 		}
 	}
 	return slices.DeleteFunc(found, func(f *finding) bool {
 		later := cmp.Or(lastCrash[f.stream], f)
+		if f.isSupersededBy(later, hasWorkers[f.stream]) {
+			return true
+		}
 		hasCrashedAgain := later.time.Sub(f.time) > crashTime || later.lines-f.lines > crashLines
 		wasOnlyLogged := f.isCause() && f.kind != kindNode && !f.isFatal && !f.isUncaught
 		hasWrittenOn := wasOnlyLogged && f.stream.lines-f.lines > crashLines
@@ -106,6 +112,22 @@ func withoutSurvived(found []*finding, streams []*stream, end time.Time) []*find
 		}
 		return hasCrashedAgain || hasWrittenOn || hasTrainedOn || taskEnd.Sub(f.time) > maxAge
 	})
+}
+
+// isSupersededBy reports whether a script has got over an exception, as over a probe for an optional module, and then
+// died of last, the last crash in its stream. Of ranks that crash together, the first still counts.
+func (f *finding) isSupersededBy(last *finding, hasWorkers bool) bool {
+	isSurvivable := f.isException && (f.kind == kindScript || f.kind == kindService)
+	if !isSurvivable || !last.isUncaught || fingerprint(f.message) == fingerprint(last.message) {
+		return false
+	}
+	label, lastLabel := labels.FindString(f.text), labels.FindString(last.text)
+	isOtherRank := label != "" && label != lastLabel
+	mayBeOtherRank := hasWorkers && label == "" && last.lines == f.lines
+	// A download that has failed explains why the next command lacks a file.
+	lacksFile := containsAny(last.message, "FileNotFoundError", "No such file")
+	explainsLast := f.kind == kindService && f.isUncaught && lacksFile
+	return !isOtherRank && !mayBeOtherRank && !explainsLast
 }
 
 // withoutHarmless drops the errors of tasks that have not failed by themselves, unless their output ends in a crash,

@@ -31,8 +31,8 @@ var (
 	// exception matches the usual names of exceptions, and anyException what else can end a traceback.
 	exception    = regexp.MustCompile(`^(?:[\w.]+Error|[\w.]*Exception)(?::|$)`)
 	anyException = regexp.MustCompile(`^(?:\w+\.[\w.]+|[A-Z][a-z]+[A-Z]\w+)(?:: |$)`)
-	// missingCommand is how dash, which runs --wrap on Debian, says "command not found".
-	missingCommand = regexp.MustCompile(`^\S+: \d+: \S+: not found$`)
+	// missingCommand is how dash, which runs --wrap on Debian, says that it cannot run a command.
+	missingCommand = regexp.MustCompile(`^\S+: \d+: (?:exec: )?\S+: (?:not found|permission denied)$`)
 	// workerEnd matches how torchrun, accelerate, DeepSpeed and torch.multiprocessing report their first failed worker.
 	workerEnd = regexp.MustCompile(
 		`(?:failed \(exitcode: |returned non-zero exit status |exits with return code = |terminated with exit code )(-?\d+)`)
@@ -46,6 +46,7 @@ type finding struct {
 	text, message, location string
 	// isFatal is set if it has probably ended a process, and isUncaught if a traceback or a launcher shows that.
 	isFatal, isUncaught bool
+	isException         bool
 	workerCode          uint32
 	// time is when it was written, at the latest.
 	time time.Time
@@ -155,7 +156,7 @@ func (sc *scanner) readException(f *finding, tb *traceback) {
 	*tb = traceback{}
 	lower := strings.ToLower(f.message)
 	f.rule = cmp.Or(match(sc.siteRules, lower), match(lineRules, lower), match(exceptionRules, lower), otherException)
-	f.location, f.isFatal = ended.location, !ended.isCaught
+	f.location, f.isFatal, f.isException = ended.location, !ended.isCaught, true
 	f.isUncaught = f.isFatal && ended.isOpen
 	if ended.isIgnored || f.kind == kindIgnore {
 		return

@@ -61,7 +61,7 @@ var lineRules = []rule{
 		"temporary failure in name resolution",
 	}},
 	{"NCCL", kindSecondary, []string{"unhandled system error", "unhandled cuda error", "nccl warn cuda failure"}},
-	{"MISSING_PROGRAM", kindScript, []string{"no module named", "command not found", "can't open file"}},
+	{"MISSING_PROGRAM", kindScript, []string{"no module named", "command not found", "can't open file", "error: execve(): "}},
 	{"USAGE", kindScript, []string{
 		"error: unrecognized arguments", "error: the following arguments are required", "error: argument ",
 	}},
