@@ -68,7 +68,8 @@ func TestAThoroughCheckFindsWhatKeepsFailingAJob(t *testing.T) {
 	s := startSite(t, 4)
 	const check = `settings: {health_checks: [{name: burn-in, command: [/bin/sh, -c, "echo >> %s/ran.$MUSTER_NODE; test $MUSTER_NODE != n3"], times: [on_repeated_failure]}]}`
 	s.Must(s.Dir, "muster", "apply", "-f", s.Script("check.yaml", fmt.Sprintf(check, s.Dir)))
-	id := s.submit(`sleep 2; case $(scontrol show hostnames) in *n3*) echo "step: 1  loss: nan"; sleep 600;; esac`, "--auto-resume", "-N2")
+	id := s.submit(`sleep 2; case $(scontrol show hostnames) in
+*n3*) for step in $(seq 600); do echo "step: $step  loss: nan"; sleep 1; done;; esac`, "--auto-resume", "-N2")
 	s.await(id, s.output("sacct", "-XnP", "-oState", "-j", id), "COMPLETED")
 	s.await(id, s.output("muster", "postmortem", id), "its loss is not a number", "attempt 3 of 4: hardware", "node n3: burn-in")
 	if ran := s.read("ran.n2"); ran != "\n" {

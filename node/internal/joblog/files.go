@@ -151,6 +151,7 @@ func (s *fileSet) addFinding(n *finding) {
 	s.add(f, s.find(n.stderr))
 	if f.start > 0 && f.found.findPosition() > 0 { // The program's first lines cannot be told from older ones.
 		f.scanner.NoteGap()
+		f.found.hasMissedLines = f.replayUntil == 0 && n.modified.After(s.memory.began)
 	}
 }
 

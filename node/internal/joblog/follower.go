@@ -207,7 +207,7 @@ func (f *Follower) runRound(ctx context.Context, q question) (hasFailed bool) {
 	f.mu.Lock()
 	f.logs = f.files.listLogs()
 	f.mu.Unlock()
-	if ctx.Err() != nil || f.reporter.reportRound(ctx, f.files.all, f.reader.hasOutput) {
+	if ctx.Err() != nil || f.reporter.reportRound(ctx, f.files.all, f.reader.hasOutput, q.isLast) {
 		return true
 	}
 	f.files.dropEnded()

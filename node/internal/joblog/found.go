@@ -22,6 +22,8 @@ type foundFile struct {
 	pin             *pin
 	isBinary        bool
 	hasOtherWriters bool
+	// hasMissedLines is set if the file has grown during the attempt before it was found.
+	hasMissedLines bool
 	// sharedFor counts down the rounds in which only this node's last line is read.
 	sharedFor int
 }
@@ -42,6 +44,7 @@ func (f *file) reopen(n *finding) {
 	if f.isDone {
 		f.isDone, f.found.pin = false, new(pin)
 		if n.keepsContent && f.start > 0 { // Another job may have written in between.
+			f.found.hasMissedLines = n.size > f.offset
 			f.offset = n.size
 		}
 	}
@@ -86,6 +89,12 @@ func (r *reader) readAppended(ctx context.Context, f *file, isLast bool) error {
 		return err
 	}
 	f.place(state)
+	if n.hasMissedLines && position == f.offset {
+		if err := r.rewindOneLine(ctx, f); err != nil {
+			return err
+		}
+	}
+	n.hasMissedLines = false
 	n.sharedFor = max(0, n.sharedFor-1)
 	foreignStart := max(position, f.offset)
 	hasForeignEnd := state.size > foreignStart
@@ -114,6 +123,27 @@ func (r *reader) readAppended(ctx context.Context, f *file, isLast bool) error {
 	return err
 }
 
+// rewindOneLine goes back to the last line of a writer that has been silent since its file was found. The lines before
+// it may be an earlier attempt's, so they only show whether its counter has risen.
+func (r *reader) rewindOneLine(ctx context.Context, f *file) error {
+	from := max(0, f.offset-maxLine)
+	c, err := r.fetch(ctx, f, from, f.offset-from)
+	if err != nil {
+		return err
+	}
+	earlier := c.data[:findLastLine(c.data)]
+	f.offset = from + int64(len(earlier))
+	f.start = min(f.start, f.offset)
+	for line := range bytes.FieldsFuncSeq(earlier, func(r rune) bool { return r == '\n' || r == '\r' }) {
+		f.scanner.NoteCounter(line)
+	}
+	return nil
+}
+
+func findLastLine(data []byte) int {
+	return bytes.LastIndexAny(bytes.TrimRight(data, lineBreaks), lineBreaks) + 1
+}
+
 // readLineBefore skips to the line that ends at a position, and reads it.
 func (r *reader) readLineBefore(ctx context.Context, f *file, position int64) error {
 	from, now := max(f.offset, position-maxLine), clustertime.Now()
@@ -121,7 +151,7 @@ func (r *reader) readLineBefore(ctx context.Context, f *file, position int64) er
 	if err != nil {
 		return err
 	}
-	skipped := bytes.LastIndexAny(bytes.TrimRight(c.data, lineBreaks), lineBreaks) + 1
+	skipped := findLastLine(c.data)
 	if skipped > 0 {
 		f.scanner.NoteGap()
 		err = errShared

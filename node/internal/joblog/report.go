@@ -24,7 +24,8 @@ type reporter struct {
 	first     *trainlog.Scanner
 	toldSteps int
 	// last has shown the latest progress.
-	last reading
+	last  reading
+	doubt doubt
 }
 
 // reading is a summary with a file of its scanner.
@@ -33,12 +34,15 @@ type reading struct {
 	file *file
 }
 
-func (r *reporter) reportRound(ctx context.Context, files []*file, hasOutput bool) (hasFailed bool) {
+func (r *reporter) reportRound(ctx context.Context, files []*file, hasOutput, isLast bool) (hasFailed bool) {
 	var stepped []reading
 	var failed reading
 	var warning string
 	for _, f := range slices.Backward(files) {
 		s := reading{f.scanner.Summarize(), f} // A shared scanner has nothing to say the second time.
+		if r.doubt.hold(s) {
+			continue
+		}
 		if s.HasStepped {
 			stepped = append(stepped, s)
 		}
@@ -48,6 +52,9 @@ func (r *reporter) reportRound(ctx context.Context, files []*file, hasOutput boo
 		if s.provesFailure() && (failed.Failure == nil || s.Failure.Good.Step > failed.Failure.Good.Step) {
 			failed = s
 		}
+	}
+	if held, isDue := r.doubt.settle(files, isLast); isDue && failed.Failure == nil {
+		failed = held
 	}
 	if failed.Failure != nil {
 		r.cfg.Failed(ctx, r.describeFailure(failed))

@@ -33,9 +33,10 @@ type finding struct {
 	isOnHost bool
 	size     int64
 	// created is zero if the file system does not tell.
-	created time.Time
-	step    uint32
-	writers []descriptor
+	created  time.Time
+	modified time.Time
+	step     uint32
+	writers  []descriptor
 	// keepsContent is set unless the file was opened as by ">".
 	keepsContent bool
 	// isOutput is set for a standard output or standard error, and for tee's copy of one.
@@ -200,6 +201,7 @@ func (p *pass) examine(step uint32, d descriptor) *finding {
 	if i := slices.IndexFunc(p.findings, func(other *finding) bool { return other.id == n.id }); i >= 0 {
 		return p.findings[i]
 	}
+	n.modified = time.Unix(stat.Mtime.Sec, int64(stat.Mtime.Nsec))
 	if stat.Mask&unix.STATX_BTIME != 0 {
 		n.created = time.Unix(stat.Btime.Sec, int64(stat.Btime.Nsec))
 	}

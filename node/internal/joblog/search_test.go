@@ -32,6 +32,26 @@ func TestAFreshLogIsReadFromItsFirstLineToItsLast(t *testing.T) {
 	}
 }
 
+func TestTheLastLineCountsOfAnOlderLogThatIsFoundLate(t *testing.T) {
+	for text, want := range map[string]string{
+		"step 23 loss 2.5\nstep 24 loss 2.4\n": "step 24",
+		"step: 7 loss: nan\n":                  "failed after 0",
+		"loading\n":                            "",
+		"":                                     "",
+	} {
+		j := newJob(t)
+		out := j.open("train.log", os.O_APPEND)
+		train(out, 900, "nan") // This leaves the position at the end, as Python's open does.
+		j.startAgent("")
+		j.spawn(out)
+		if text != "" {
+			fmt.Fprint(out, text)
+			j.must(os.Chtimes(out.Name(), time.Time{}, time.Now())) // The clock of files is coarse.
+		}
+		j.expectOf(question{catchesUp: true, isLast: true}, want)
+	}
+}
+
 func TestWhatOthersAppendDoesNotCount(t *testing.T) {
 	j := newJob(t)
 	own, other := j.open("train.log", os.O_APPEND), j.open("train.log", os.O_APPEND)

@@ -31,6 +31,9 @@ var symptoms = [...]struct {
 // nanMeansToFail applies to bars and to lines for whole epochs. Both often show a mean, a bar over some 20 steps.
 const nanMeansToFail = 25
 
+// nanTermsToWarn applies to a program that prints only the terms of its loss. One of them may lack samples for a while.
+const nanTermsToWarn = 10
+
 // divergence judges the losses of one stream.
 type divergence struct {
 	// lastLoss is that of the last line without a symptom.
@@ -44,6 +47,9 @@ type divergence struct {
 	lines       int
 	first, last position
 	lossScale   float64
+
+	// nanTermLines counts the lines in a row with more than fewestNaNTerms. A term that is not used is always NaN.
+	nanTermLines, fewestNaNTerms int
 }
 
 func (d *divergence) findSymptom(e entry) symptom {
@@ -78,8 +84,17 @@ func (d *divergence) take(e entry) {
 	}
 	d.lossScale = e.lossScale
 	if found == noSymptom {
+		d.takeTerms(e)
 		d.lastLoss, d.hasFiniteLoss = e.loss, true
 		d.isFiniteBeside[e.kind] = e.lossKind > likelyLoss // What may be a metric is no ground for a failure.
+	}
+}
+
+func (d *divergence) takeTerms(e entry) {
+	if d.hasFiniteLoss && e.lossKind == partialLoss && e.nanTerms > d.fewestNaNTerms {
+		d.nanTermLines++
+	} else {
+		d.nanTermLines, d.fewestNaNTerms = 0, e.nanTerms
 	}
 }
 
@@ -95,8 +110,8 @@ func (d *divergence) isSure(e entry, isWithinEpoch bool) bool {
 		hasLasted := d.lines >= 3 && d.last.count >= d.first.count+uint64(needed)
 		return hasLasted && e.lossScale > 0 && (d.hasFiniteLoss || e.hasNaNGradient)
 	case nanLoss:
-		if e.format.has(fatalNaN) && e.lossKind == mainLoss && !isWithinEpoch {
-			return !e.isSkipped
+		if e.isFatalNaN() && !isWithinEpoch {
+			return true
 		}
 		if e.isBar || e.kind == countsEpochs {
 			needed = nanMeansToFail
@@ -110,6 +125,10 @@ func (d *divergence) isSure(e entry, isWithinEpoch bool) bool {
 
 // describeSuspicion returns the warning that the lines up to e deserve; it is empty if they deserve none.
 func (d *divergence) describeSuspicion(e entry) string {
+	const warning = "the training may have diverged: %s; if it has, go back with muster restart --from-step"
+	if d.nanTermLines >= nanTermsToWarn {
+		return fmt.Sprintf(warning, "a term of its loss is no longer a number")
+	}
 	rule := symptoms[d.symptom]
 	needed := rule.warnAfter
 	if !d.hasFiniteLoss {
@@ -119,5 +138,5 @@ func (d *divergence) describeSuspicion(e entry) string {
 	if d.symptom == noSymptom || d.lines < needed || neverHadLoss {
 		return ""
 	}
-	return fmt.Sprintf("the training may have diverged: %s; if it has, go back with muster restart --from-step", rule.message)
+	return fmt.Sprintf(warning, rule.message)
 }

@@ -49,6 +49,8 @@ type counter struct {
 	mayRestart bool
 }
 
+func (c counter) mayRestartWithEpoch() bool { return c.mayRestart && c.kind != countsGlobalSteps }
+
 // entry is what a line says about a training.
 type entry struct {
 	counter
@@ -57,6 +59,8 @@ type entry struct {
 	lossKind lossKind
 	loss     float64
 	isMean   bool
+	// nanTerms counts the partial losses that are not a number.
+	nanTerms int
 	// lossScale is that of mixed precision; 0 if the line has none.
 	lossScale      float64
 	hasNaNGradient bool
@@ -66,6 +70,10 @@ type entry struct {
 	isSkipped    bool
 	isBar        bool
 	isEvaluation bool
+}
+
+func (e *entry) isFatalNaN() bool {
+	return e.format.has(fatalNaN) && e.lossKind == mainLoss && !isFinite(e.loss) && !e.isSkipped
 }
 
 func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
@@ -105,6 +113,9 @@ func (e *entry) takeLoss(f field, kind lossKind) {
 	}
 	if kind == partialLoss && mainLossWords.hasAllParts(label) {
 		kind = mainLoss
+	}
+	if kind == partialLoss && !isFinite(f.value) {
+		e.nanTerms++
 	}
 	// A term without samples in its batch is NaN, and so is a mean after one bad batch. Any finite one outweighs them.
 	if kind > e.lossKind || kind == e.lossKind && !isFinite(e.loss) && isFinite(f.value) {

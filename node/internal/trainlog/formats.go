@@ -55,6 +55,8 @@ var formats = sync.OnceValue(func() []format {
 		{"lightning", "v_num", re(`epoch \d+.* \d+(?:/|it )`), optionalLoss},
 		{"levanter", "progress on:train", re(`on:train (?P<step>[\d.]+k?)it/`), optionalLoss | coarseCounter},
 		{"pytorch-tutorial", "] loss: ", re(`\[\d+, +(?P<step>\d+)\] loss: `), 0},
+		{"nanogpt", ": loss ", re(`\biter \d+: loss `), 0},
+		{"litgpt", "| loss train: ", re(`\| iter \d+ step \d+ \|`), globalStep},
 		{"modded-nanogpt", "train_time:", re(`\bstep:\d+/\d+ `), optionalLoss},
 	}
 })

@@ -36,6 +36,8 @@ type Failure struct {
 	IsMatch bool
 	// IsContradicted is set if a sound loss has followed a divergence.
 	IsContradicted bool
+	// MayBeQuoted is set for the first divergence if no sound loss has come before, so it may be from an older log.
+	MayBeQuoted bool
 }
 
 // Good is the last point at which a training was sound. The zero value says that there was none.
@@ -65,6 +67,8 @@ type Scanner struct {
 	divergence   divergence
 	bestLossKind lossKind
 	hasTrained   bool
+	hasDiverged  bool
+	endsInStep   bool
 	good         Good
 	// lastLossStep is the global step of the last finite loss.
 	lastLossStep uint64
@@ -93,6 +97,9 @@ func (s *Scanner) Good() Good { return s.good }
 // HasTrained reports whether any line has shown progress.
 func (s *Scanner) HasTrained() bool { return s.hasTrained }
 
+// EndsInStep reports whether the last line was one of the training.
+func (s *Scanner) EndsInStep() bool { return s.endsInStep }
+
 // WasNamedFormat reports whether the last line was a step of a framework that --progress-pattern can name. NeMo counts
 // as Megatron-LM.
 func (s *Scanner) WasNamedFormat() bool { return patternNames[s.lastFormat] || s.lastFormat == "nemo" }
@@ -103,6 +110,14 @@ func (s *Scanner) FirstSteps() []uint64 { return s.firstSteps }
 // NoteGap says that the next line does not directly follow the last one.
 func (s *Scanner) NoteGap() {
 	s.hasGap, s.heading, s.bars = true, entry{}, bars{}
+}
+
+// NoteCounter takes only the counter from a line that may be another run's, so that the next one can rise above it.
+func (s *Scanner) NoteCounter(line []byte) {
+	e := s.parse(strings.ToLower(string(StripColours(line))), false)
+	if e.kind != noCounter && e.lossKind != noLoss && !e.format.isKnown() {
+		s.series[e.kind].last = e.counter
+	}
 }
 
 // Resume continues the work of an earlier Scanner, whose Good is given.
@@ -135,13 +150,15 @@ func (s *Scanner) Summarize() Summary {
 
 // MatchFailure looks for the failure pattern in a line.
 func (s *Scanner) MatchFailure(line []byte) {
-	if x := s.patterns.failure; x != nil && s.summary.Failure == nil && x.Match(x.clip(line)) {
+	isOpen := s.summary.Failure == nil || s.summary.Failure.MayBeQuoted
+	if x := s.patterns.failure; x != nil && isOpen && x.Match(x.clip(line)) {
 		s.summary.Failure = &Failure{Message: "a line of its output matches its failure pattern", Good: s.good, IsMatch: true}
 	}
 }
 
 // Scan takes in a line without colours, which was printed at the given time or later.
 func (s *Scanner) Scan(line []byte, printed time.Time) {
+	s.endsInStep = false
 	if s.patterns.progress != nil {
 		s.scanWithExpression(line, printed)
 	}
@@ -167,6 +184,9 @@ func (s *Scanner) Replay(line []byte, printed time.Time) {
 	printed = cmp.Or(s.good.Time, printed)
 	s.Scan(line, printed)
 	summary.Failure = s.summary.Failure
+	if summary.Failure != nil && summary.Failure.IsContradicted { // The earlier reader has let it pass.
+		summary.Failure = nil
+	}
 	s.summary, s.risen, s.reportedSign = summary, risen, s.sign
 }
 
@@ -296,8 +316,12 @@ func (s *Scanner) noteOther(e entry) {
 
 // takeStep takes in a line of the training.
 func (s *Scanner) takeStep(e entry, printed time.Time) {
-	s.lastFormat = e.format.name
+	s.lastFormat, s.endsInStep = e.format.name, true
 	series := &s.series[e.kind]
+	if s.good.Time.IsZero() && e.isFatalNaN() && !e.mayRestartWithEpoch() {
+		s.judgeLoss(e, series, printed) // If the line is quoted, its step must not count as the training's first.
+		return
+	}
 	before := series.globalStep()
 	if series.advance(e.counter, e.format.isKnown()) {
 		s.risen, s.hasTrained = max(s.risen, e.kind), true
@@ -330,8 +354,10 @@ func (s *Scanner) judgeLoss(e entry, series *series, printed time.Time) {
 	d.take(e)
 	switch {
 	case d.isSure(e, series.isWithinEpoch()):
-		s.summary.Failure = cmp.Or(s.summary.Failure, &Failure{Message: symptoms[d.symptom].message, Good: s.good})
-		s.summary.Failure.IsContradicted = false
+		mayBeQuoted := s.good.Time.IsZero() && !s.hasDiverged && d.symptom == nanLoss
+		failure := &Failure{Message: symptoms[d.symptom].message, Good: s.good, MayBeQuoted: mayBeQuoted}
+		s.summary.Failure = cmp.Or(s.summary.Failure, failure)
+		s.summary.Failure.IsContradicted, s.hasDiverged = false, true
 	case series.isTraining && s.summary.Warning == "":
 		s.summary.Warning = d.describeSuspicion(e)
 	}
@@ -356,6 +382,9 @@ func (s *Scanner) takeFiniteLoss(e entry, series *series, printed time.Time) {
 	s.good = Good{step, printed}
 	if series.hasRestarted { // Checkpoints from before the restart may have any number.
 		s.good.Step = 0
+	}
+	if failure := s.summary.Failure; failure != nil && failure.MayBeQuoted {
+		s.summary.Failure = nil
 	}
 	if failure := s.summary.Failure; failure != nil {
 		failure.IsContradicted = !failure.IsMatch

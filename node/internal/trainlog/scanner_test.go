@@ -17,6 +17,7 @@ const (
 	hidden     = " 12%|█▏  | @/9000 [01:00<07:00]\n{'loss': 0.0, 'grad_norm': nan, $'epoch': 0.3}"
 	olmo       = "INFO [step=@/9000,epoch=2]\n    train/ZLoss=0.1\n    train/CrossEntropyLoss=$\n    throughput/total_tokens=1,000"
 	nanoGPT    = "iter @: loss $, time 400.12ms, mfu 31.00%"
+	verl       = "step:@ - actor/kl_loss:0.01 - actor/pg_loss:$"
 	lightning  = "Epoch 3:  3%|▎  | @/900 [00:10<05:00, 2.9it/s, v_num=1, train_loss=$]"
 )
 
@@ -40,6 +41,7 @@ var examples = map[string]string{
 	"step @ of 900, loss is tensor($), aux_loss nan, best loss inf":                                "shown global fails",
 	"Step  Training Loss  Validation Loss\n@  $  nan":                                              "shown global fails",
 	"iter 7 step @ | loss train: $, val: n/a":                                                      "shown global fails",
+	"Epoch 2 | iter 400 step @ | loss train: $, val: n/a | iter time: 300 ms (step)":               "shown global fails",
 	"step,lr,loss\n@,1e-4,$": "shown global fails",
 
 	"Progress on:train @.0it/1.20kit rate:1.2s/it remaining:10:00 postfix:loss=$":     "shown fails",
@@ -151,6 +153,10 @@ func TestOnlyASureDivergenceFails(t *testing.T) {
 		"skipped batches":            {nanoGPT, steps(nanoGPT+", skipping", 10, 30, "nan"), "warns"},
 		"a spoilt mean":              {nanoGPT, steps("iter @ avg loss $", 10, 90, "nan"), "warns"},
 		"a term on its own line":     {nanoGPT, steps("iter @ router loss $", 10, 90, "nan"), ""},
+		"one of several terms":       {verl, steps(verl, 10, 40, "nan"), "warns"},
+		"a term without samples":     {verl, steps(verl, 10, 14, "nan"), ""},
+		"a term that is not used":    {"", steps(verl, 1, 40, "nan"), ""},
+		"a quoted NaN":               {"", steps(torchtitan, 70, 71, "nan") + steps(torchtitan, 1, 1, "2"), ""},
 		"another loop":               {nanoGPT, steps("batch @ loss $", 1, 90, "nan"), "warns"},
 		"only a metric so far":       {"iter @ mse $", steps(nanoGPT, 10, 90, "nan"), "warns"},
 		"no loss yet":                {"", steps(nanoGPT, 1, 90, "nan"), "warns"},
@@ -245,4 +251,10 @@ func FuzzScanner(f *testing.F) {
 			t.Errorf("reported twice: %+v", again)
 		}
 	})
+}
+
+func TestTheFirstLineOfNanoGPTCounts(t *testing.T) {
+	if got := scan(newScanner(t, "auto"), steps(nanoGPT, 10, 10, "2.1")); !got.HasStepped || got.Step != 10 {
+		t.Errorf("%+v", got)
+	}
 }

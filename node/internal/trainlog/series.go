@@ -36,7 +36,7 @@ func (s *series) advance(c counter, isKnownFormat bool) bool {
 }
 
 func (s *series) isWithinEpoch() bool {
-	return s.last.mayRestart && !s.spansEpochs && s.last.kind != countsGlobalSteps
+	return s.last.mayRestartWithEpoch() && !s.spansEpochs
 }
 
 // globalStep returns the last count if checkpoints are numbered by it, and otherwise 0.
