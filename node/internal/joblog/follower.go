@@ -42,6 +42,8 @@ type Config struct {
 
 	// Progressed says that the training has advanced. The step is 0 if it is not known, and lossMicros may be nil.
 	Progressed func(step uint64, lossMicros *int64)
+	// Worked says that an evaluation, or a bar other than the training's, has advanced.
+	Worked func()
 	// Trained precedes Progressed. The step is 0, except for the first two global steps of the attempt.
 	Trained func(step uint64)
 	// FiniteLoss follows Trained if a loss shows that the training has not diverged.

@@ -54,6 +54,7 @@ func (j *job) startAgent(failurePattern string) {
 		User:       func() (rights.User, error) { return j.user, nil },
 		Processes:  func() map[uint32][]int { return map[uint32][]int{0: j.pids} },
 		Progressed: func(step uint64, _ *int64) { note("step ", step) },
+		Worked:     func() { note("worked") },
 		Trained: func(step uint64) {
 			if step > 0 {
 				note("first ", step)
@@ -246,7 +247,7 @@ func TestABarInAnotherFileGivesALossNoLaterStep(t *testing.T) {
 	j.AddStep(0, []Task{{Source{Path: out.Name()}, Source{Path: errs.Name()}}})
 	j.expect("")
 	fmt.Fprint(errs, " 60%|#| 1200/2000 [\rProcessed prompts: 50%|#| 32/64 [\r")
-	j.expect("")
+	j.expect("worked")
 	fmt.Fprint(out, "{'loss': 0.4}\n{'loss': nan}\n")
 	fmt.Fprint(errs, " 70%|#| 1400/2000 [\r")
 	j.expect("failed after 1200")
@@ -304,5 +305,23 @@ func TestAFileThatTheUserCannotReadIsNotRead(t *testing.T) {
 			j.expect("")
 		}
 		j.expect("KIND_UNREAD_OUTPUT")
+	}
+}
+
+func TestABarThatAdvancesIsWorkButAMonitorsCounterIsNot(t *testing.T) {
+	j := newJob(t)
+	out := j.name("out")
+	j.expect("")
+	train(out, 1, "2.5")
+	j.expect("first 1, step 1")
+	for _, c := range []struct{ line, want string }{
+		{"Evaluating: 10%|#  | 1/10 [00:05<00:45]", "worked"},
+		{"Evaluating: 20%|## | 2/10 [00:10<00:40]", "worked"},
+		{"Evaluating: 20%|## | 2/10 [00:20<00:40]", ""},
+		{"monitor iteration 7: 310/700 W", ""},
+		{"monitor iteration 8: 320/700 W", ""},
+	} {
+		fmt.Fprintln(out, c.line)
+		j.expect(c.want)
 	}
 }

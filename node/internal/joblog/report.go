@@ -46,6 +46,9 @@ func (r *reporter) reportRound(ctx context.Context, files []*file, hasOutput, is
 		if s.HasStepped {
 			stepped = append(stepped, s)
 		}
+		if s.HasOtherBar {
+			r.cfg.Worked()
+		}
 		if s.Warning != "" {
 			warning = s.Warning
 		}

@@ -32,6 +32,8 @@ type gauge struct {
 	changed     wake.Signal
 	questions   chan chan *apiv1.WorkSigns
 	stopped     chan struct{}
+	// hasBarAdvanced is cleared by each sample.
+	hasBarAdvanced atomic.Bool
 
 	// run owns the rest.
 	meter meter
@@ -117,6 +119,10 @@ func (g *gauge) sample(ctx context.Context) {
 	before := g.sampled
 	g.sampled = time.Now()
 	g.finding = g.meter.Sample(ctx)
+	// An evaluation that waits for a GPU or a service may show nothing else.
+	if g.hasBarAdvanced.Swap(false) {
+		g.finding.Verdict, g.finding.Message = worksigns.Working, "a progress bar or an evaluation advances"
+	}
 	if before.IsZero() { // There is nothing to compare with yet.
 		g.finding.Verdict, g.finding.Message = worksigns.Unknown, ""
 	}

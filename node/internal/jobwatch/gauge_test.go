@@ -38,6 +38,8 @@ func TestAStandstillCountsOnlyWhileItIsMeasuredWithoutABreak(t *testing.T) {
 			expect(verdict, 10*time.Second, 0)
 			expect(worksigns.Still, 20*time.Second, 20)
 		}
+		g.hasBarAdvanced.Store(true)
+		expect(worksigns.Still, 20*time.Second, 10)
 		g.noteSign(time.Now())
 		expect(worksigns.Still, time.Second, 0)
 

@@ -37,6 +37,13 @@ func (g *gauges) noteSign(name string) {
 	}
 }
 
+// noteBar takes in that a bar in the output has advanced, which is work but no progress.
+func (g *gauges) noteBar(name string) {
+	if found := g.find(name); found != nil {
+		found.hasBarAdvanced.Store(true)
+	}
+}
+
 func (g *gauges) forget(name string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -17,8 +17,8 @@ type Summary struct {
 	Step uint64
 	// Loss is the last finite one; it may be nil.
 	Loss *float64
-	// hasOtherBar is set if a bar or an evaluation has advanced that is not the training.
-	hasOtherBar bool
+	// HasOtherBar is set if a bar or an evaluation has advanced that is not the training.
+	HasOtherBar bool
 	// FiniteStep is a global step at which the training had not diverged; 0 if none was seen.
 	FiniteStep uint64
 	// StepsWithoutLoss counts the lines of steps after the last one with a sound loss.
@@ -141,7 +141,7 @@ func (s *Scanner) Summarize() Summary {
 		s.reportedSign, summary.HasStepped = s.sign, true
 	}
 	// A timeout that was chosen together with one of these names need not allow for the framework's evaluations.
-	if name := s.patterns.framework; s.hasTrained && summary.hasOtherBar && (name == "hf" || name == "torchtitan") {
+	if name := s.patterns.framework; s.hasTrained && summary.HasOtherBar && (name == "hf" || name == "torchtitan") {
 		summary.HasStepped = true
 	}
 	s.risen, s.summary = noCounter, Summary{Loss: summary.Loss}
@@ -310,7 +310,7 @@ func (s *Scanner) takeBar(b bar, e entry) {
 
 func (s *Scanner) noteOther(e entry) {
 	if e.kind != noCounter && e.position != s.lastOther {
-		s.lastOther, s.summary.hasOtherBar = e.position, true
+		s.lastOther, s.summary.HasOtherBar = e.position, true
 	}
 }
 

@@ -136,7 +136,7 @@ func (m *Meter) Sample(ctx context.Context) Finding {
 func (m *Meter) runBounded(ctx context.Context, read func() Finding) Finding {
 	ctx, cancel := context.WithTimeout(ctx, readLimit)
 	defer cancel()
-	blocked := Finding{Message: "the job's files in /proc do not answer; check the node's storage and drivers"}
+	blocked := Finding{Message: "the job's files in /proc do not answer; check the node's load, storage and drivers"}
 	select {
 	case m.reading <- struct{}{}:
 	default:
