@@ -98,10 +98,17 @@ func serve(conn net.Conn, answer string) {
 
 // startRank starts a process that holds one mock's socket, and whose NCCL_RAS_ADDR names one.
 func startRank(t *testing.T, held, named *mock) []int {
-	socket, err := held.File()
+	// Passing on held.File() would make the listener blocking, and closing it would then wait for Accept.
+	raw, err := held.SyscallConn()
 	if err != nil {
 		t.Fatal(err)
 	}
+	var copied int
+	_ = raw.Control(func(fd uintptr) { copied, err = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	socket := os.NewFile(uintptr(copied), "listener")
 	defer socket.Close()
 	cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", "echo; read never")
 	cmd.Env, cmd.ExtraFiles = []string{"NCCL_RAS_ADDR=" + named.Addr().String()}, []*os.File{socket}
@@ -111,9 +118,7 @@ func startRank(t *testing.T, held, named *mock) []int {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _, _ = input.Close(), cmd.Wait() })
-	// Passing the socket on has made it blocking.
-	_, err = output.Read(make([]byte, 1))
-	if err := errors.Join(err, unix.SetNonblock(int(socket.Fd()), true)); err != nil {
+	if _, err := output.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
 	return []int{cmd.Process.Pid}
