@@ -1,7 +1,7 @@
 import datetime, os, signal, sys, time
 mode = sys.argv[1]
 if mode == "import":
-    import flash_attn
+    import flash_attn  # noqa: F401
 if mode == "exit":
     sys.exit(16)
 import torch
