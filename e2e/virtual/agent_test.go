@@ -28,6 +28,9 @@ const (
 
 // machine is a node: its disk, its supervisors, and its agent.
 type machine struct {
+	// vanishedUntil is the earliest end of its last part in sim.vanish.
+	vanishedUntil time.Duration
+
 	s    *sim
 	idx  int
 	name string

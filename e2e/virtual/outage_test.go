@@ -299,6 +299,10 @@ func (s *sim) checkBlame(a *apiv1.Attempt) {
 	if s.wasDiagnosedBeforeKeeper(a) {
 		return
 	}
+	if s.hasHungWhileVanished(a) {
+		s.hungWhileVanished = append(s.hungWhileVanished, a.JobId)
+		return
+	}
 	placed := a.PlaceTime.AsTime().Sub(epoch)
 	troubled, away := false, false
 	for _, group := range a.Placement.Groups {
@@ -316,6 +320,19 @@ func (s *sim) checkBlame(a *apiv1.Attempt) {
 	case !s.everFaulty || (away && !troubled):
 		s.fail("outage: attempt %d of job %d was ended by an agent outage alone: %s", a.Number, a.JobId, a.EndSentence)
 	}
+}
+
+// hasHungWhileVanished reports whether an attempt hung by itself while one of its nodes had vanished. A diagnosis takes
+// that node's silence for the cause.
+func (s *sim) hasHungWhileVanished(a *apiv1.Attempt) bool {
+	ended := a.EndTime.AsTime().Sub(epoch)
+	hadVanished := func(e *apiv1.Evidence) bool {
+		isSilent := e.Kind == apiv1.Evidence_KIND_NO_ANSWER
+		return isSilent && s.machines[s.machineOf(s.canon.NodeByName(e.Node).Number)].vanishedUntil > ended
+	}
+	hang := s.canon.Job(a.JobId).Spec.Recovery.GetHang() // With a timeout, only a planned hang is reported.
+	hasHung := a.Diagnosis.GetSymptom() == apiv1.FailureClass_FAILURE_CLASS_HANG
+	return hasHung && !hang.GetNeedsTwoSignals() && slices.ContainsFunc(a.Diagnosis.Evidence, hadVanished)
 }
 
 // wasDiagnosedBeforeKeeper reports whether an attempt failed by itself, and a node missed the diagnosis for want of a keeper. By default

@@ -517,7 +517,7 @@ func (s *sim) vanish(within time.Duration) {
 	s.recovered.vanished++
 	for _, i := range s.rng.Perm(machines)[:machines*2/5] {
 		m := s.machines[i]
-		m.dark = true
+		m.dark, m.vanishedUntil = true, s.now+back
 		s.after(back+s.between(0, within), func() { m.dark = false })
 	}
 }

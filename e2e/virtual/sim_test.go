@@ -47,6 +47,8 @@ type sim struct {
 	// prepareTimeoutMs is 5 minutes if it is 0.
 	prepareTimeoutMs uint32
 	massSilence      massSilence
+	// hungWhileVanished has the jobs that one restart for hardware is expected of.
+	hungWhileVanished []uint32
 
 	clock
 	facts

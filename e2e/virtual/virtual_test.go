@@ -7,6 +7,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -123,7 +124,11 @@ func TestNothingIsLostWhenTwoNodesInFiveVanishAndReturn(t *testing.T) {
 			t.Errorf("seed %d: node %d was declared lost (%t)", seed, number, lost)
 		}
 		for id, j := range s.last {
-			if n := recovery.Restarts(j.Status, apiv1.FailureClass_FAILURE_CLASS_HARDWARE); n > 0 || j.Status.State == apiv1.JobState_JOB_STATE_NODE_FAIL {
+			var expected uint32
+			if slices.Contains(s.hungWhileVanished, id) {
+				expected = 1
+			}
+			if n := recovery.Restarts(j.Status, apiv1.FailureClass_FAILURE_CLASS_HARDWARE); n > expected || j.Status.State == apiv1.JobState_JOB_STATE_NODE_FAIL {
 				t.Errorf("seed %d: job %d is %s, and began again %d times because of hardware: %s", seed, id, j.Status.State, n, j.Status.Sentence)
 			}
 		}
