@@ -56,7 +56,14 @@ func startWatch(v *View, a *apiv1.Attempt) *apiv1.ProgressWatch {
 	if before.GetNumber() <= job.Status.OldCodeAttempt { // New code may be slower, or show no progress at all.
 		before = nil
 	}
-	return silence.Start(before.GetWatch(), silence.RulesOf(job.Spec, v.Settings()), v.Now().Seconds).Watch
+	earlier := before.GetWatch()
+	// An attempt's first saves may be found only after its end. Its start-up then took at most as long as it ran.
+	hasSavedUnseen := earlier != nil && earlier.Memory.GetStartupS() == 0 && before.HasSaved
+	if hasSavedUnseen && job.Spec.Recovery.Hang.NeedsTwoSignals {
+		earlier = proto.CloneOf(earlier)
+		earlier.Memory.StartupS = uint32(max(1, ranS(before, before.EndTime)))
+	}
+	return silence.Start(earlier, silence.RulesOf(job.Spec, v.Settings()), v.Now().Seconds).Watch
 }
 
 // closeWatch is for an attempt that is about to be stored as ended. A warning and its stacks stay if they may explain the
