@@ -56,6 +56,20 @@ func TestARestartThatHangsBeforeItsFirstStepIsEnded(t *testing.T) {
 	w.expectHang(idling, 2*minuteS, 9*minuteS)
 }
 
+func TestASaveThatIsFoundAfterACrashShowsThatTheRestartIsATraining(t *testing.T) {
+	w := startWatchedRun(t)
+	w.survive(computing, 30)
+	w.restart()
+	w.survive(idling, 10*minuteS) // Nothing has shown that yet.
+
+	w.restart()
+	w.survive(computing, 30)
+	w.must(member, &logv1.EndAttempt{JobId: w.job, Fence: w.fence, Failure: classHardware, Sentence: "a switch is dead"})
+	w.runProgram(onlySaving, onlySaving.saveS)
+	w.restart()
+	w.expectHang(idling, 2*minuteS, 9*minuteS)
+}
+
 func TestAHangOnANodeWithoutStorageIsEnded(t *testing.T) {
 	w := startWatchedRun(t)
 	w.train(100)
