@@ -24,7 +24,8 @@ var points = []struct{ name, file string }{
 }
 
 // life is what each task does: it says how often it ran and where it is, and exits with 7 and its rank.
-const life = `echo once >>count.$SLURM_PROCID; touch begun.$SLURM_PROCID; sleep 0.3; touch ending.$SLURM_PROCID; sleep 0.1; exit $((7 + SLURM_PROCID))`
+const life = `echo once >>count.$SLURM_PROCID; touch begun.$SLURM_PROCID; while [ -e hold ]; do sleep 0.1; done; ` +
+	`sleep 0.3; touch ending.$SLURM_PROCID; sleep 0.1; exit $((7 + SLURM_PROCID))`
 
 // faults are what happens to one process of a step, and what may come of it.
 var faults = []struct {
@@ -108,6 +109,13 @@ func (r *faulted) run(file string, signal syscall.Signal, victim func(*cluster.C
 	if err := os.Mkdir(r.dir, 0o777); err != nil {
 		t.Fatal(err)
 	}
+	// On a busy machine the tasks would end before their supervisor is found.
+	hold, mustRun := filepath.Join(r.dir, "hold"), file == "task/begun.0"
+	if mustRun {
+		if err := os.WriteFile(hold, nil, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
 	steps := filepath.Join(filepath.Dir(c.Socket()), "steps")
 	before := entries(t, steps)
 	cmd, out, errs := start(t, c, "-J", filepath.Base(r.dir), "-D", r.dir, "-N2", "-n2", "sh", "-c", life)
@@ -119,12 +127,13 @@ func (r *faulted) run(file string, signal syscall.Signal, victim func(*cluster.C
 	}()
 	dir := r.reach(steps, before, file)
 	pids := victim(c, cmd.Process.Pid, dir)
-	if len(pids) == 0 && file == "task/begun.0" {
+	if len(pids) == 0 && mustRun {
 		t.Error("there was nobody to do it to")
 	}
 	for _, pid := range pids {
 		_ = syscall.Kill(pid, signal) // it may have ended meanwhile
 	}
+	_ = os.Remove(hold) // Most runs have none.
 	if signal == syscall.SIGSTOP {
 		time.Sleep(time.Second) // for that long nothing happens there: the fault itself, no wait for something
 		for _, pid := range pids {
