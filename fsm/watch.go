@@ -122,8 +122,12 @@ func (w *progressWatcher) hearSave(at *timestamppb.Timestamp, step uint64) {
 	if w == nil {
 		return
 	}
-	now := w.m.now()
-	earliest := max(now.Seconds-silence.ScanIntervalS(w.job.Spec, w.m.s.Settings()), w.attempt.StartTime.Seconds)
+	now, maxAgeS := w.m.now(), silence.ScanIntervalS(w.job.Spec, w.m.s.Settings())
+	// The first save may have waited a scan for late ranks. If it comes with the second, their distance must survive.
+	if w.judge.Watch.FirstSignTime == nil && w.job.Spec.Recovery.GetHang().GetNeedsTwoSignals() {
+		maxAgeS *= 2
+	}
+	earliest := max(now.Seconds-maxAgeS, w.attempt.StartTime.Seconds)
 	w.judge.HearSave(min(max(cmp.Or(at, now).Seconds, earliest), now.Seconds), step)
 	w.store()
 }

@@ -70,6 +70,18 @@ func TestASaveThatIsFoundAfterACrashShowsThatTheRestartIsATraining(t *testing.T)
 	w.expectHang(idling, 2*minuteS, 9*minuteS)
 }
 
+func TestTwoSavesThatOneScanFindsAfterALongStartGiveTheRhythm(t *testing.T) {
+	w := startWatchedRun(t)
+	w.survive(computing, 4*minuteS)
+	for i, ageS := range []int64{41, 29} {
+		saved := checkpointAt(uint64(10 + 10*i))
+		saved.JobId, saved.Fence, saved.ModifyTime = w.job, w.fence, w.stamp()
+		saved.ModifyTime.Seconds -= ageS
+		w.must(alice, &logv1.CommitCheckpoint{Checkpoint: saved})
+	}
+	w.expectHang(idling, 90, 4*minuteS)
+}
+
 func TestAHangOnANodeWithoutStorageIsEnded(t *testing.T) {
 	w := startWatchedRun(t)
 	w.train(100)
