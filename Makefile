@@ -99,9 +99,10 @@ LONG_SUITES  := $(addprefix ./e2e/,pytorch recovery programs containers disaster
 # These tests assert tight bounds of time, so nothing else runs beside them.
 TIMED_SUITES := ./e2e/budgets ./e2e/recovery ./e2e/failover ./e2e/upgrade
 TIMED_TESTS  := ^Test(EverydayCommands|AGangRunsAgainWithinSeconds|KillingTheLeaderLosesNothing|APausedLeaderIsReplaced|AGracefulTransferFails|ShortPausesCost|TheUpgradePage)
-# These tests take the most processor time, and others try the same features with cheaper jobs. CI leaves them out to end in 45 minutes.
-HEAVY_SUITES := $(addprefix ./e2e/,pytorch containers examples clients outage)
-HEAVY_TESTS  := ^Test(ARunThatGetsANewScript|AnElasticTraining|TheOtherGroupsTrainOn|PySpyShows|ATrainingThat(LosesA|FailsBegins)
+# These tests take the most processor time, and others try the same features with cheaper jobs. CI leaves them out to end in 55 minutes.
+# A new one only needs a name that begins with TestHeavy.
+HEAVY_SUITES := $(addprefix ./e2e/,pytorch containers examples clients outage inslurm)
+HEAVY_TESTS  := ^Test(Heavy|ARunThatGetsANewScript|AnElasticTraining|TheOtherGroupsTrainOn|PySpyShows|ATrainingThat(LosesA|FailsBegins)
 HEAVY_TESTS  := $(HEAVY_TESTS)|PyTorchTrainsInAnImage|TrainingRecipesResume|TheRayRecipe|ALargeJobKeepsItsProcesses
 HEAVY_TESTS  := $(HEAVY_TESTS)|EveryProgram|ATrainerThatRotates|TwoTrainersInOneScript|ANaNInTheLastSave)
 # Packages outside e2e with tests that need other programs.
