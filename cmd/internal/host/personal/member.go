@@ -9,17 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
-	"syscall"
-	"time"
-
-	"golang.org/x/sys/unix"
-
-	"github.com/muster-hpc/muster/cmd/internal/host/hostrun"
-	"github.com/muster-hpc/muster/ops/enroll"
-	"github.com/muster-hpc/muster/ops/procstat"
-	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // reaperVariable tells a member that its parent reaps for it.
@@ -76,30 +66,6 @@ func RunMember(ctx context.Context, planDir string) (exitCode int, _ error) {
 		return 0, fmt.Errorf("node %s: %w", m.name, err)
 	}
 	return 0, nil
-}
-
-// runAsSubreaper keeps orphans among this process's descendants, where Slurm and killOthers find them.
-func runAsSubreaper(ctx context.Context) (exitCode int, _ error) {
-	if err := errors.Join(unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0), os.Setenv(reaperVariable, "1")); err != nil {
-		return 0, err
-	}
-	defer killOthers(os.Getpid())
-	return hostrun.RunAsReaper(ctx)
-}
-
-// killOthers kills the descendants of the subreaper, but not the caller. Each round makes the next generation its children.
-func killOthers(reaper int) {
-	const patience = 10 * time.Second // A process in an uninterruptible call is left to Slurm.
-	for began, found := time.Now(), true; found && time.Since(began) < patience; time.Sleep(pollInterval / 5) {
-		found = false
-		all, _ := procstat.All()
-		for _, p := range all {
-			if p.Parent == reaper && p.PID != os.Getpid() && p.Alive() {
-				found = true
-				_ = syscall.Kill(p.PID, syscall.SIGKILL) // It may have exited.
-			}
-		}
-	}
 }
 
 type member struct {
@@ -177,72 +143,4 @@ func (m *member) serve(terminated context.Context) error {
 	case <-terminated.Done():
 		return m.outlastTermination(len(own) > 0)
 	}
-}
-
-func (m *member) startNode(address string, controllers []string) error {
-	s, err := readShare(m.plan.Memory, m.plan.Machines[m.name].MemoryMB, m.binDir)
-	if err != nil {
-		return err
-	}
-	advertised, err := chooseAddresses(address, 1)
-	if err != nil {
-		return err
-	}
-	if err := m.join(controllers); err != nil {
-		return fmt.Errorf("join the cluster: %w", err)
-	}
-	return m.startAgent(m.name, controllers, slices.Concat(s.agentFlags(), []string{
-		"--listen=" + listenAddress(advertised[0]), "--advertise=" + advertised[0], "--task-variables=PATH,SLURM_CONF",
-	})...)
-}
-
-// join takes the token from a file, because Slurm does not encrypt a step's input.
-func (m *member) join(controllers []string) error {
-	ctx, cancel := context.WithTimeout(m.alive, readyTimeout)
-	defer cancel()
-	text, err := os.ReadFile(filepath.Join(m.planDir, tokenFile))
-	if err != nil {
-		return err
-	}
-	token, err := enroll.ParseToken(string(text))
-	if err != nil {
-		return err
-	}
-	token.Controllers = controllers
-	_, err = enroll.Join(ctx, enroll.Request{Token: token, Name: m.name, AgentTLSDir: filepath.Join(m.agentDir(), "tls")})
-	return err
-}
-
-// outlastTermination lets the jobs use the time between Slurm's SIGTERM and its SIGKILL. The coordinator may not survive the first, so
-// the members with a controller give the notice.
-func (m *member) outlastTermination(hasController bool) error {
-	m.tell(report{IsEnding: true})
-	api, err := m.connect(m.alive)
-	if err != nil {
-		return err
-	}
-	defer api.Close()
-	watched := []string{m.name}
-	if hasController {
-		watched = nil
-		left, _ := askTimeLeft(m.alive, m.plan.SlurmJob)
-		if left > maxGraceTime { // The signal has another cause.
-			left = 0
-		}
-		if err := giveNotice(m.alive, api, left); err != nil {
-			return err
-		}
-	}
-	select {
-	case <-m.orders:
-	case <-m.alive.Done():
-		return context.Cause(m.alive)
-	}
-	ctx, cancel := context.WithTimeout(m.alive, killWait)
-	defer cancel()
-	awaitEmptyNodes(ctx, api, watched)
-	if hasController { // The other members are still asking.
-		wake.Sleep(ctx, 2*nodePollInterval)
-	}
-	return nil
 }

@@ -10,13 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
-	"google.golang.org/protobuf/encoding/protojson"
-
-	"github.com/muster-hpc/muster/cmd/internal/config/clusterfile"
-	"github.com/muster-hpc/muster/cmd/internal/host/hostsetup"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmlinks"
 	"github.com/muster-hpc/muster/ops/atomicfile"
 	"github.com/muster-hpc/muster/ops/enroll"
@@ -31,22 +26,6 @@ const ExitUnfinished = 75
 
 // Job ids begin at a thousand times the first allocation's, so that paths with %j differ between a user's clusters.
 const idsPerSlurmJob, slurmJobModulus = 1000, 4_000_000
-
-// Options are those of `muster start`.
-type Options struct {
-	// Dir is the run directory; empty means one in the working directory that is named after the job.
-	Dir string
-	// ClusterFile configures a new cluster.
-	ClusterFile string
-	// Notice is the time before the allocation's limit at which jobs are told to save.
-	Notice time.Duration
-	// MaxWait is how long the allocation is kept for a script's job that does not run.
-	MaxWait time.Duration
-	// Sbatch are the options, the script and its arguments; none for a cluster without a job.
-	Sbatch []string
-	// IsInteractive starts a shell in place of a script.
-	IsInteractive bool
-}
 
 // coordinator is one run of Start.
 type coordinator struct {
@@ -95,27 +74,6 @@ func Start(ctx context.Context, o Options) (exitCode int, err error) {
 		return 0, fmt.Errorf("%w (the logs are in %s)", err, dir.path("logs"))
 	}
 	return c.serve(ctx, spec)
-}
-
-func defaultDir(spec *apiv1.JobSpec) string {
-	name := filepath.Base(cmp.Or(spec.GetName(), "cluster"))
-	return strings.TrimSuffix(name, filepath.Ext(name)) + ".muster"
-}
-
-func readConfiguration(path string) ([]byte, error) {
-	configuration := hostsetup.DefaultConfiguration(clusterName)
-	configuration.Partitions[0].AutoResume = true
-	if path != "" {
-		file, err := clusterfile.Load(path, os.Stdin)
-		if err != nil {
-			return nil, err
-		}
-		if configuration, err = file.Configuration(configuration); err != nil {
-			return nil, err
-		}
-		configuration.ClusterName = clusterName
-	}
-	return protojson.Marshal(hostsetup.WithCallerAsAdmin(configuration))
 }
 
 // succeedLastAllocation asks Slurm too, because a lock on shared storage may hold on one machine only.

@@ -1,0 +1,52 @@
+package personal
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/muster-hpc/muster/cmd/internal/config/clusterfile"
+	"github.com/muster-hpc/muster/cmd/internal/host/hostsetup"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// Options are those of `muster start`.
+type Options struct {
+	// Dir is the run directory; empty means one in the working directory that is named after the job.
+	Dir string
+	// ClusterFile configures a new cluster.
+	ClusterFile string
+	// Notice is the time before the allocation's limit at which jobs are told to save.
+	Notice time.Duration
+	// MaxWait is how long the allocation is kept for a script's job that does not run.
+	MaxWait time.Duration
+	// Sbatch are the options, the script and its arguments; none for a cluster without a job.
+	Sbatch []string
+	// IsInteractive starts a shell in place of a script.
+	IsInteractive bool
+}
+
+func defaultDir(spec *apiv1.JobSpec) string {
+	name := filepath.Base(cmp.Or(spec.GetName(), "cluster"))
+	return strings.TrimSuffix(name, filepath.Ext(name)) + ".muster"
+}
+
+func readConfiguration(path string) ([]byte, error) {
+	configuration := hostsetup.DefaultConfiguration(clusterName)
+	configuration.Partitions[0].AutoResume = true
+	if path != "" {
+		file, err := clusterfile.Load(path, os.Stdin)
+		if err != nil {
+			return nil, err
+		}
+		if configuration, err = file.Configuration(configuration); err != nil {
+			return nil, err
+		}
+		configuration.ClusterName = clusterName
+	}
+	return protojson.Marshal(hostsetup.WithCallerAsAdmin(configuration))
+}
