@@ -24,6 +24,8 @@ type Options struct {
 	Notice time.Duration
 	// MaxWait is how long the allocation is kept for a script's job that does not run.
 	MaxWait time.Duration
+	// Ports is the range LOW-HIGH in which the daemons listen; empty means the default range.
+	Ports string
 	// Sbatch are the options, the script and its arguments; none for a cluster without a job.
 	Sbatch []string
 	// IsInteractive starts a shell in place of a script.
