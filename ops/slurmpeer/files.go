@@ -99,6 +99,8 @@ func writeFiles(config Config) (p ports, err error) {
 	return p, errors.Join(
 		write("slurm.conf", conf+config.Settings, 0o644),
 		write("gres.conf", fmt.Sprintf("AutoDetect=off\nName=gpu Type=h100 File=%s/nvidia[0-%d]\n", dir, config.GPUs-1), 0o644),
+		// No cgroup is used, but slurmd 24.11 loads a plugin for them anyway, and that for version 2 would ask the machine's systemd for a scope.
+		write("cgroup.conf", "CgroupPlugin=cgroup/v1\n", 0o644),
 		write("hosts", hosts, 0o644),
 		write("munge.key", rand.Text()+rand.Text(), 0o600),
 	)
