@@ -27,6 +27,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/internal/jobwatch"
 	"github.com/muster-hpc/muster/node/internal/lease"
+	"github.com/muster-hpc/muster/node/internal/links"
 	"github.com/muster-hpc/muster/node/internal/membership"
 	"github.com/muster-hpc/muster/node/internal/peers"
 	"github.com/muster-hpc/muster/node/internal/reboot"
@@ -102,6 +103,8 @@ type Config struct {
 	Accelerators Accelerators
 	// SharesGPUs says that the machine may have other GPUs than those of Spec, so that tasks must be given theirs by UUID.
 	SharesGPUs bool
+	// Fabric says which network ports are watched, and how many must be active.
+	Fabric links.Fabric
 	// Checkpoints looks at the checkpoints of jobs; nil means that nobody does.
 	Checkpoints ledger.Files
 	// Commands is a directory of commands that jobs find at the end of their PATH, absolute; empty means none.

@@ -66,6 +66,8 @@ type declared struct {
 	// OnlyGPUs are the indexes or UUIDs of the GPUs that the node offers; nil means all.
 	OnlyGPUs []string `json:"-"`
 
+	fabric fabricOptions
+
 	// observer is set before the node is served.
 	observer *agentmetrics.Node
 	// containers are the process's options.

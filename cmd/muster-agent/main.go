@@ -214,6 +214,7 @@ func parse(args []string, help io.Writer) (_ *options, err error) {
 	fs.Var((*daemonconfig.CommaList)(&opts.taskVariables), "task-variables", "comma-separated `names` of the agent's environment variables that tasks get unless\n"+
 		"their submission sets them; search paths such as PATH are merged")
 	opts.containers.addFlags(fs)
+	one.fabric.addFlags(fs)
 	fs.StringVar(&opts.metricsListen, "metrics-listen", "", metrics.ListenUsage)
 	fs.StringVar(&opts.gpuJobMap, "gpu-job-map", "", "`directory` in which to write each GPU's job id for dcgm-exporter; %n is the node's name (default: none)")
 	if err := opts.log.AddFlags(fs); err != nil {
@@ -237,6 +238,9 @@ func parse(args []string, help io.Writer) (_ *options, err error) {
 	if err := opts.checkMonitoring(file != ""); err != nil {
 		return nil, err
 	}
+	if err := one.fabric.check(); err != nil {
+		return nil, err
+	}
 	if err := opts.containers.check(); err != nil {
 		return nil, err
 	}
@@ -250,6 +254,9 @@ func parse(args []string, help io.Writer) (_ *options, err error) {
 			return nil, errors.New("--nodes cannot be combined with --dir, --name or --login: set each node's options in the file")
 		}
 		opts.nodes, err = readNodes(file)
+		for i := range opts.nodes {
+			opts.nodes[i].fabric = one.fabric // They share the machine's ports.
+		}
 		return opts, err
 	}
 	one.GPUProbe = strings.Fields(probe)

@@ -108,6 +108,7 @@ func serveLife(ctx context.Context, d *declared, dir string, port heldPort, iden
 		Groups: groups, Private: store, Blobs: blobs, Log: log, Witness: witnessCommand(), Accelerators: watched, SharesGPUs: d.OnlyGPUs != nil, Checkpoints: ledger.Disk{},
 		Joined: func(*nodev1.JoinResponse) { ready(spec.AgentAddress) }, Observer: d.observer, Tracer: d.tracer, TaskDefaults: d.taskDefaults(),
 	}
+	cfg.Fabric.Ports, cfg.Fabric.MinPorts, cfg.Fabric.MinRate = d.fabric.ports, d.fabric.minPorts, d.fabric.minRate
 	if cfg.LocalDir, err = d.localDir(store != nil); err != nil {
 		return err
 	}

@@ -29,11 +29,18 @@ var errorLimits = map[string]uint64{
 	"symbol_error": 120, "port_rcv_errors": 120, "link_error_recovery": 5, "local_link_integrity_errors": 1, "excessive_buffer_overrun_errors": 1,
 }
 
-// link is what is known of a port that has been active.
+// fullValues are where the counters stop, because of their width in InfiniBand's PortCounters.
+var fullValues = map[string]uint64{
+	downedCounter: 255, "symbol_error": 65535, "port_rcv_errors": 65535, "link_error_recovery": 255,
+	"local_link_integrity_errors": 15, "excessive_buffer_overrun_errors": 15,
+}
+
+// link is what is known of a port.
 type link struct {
-	// model is equal for ports that should have the same rate.
-	model, linkLayer string
-	rate             float64
+	identity
+	wasActive, managesSwitch bool
+	keepAlive                keepAlive
+	rate                     float64
 	// trouble is why it is not active; empty if it is. downReadings counts the readings in a row that said so.
 	trouble      string
 	downReadings int
@@ -80,11 +87,16 @@ func (l *link) read(p port, name string, now time.Time) (by uint64) {
 // update takes a reading of a port. A flap is counted when the link is back, whether or not a reading saw it down.
 func (l *link) update(p port, now time.Time, readsCounters bool) {
 	wasSeenDown := l.trouble != "" && l.rate > 0
-	if l.trouble = p.state(l.linkLayer); l.trouble != "" {
+	l.Name, l.trouble = p.name, p.state()
+	if l.keepAlive.hasStopped(p, now) {
+		l.trouble = "silent (no keep-alive events)"
+	}
+	if l.trouble != "" {
 		l.downReadings++
 		return
 	}
 	l.downReadings, l.rate = 0, p.rate()
+	l.BestRate = max(l.BestRate, l.rate)
 	flaps := uint64(0)
 	if readsCounters || wasSeenDown {
 		flaps = l.read(p, downedCounter, now)
@@ -116,11 +128,24 @@ func (l *link) describeErrors() (found []string) {
 	return found
 }
 
+func (l *link) listFullCounters() (found []string) {
+	for name, c := range l.counters {
+		if c.value == fullValues[name] {
+			found = append(found, name)
+		}
+	}
+	slices.Sort(found)
+	return found
+}
+
+// isDown needs more than one reading that shows the link down.
+func (l *link) isDown() bool { return l.downReadings > 1 }
+
 // usualRate is the highest rate that at least half of the active links of a model have.
-func usualRate(links map[string]*link, model string) float64 {
+func usualRate(links []*link, model model) float64 {
 	var rates []float64
 	for _, l := range links {
-		if l.model == model && l.trouble == "" {
+		if l.Model == model && l.trouble == "" {
 			rates = append(rates, l.rate)
 		}
 	}
@@ -128,37 +153,91 @@ func usualRate(links map[string]*link, model string) float64 {
 	return rates[len(rates)/2]
 }
 
-// judge returns one condition for each kind of fault. One reading that shows a link down is not enough.
-func judge(links map[string]*link, now time.Time) (found []*apiv1.Condition) {
-	add := func(code string, severity apiv1.ConditionSeverity, reason, clears string) {
-		if i := slices.IndexFunc(found, func(c *apiv1.Condition) bool { return c.Code == code }); i >= 0 {
-			found[i].Reason = health.Line(found[i].Reason + "; " + reason)
-			return
-		}
-		found = append(found, &apiv1.Condition{Owner: Owner, Code: code, Severity: severity, Reason: reason, Clears: clears, Since: timestamppb.New(now)})
+const checkCable = "check the cable, the transceivers and the switch port"
+
+// verdict collects one condition for each kind of fault.
+type verdict struct {
+	fabric       Fabric
+	used, unused []*link
+	now          time.Time
+	found        []*apiv1.Condition
+}
+
+func (v *verdict) add(code string, severity apiv1.ConditionSeverity, reason, clears string) {
+	if i := slices.IndexFunc(v.found, func(c *apiv1.Condition) bool { return c.Code == code }); i >= 0 {
+		v.found[i].Reason = health.Line(v.found[i].Reason + "; " + reason)
+		return
 	}
-	const checkCable = "check the cable, the transceivers and the switch port"
-	for _, name := range slices.Sorted(maps.Keys(links)) {
-		l := links[name]
-		switch {
-		case l.downReadings > 1:
-			add(codeDown, conditions.Failed, fmt.Sprintf("port %s is %s", name, l.trouble), checkCable+"; if it is no longer used, run `muster nodes accept`")
-		case len(l.flaps) >= flapsToFail:
-			add("LINK_FLAPPING", conditions.Failed, fmt.Sprintf("port %s keeps going down", name), checkCable+"; clears after an hour without flaps")
-		case now.Before(l.blamedUntil):
-			add("LINK_FLAPPING", conditions.Failed, fmt.Sprintf("port %s went down shortly before a job failed", name), "clears after 10 minutes")
-		case len(l.flaps) > 0:
-			add("LINK_FLAPPED", conditions.Degraded, fmt.Sprintf("port %s went down and came back", name), "clears after an hour without flaps")
-		}
-		if l.trouble != "" {
-			continue
-		}
-		if usual := usualRate(links, l.model); l.rate > 0 && l.rate < usual {
-			add("LINK_SLOW", conditions.Degraded, fmt.Sprintf("port %s runs at %g Gb/s, and its peers at %g", name, l.rate, usual), checkCable)
-		}
-		if rising := l.describeErrors(); len(rising) > 0 {
-			add("LINK_ERRORS", conditions.Degraded, fmt.Sprintf("port %s has rising %s", name, strings.Join(rising, ", ")), checkCable)
+	v.found = append(v.found, &apiv1.Condition{
+		Owner: Owner, Code: code, Severity: severity, Reason: health.Line(reason), Clears: clears, Since: timestamppb.New(v.now),
+	})
+}
+
+func judge(fabric Fabric, used, unused []*link, now time.Time) []*apiv1.Condition {
+	v := verdict{fabric: fabric, used: used, unused: unused, now: now}
+	v.judgeCount()
+	for _, l := range used {
+		v.judgeState(l)
+		if l.trouble == "" {
+			v.judgeQuality(l)
 		}
 	}
-	return found
+	return v.found
+}
+
+// judgeCount finds ports that were dead from the start. Only the operator can tell them from unused ones.
+func (v *verdict) judgeCount() {
+	active := count(v.used, func(l *link) bool { return !l.isDown() && l.rate >= float64(v.fabric.MinRate) })
+	switch {
+	case active < v.fabric.MinPorts:
+		reason := fmt.Sprintf("%d of %d expected ports are active", active, v.fabric.MinPorts)
+		if v.fabric.MinRate > 0 {
+			reason += fmt.Sprintf(" at %d Gb/s", v.fabric.MinRate)
+		}
+		v.add(codeDown, conditions.Failed, reason, checkCable+", or correct the agent's fabric-min-ports and fabric-ports")
+	case v.fabric.MinPorts > 0:
+		return
+	}
+	if len(v.used) == 0 && v.fabric.namesPorts() {
+		v.add(codeUnused, conditions.Info, "no active port matches "+strings.Join(v.fabric.Ports, ","),
+			"compare the agent's fabric-ports with "+SysfsRoot)
+	}
+	for _, l := range v.unused {
+		isAlike := func(other *link) bool { return other.Model == l.Model }
+		isException := count(v.unused, isAlike) < count(v.used, isAlike)
+		if isException && l.trouble != "down (disabled)" {
+			v.add(codeUnused, conditions.Info, fmt.Sprintf("port %s is %s, unlike most of its model", l.Name, l.trouble),
+				checkCable+"; the agent's fabric-min-ports says how many ports must be active")
+		}
+	}
+}
+
+func (v *verdict) judgeState(l *link) {
+	port := "port " + l.Name
+	switch {
+	case l.isDown():
+		v.add(codeDown, conditions.Failed, port+" is "+l.trouble, checkCable+"; if it is no longer used, run `muster nodes accept`")
+	case len(l.flaps) >= flapsToFail:
+		v.add("LINK_FLAPPING", conditions.Failed, port+" keeps going down", checkCable+"; clears after an hour without flaps")
+	case v.now.Before(l.blamedUntil):
+		v.add("LINK_FLAPPING", conditions.Failed, port+" went down shortly before a job failed", "clears after 10 minutes")
+	case len(l.flaps) > 0:
+		v.add("LINK_FLAPPED", conditions.Degraded, port+" went down and came back", "clears after an hour without flaps")
+	}
+}
+
+func (v *verdict) judgeQuality(l *link) {
+	port, usual := "port "+l.Name, usualRate(v.used, l.Model)
+	// If the operator has said how many ports are fast, further ports may be slower by design.
+	if isSlow := l.rate > 0 && l.rate < usual; isSlow && v.fabric.MinRate == 0 {
+		v.add("LINK_SLOW", conditions.Degraded, fmt.Sprintf("%s runs at %g Gb/s, and its peers at %g", port, l.rate, usual),
+			checkCable+"; if it is slower by design, exclude it in the agent's fabric-ports")
+	}
+	if rising := l.describeErrors(); len(rising) > 0 {
+		v.add("LINK_ERRORS", conditions.Degraded, port+" has rising "+strings.Join(rising, ", "), checkCable)
+	}
+	if full := l.listFullCounters(); len(full) > 0 {
+		v.add("LINK_COUNTER_FULL", conditions.Degraded, port+" can count no further "+strings.Join(full, ", "),
+			checkCable+"; then reset the counters with `perfquery -R -C DEVICE -P PORT`")
+	}
 }

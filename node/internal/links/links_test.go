@@ -20,12 +20,17 @@ type machine struct {
 	now time.Time
 }
 
-func newMachine(t testing.TB) *machine {
+func newEmptyMachine(t testing.TB) *machine {
 	log, dir := slog.New(slog.DiscardHandler), t.TempDir()
-	m := &machine{t: t, now: time.Now(), cfg: Config{Root: filepath.Join(dir, "sys"), Memory: filepath.Join(dir, "links"), Log: log}}
+	return &machine{t: t, now: time.Now(), cfg: Config{Root: filepath.Join(dir, "sys"), Memory: filepath.Join(dir, "links"), Log: log}}
+}
+
+func newMachine(t testing.TB) *machine {
+	m := newEmptyMachine(t)
 	for device := range 9 {
+		m.plug(fmt.Sprint("mlx5_", device), fmt.Sprintf("0000:0%d:00.0", device), "MT_1", "InfiniBand", 400)
 		for name, word := range map[string]string{
-			"state": "4: ACTIVE", "phys_state": "5: LinkUp", "rate": "400 Gb/sec (4X NDR)", "link_layer": "InfiniBand", "../../board_id": "MT_1",
+			"phys_state":           "5: LinkUp",
 			"counters/link_downed": "7", "counters/symbol_error": "65000", "counters/port_rcv_errors": "N/A (no PMA)", "counters/link_error_recovery": "0",
 			"counters/local_link_integrity_errors": "0", "counters/excessive_buffer_overrun_errors": "0",
 		} {
@@ -33,6 +38,7 @@ func newMachine(t testing.TB) *machine {
 		}
 	}
 	m.write(8, "state", "1: DOWN")
+	m.write(8, "phys_state", "3: Disabled")
 	m.boot()
 	m.want("")
 	return m
@@ -44,13 +50,13 @@ func (m *machine) boot() {
 }
 
 func (m *machine) write(device int, name, word string) {
-	path := filepath.Join(m.cfg.Root, fmt.Sprint("mlx5_", device), "ports/1", name)
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		m.t.Fatal(err)
-	}
-	if err := os.WriteFile(path, []byte(word+"\n"), 0o644); err != nil {
-		m.t.Fatal(err)
-	}
+	m.set(fmt.Sprint("mlx5_", device), "ports/1/"+name, word)
+}
+
+func (m *machine) set(device, name, word string) {
+	path := filepath.Join(m.cfg.Root, device, name)
+	m.must(os.MkdirAll(filepath.Dir(path), 0o755))
+	m.must(os.WriteFile(path, []byte(word+"\n"), 0o644))
 }
 
 func (m *machine) found() string {
@@ -82,11 +88,9 @@ func TestAPortThatWasUpFailsTheNodeAlsoAfterAReboot(t *testing.T) {
 	m.want(down)
 	m.write(3, "state", "4: ACTIVE")
 	m.want("")
-	if err := os.RemoveAll(filepath.Join(m.cfg.Root, "mlx5_3")); err != nil {
-		t.Fatal(err)
-	}
+	m.unplug("mlx5_3")
 	m.want("")
-	m.want("FAILED LINK_DOWN: port mlx5_3/1 is missing")
+	m.want("FAILED LINK_DOWN: port mlx5_3/1 is missing from 0000:03:00.0")
 }
 
 func TestFlapsDegradeAndThenFailForAnHour(t *testing.T) {
@@ -104,6 +108,7 @@ func TestASlowPortIsComparedOnlyWithItsOwnModel(t *testing.T) {
 	m.write(8, "../../board_id", "MT_STORAGE")
 	m.write(8, "rate", "200 Gb/sec (4X HDR)")
 	m.write(8, "state", "4: ACTIVE")
+	m.boot()
 	m.want("")
 	m.write(2, "rate", "100 Gb/sec (1X NDR)")
 	m.want("DEGRADED LINK_SLOW: port mlx5_2/1 runs at 100 Gb/s, and its peers at 400")
@@ -131,7 +136,7 @@ func TestAFlapExplainsTheNextFailureAndAPersonCanRetireAPort(t *testing.T) {
 	if want := "FAILED LINK_FLAPPING: port mlx5_0/1 went down shortly before a job failed\nFAILED LINK_DOWN: port mlx5_5/1 is init (linkup)"; m.found() != want {
 		t.Errorf("after a failure: %q", m.found())
 	}
-	if m.m.ReadAfterRepair(t.Context(), true); m.found() != "" {
+	if m.m.ReadAfterRepair(t.Context(), true); m.found() != "INFO LINK_UNUSED: port mlx5_5/1 is init (linkup), unlike most of its model" {
 		t.Errorf("after the repair: %q", m.found())
 	}
 }

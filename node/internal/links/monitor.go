@@ -1,16 +1,16 @@
 package links
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
-	"os"
+	"path"
+	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/muster-hpc/muster/node/internal/conditions"
-	"github.com/muster-hpc/muster/ops/atomicfile"
 	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 )
@@ -19,8 +19,9 @@ const (
 	// Owner owns the conditions of links.
 	Owner = "link"
 	// SysfsRoot is where Linux lists the devices.
-	SysfsRoot = "/sys/class/infiniband"
-	codeDown  = "LINK_DOWN"
+	SysfsRoot  = "/sys/class/infiniband"
+	codeDown   = "LINK_DOWN"
+	codeUnused = "LINK_UNUSED"
 )
 
 const (
@@ -36,8 +37,11 @@ const (
 type Config struct {
 	// Root is SysfsRoot or an imitation. Memory is the file that lists the ports that have been active.
 	Root, Memory string
-	Conditions   *conditions.Set
-	Log          *slog.Logger
+	Fabric       Fabric
+	// InheritsFabric replaces Fabric with that of the previous Monitor. The lease keeper does not know the agent's options.
+	InheritsFabric bool
+	Conditions     *conditions.Set
+	Log            *slog.Logger
 }
 
 // Monitor keeps the conditions of a node's links up to date. Its methods are safe for concurrent use.
@@ -45,15 +49,20 @@ type Monitor struct {
 	cfg Config
 	// requests are run by Run, which alone touches links.
 	requests chan func()
-	links    map[string]*link
+	// links are indexed by their ID.
+	links  map[string]*link
+	stored memory
 }
 
 // New reads which ports have been active. It starts nothing.
 func New(cfg Config) *Monitor {
 	m := &Monitor{cfg: cfg, requests: make(chan func()), links: map[string]*link{}}
-	remembered, _ := os.ReadFile(cfg.Memory) // It is missing until a port is active.
-	for _, name := range strings.Fields(string(remembered)) {
-		m.links[name] = &link{downReadings: 1}
+	m.stored = readMemory(cfg.Memory)
+	for _, known := range m.stored.Ports {
+		m.links[known.ID] = &link{identity: known, wasActive: true, downReadings: 1}
+	}
+	if cfg.InheritsFabric {
+		m.cfg.Fabric = m.stored.Fabric
 	}
 	return m
 }
@@ -78,33 +87,79 @@ func (m *Monitor) Run(ctx context.Context) {
 }
 
 func (m *Monitor) read(now time.Time, readsCounters bool) {
-	known, missing := len(m.links), maps.Clone(m.links)
+	var present, newlyActive []*link
 	for _, p := range listPorts(m.cfg.Root) {
-		delete(missing, p.name)
-		l := m.links[p.name]
-		if l == nil && p.state(readWord(p.dir, "link_layer")) != "" {
+		l := m.findLink(p)
+		l.update(p, now, readsCounters || len(l.counters) == 0)
+		present = append(present, l)
+		if l.trouble == "" && !l.wasActive {
+			l.wasActive = true
+			newlyActive = append(newlyActive, l)
+		}
+	}
+	used, _ := m.cfg.Fabric.choose(m.listLinks())
+	for _, l := range m.listLinks() {
+		if slices.Contains(present, l) {
 			continue
 		}
-		if l == nil || l.counters == nil {
-			linkLayer := readWord(p.dir, "link_layer")
-			l = &link{model: readWord(p.deviceDir, "board_id") + " " + linkLayer, linkLayer: linkLayer, counters: map[string]*counter{}, downReadings: 1}
-			m.links[p.name] = l
+		switch successor := slices.IndexFunc(newlyActive, l.isReplacedBy); {
+		case !slices.Contains(used, l):
+			delete(m.links, l.ID)
+		case successor >= 0:
+			delete(m.links, l.ID)
+			newlyActive = slices.Delete(newlyActive, successor, successor+1)
+		default:
+			l.markMissing()
 		}
-		l.update(p, now, readsCounters || len(l.counters) == 0)
 	}
-	for _, l := range missing {
-		l.trouble = "missing"
-		l.downReadings++
+	m.remember()
+	used, unused := m.cfg.Fabric.choose(m.listLinks())
+	m.cfg.Conditions.Replace(Owner, judge(m.cfg.Fabric, used, unused, now))
+}
+
+// findLink returns the link of a port, which it adds if necessary.
+func (m *Monitor) findLink(p port) *link {
+	// A link without a known address is stored under its name.
+	l := cmp.Or(m.links[p.id], m.links[p.name], &link{downReadings: 1})
+	delete(m.links, p.name)
+	l.ID, m.links[p.id] = p.id, l
+	if l.counters == nil {
+		l.Model = model{Board: readWord(p.deviceDir, "board_id"), LinkLayer: readWord(p.dir, "link_layer")}
+		l.managesSwitch, l.counters = p.managesSwitch(), map[string]*counter{}
 	}
-	if len(m.links) != known {
-		m.remember()
+	return l
+}
+
+// isReplacedBy reports whether a new port takes the place of a missing one. Addresses change when a card moves to another slot,
+// or a virtual machine to another host.
+func (l *link) isReplacedBy(other *link) bool {
+	return l.Model.LinkLayer == other.Model.LinkLayer && (l.Model.Board == other.Model.Board || l.Name == other.Name)
+}
+
+func (l *link) markMissing() {
+	l.trouble = "missing"
+	if l.ID != l.Name { // Another device may have its name by now.
+		l.trouble += " from " + path.Dir(l.ID)
 	}
-	m.cfg.Conditions.Replace(Owner, judge(m.links, now))
+	l.downReadings++
+}
+
+func (m *Monitor) listLinks() []*link {
+	return slices.SortedFunc(maps.Values(m.links), func(a, b *link) int { return cmp.Compare(a.ID, b.ID) })
 }
 
 func (m *Monitor) remember() {
-	text := strings.Join(slices.Sorted(maps.Keys(m.links)), "\n") + "\n"
-	if err := atomicfile.Write(m.cfg.Memory, []byte(text), 0o600); err != nil {
+	current := memory{Fabric: m.cfg.Fabric}
+	for _, l := range m.listLinks() {
+		if l.wasActive && !l.managesSwitch {
+			current.Ports = append(current.Ports, l.identity)
+		}
+	}
+	if reflect.DeepEqual(current, m.stored) {
+		return
+	}
+	m.stored = current
+	if err := current.write(m.cfg.Memory); err != nil {
 		m.cfg.Log.Warn("cannot record the active network ports; one that is down after a reboot will go unnoticed", "err", err)
 	}
 }
@@ -126,15 +181,17 @@ func (m *Monitor) ask(ctx context.Context, f func(now time.Time)) {
 
 // ReadAfterFailure returns when the conditions show the links that are down now, or were just before.
 func (m *Monitor) ReadAfterFailure(ctx context.Context) {
-	m.ask(ctx, func(now time.Time) {
-		m.read(now, true)
-		for _, l := range m.links {
-			if len(l.flaps) > 0 && now.Sub(l.flaps[len(l.flaps)-1]) < blameWithin {
-				l.blamedUntil = now.Add(blameFor)
-			}
+	m.ask(ctx, m.blameFlaps)
+}
+
+func (m *Monitor) blameFlaps(now time.Time) {
+	m.read(now, true)
+	for _, l := range m.links {
+		if len(l.flaps) > 0 && now.Sub(l.flaps[len(l.flaps)-1]) < blameWithin {
+			l.blamedUntil = now.Add(blameFor)
 		}
-		m.read(now, false)
-	})
+	}
+	m.read(now, false)
 }
 
 // ReadAfterRepair waits a while for links that are down, and forgets flaps and errors: the repair itself may have caused them.
@@ -142,11 +199,9 @@ func (m *Monitor) ReadAfterFailure(ctx context.Context) {
 func (m *Monitor) ReadAfterRepair(ctx context.Context, acceptsDown bool) {
 	for began := time.Now(); ; {
 		m.ask(ctx, func(now time.Time) {
-			for name, l := range m.links {
-				if m.links[name] = (&link{downReadings: 1}); acceptsDown && l.trouble != "" {
-					delete(m.links, name)
-					m.remember()
-				}
+			for _, l := range m.links {
+				isRetired := acceptsDown && l.trouble != ""
+				*l = link{identity: l.identity, wasActive: l.wasActive && !isRetired, keepAlive: l.keepAlive, downReadings: 1}
 			}
 			m.read(now, true)
 		})

@@ -12,6 +12,8 @@ import (
 type port struct {
 	// name is "DEVICE/NUMBER".
 	name, dir, deviceDir string
+	// id is "PCI ADDRESS/NUMBER", or the name if the device has no address of its own.
+	id string
 }
 
 // listPorts leaves out virtual functions, which come and go with containers, unless the machine has nothing else.
@@ -23,9 +25,15 @@ func listPorts(root string) []port {
 		if _, err := os.Lstat(filepath.Join(dir, "device/physfn")); err == nil {
 			list = &virtual
 		}
-		numbers, _ := os.ReadDir(filepath.Join(dir, "ports")) // A device that is going away then counts as missing.
+		function, _ := os.Readlink(filepath.Join(dir, "device")) // A software device has none.
+		numbers, _ := os.ReadDir(filepath.Join(dir, "ports"))    // A device that is going away then counts as missing.
 		for _, number := range numbers {
-			*list = append(*list, port{device.Name() + "/" + number.Name(), filepath.Join(dir, "ports", number.Name()), dir})
+			p := port{name: device.Name() + "/" + number.Name(), dir: filepath.Join(dir, "ports", number.Name()), deviceDir: dir}
+			p.id = filepath.Base(function) + "/" + number.Name()
+			if function == "" || slices.ContainsFunc(*list, func(other port) bool { return other.id == p.id }) {
+				p.id = p.name
+			}
+			*list = append(*list, p)
 		}
 	}
 	if len(physical) > 0 {
@@ -40,21 +48,19 @@ func readWord(path ...string) string {
 }
 
 // state returns "" for an active port, and otherwise what it is instead.
-func (p port) state(linkLayer string) string {
+func (p port) state() string {
 	_, state, _ := strings.Cut(readWord(p.dir, "state"), ": ")
 	if state != "ACTIVE" && state != "ACTIVE_DEFER" {
 		_, physical, _ := strings.Cut(readWord(p.dir, "phys_state"), ": ")
 		return strings.ToLower(strings.TrimSpace(state + " (" + physical + ")"))
 	}
-	if linkLayer != "Unknown" {
-		return ""
-	}
-	// An Elastic Fabric Adapter always says that it is active.
-	interfaces, _ := filepath.Glob(filepath.Join(p.deviceDir, "device/net/*/operstate"))
-	if slices.ContainsFunc(interfaces, func(path string) bool { return readWord(path) == "down" }) {
-		return "down"
-	}
 	return ""
+}
+
+// managesSwitch reports whether the port only configures the NVSwitches of its own machine, as on an HGX B200. Reading the vital
+// product data is slow, and needs root.
+func (p port) managesSwitch() bool {
+	return strings.Contains(readWord(p.deviceDir, "device/vpd"), "SW_MNG")
 }
 
 // rate is in Gb/s; 0 if unknown.
