@@ -27,6 +27,7 @@ import (
 	"github.com/muster-hpc/muster/node/health"
 	"github.com/muster-hpc/muster/node/internal/usage"
 	"github.com/muster-hpc/muster/node/rights"
+	"github.com/muster-hpc/muster/ops/procstat"
 	"github.com/muster-hpc/muster/ops/subprocess"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -65,6 +66,9 @@ type process struct {
 	task *nodev1.TaskUsage
 	// environ has its variables, each followed by a zero byte.
 	environ string
+	// startTicks is when it started, and elders the number of its rank's chosen processes that started before it.
+	startTicks uint64
+	elders     int
 }
 
 func (p process) lookup(name string) string {
@@ -90,10 +94,30 @@ func listProcesses(tasks []*nodev1.TaskUsage) (all []process) {
 			if rank, err := strconv.ParseUint(p.lookup("RANK"), 10, 32); err == nil {
 				p.rank = uint32(rank)
 			}
+			if stat, err := procstat.Read(int(pid)); err == nil {
+				p.startTicks = stat.StartTicks
+			}
 			all = append(all, p)
 		}
 	}
 	return all
+}
+
+// sortOldestOfEachRankFirst puts the ranks' own processes before the data loaders and compile workers that they have started.
+func sortOldestOfEachRankFirst(processes []process) {
+	slices.SortStableFunc(processes, func(a, b process) int { return cmp.Compare(a.startTicks, b.startTicks) })
+	// A launcher has no RANK, and must not pass for the oldest process of the rank that has its task's number.
+	type family struct {
+		task *nodev1.TaskUsage
+		rank string
+	}
+	seen := map[family]int{}
+	for i, p := range processes {
+		f := family{p.task, p.lookup("RANK")}
+		processes[i].elders = seen[f]
+		seen[f]++
+	}
+	slices.SortStableFunc(processes, func(a, b process) int { return cmp.Compare(a.elders, b.elders) })
 }
 
 // Collect returns the distinct stacks, sorted by their frames, or why there are none.
@@ -108,6 +132,7 @@ func Collect(ctx context.Context, r Request) (stacks []*apiv1.Stack, whyNone str
 	}
 
 	chosen := slices.DeleteFunc(slices.Clone(processes), func(p process) bool { return len(r.Program) == 0 && !p.isPython() })
+	sortOldestOfEachRankFirst(chosen)
 	chosen = chosen[:min(len(chosen), maxProcesses)]
 	frames, failures := make([]string, len(chosen)), make([]error, len(chosen))
 	var group errgroup.Group
@@ -125,21 +150,27 @@ func Collect(ctx context.Context, r Request) (stacks []*apiv1.Stack, whyNone str
 	return nil, health.Line(cmp.Or(cmp.Or(failures...), errors.New("no Python process runs, and the site has no stack_program")).Error())
 }
 
+// groupEqual takes sorted processes. Of too many stacks, it keeps those of the ranks' oldest processes, and then the frequent ones.
 func groupEqual(processes []process, frames []string) []*apiv1.Stack {
-	byFrames := map[string]*apiv1.Stack{}
+	byFrames, elders := map[string]*apiv1.Stack{}, map[*apiv1.Stack]int{}
 	for i, p := range processes {
 		if frames[i] == "" {
 			continue
 		}
 		s := cmp.Or(byFrames[frames[i]], &apiv1.Stack{Frames: frames[i]})
 		byFrames[frames[i]] = s
+		if s.Processes == 0 {
+			elders[s] = p.elders
+		}
 		s.Processes++
 		if at, isListed := slices.BinarySearch(s.Ranks, p.rank); !isListed && len(s.Ranks) < maxRanks {
 			s.Ranks = slices.Insert(s.Ranks, at, p.rank)
 		}
 	}
 	byText := func(a, b *apiv1.Stack) int { return strings.Compare(a.Frames, b.Frames) }
-	stacks := slices.SortedFunc(maps.Values(byFrames), func(a, b *apiv1.Stack) int { return cmp.Or(cmp.Compare(b.Processes, a.Processes), byText(a, b)) })
+	stacks := slices.SortedFunc(maps.Values(byFrames), func(a, b *apiv1.Stack) int {
+		return cmp.Or(cmp.Compare(elders[a], elders[b]), cmp.Compare(b.Processes, a.Processes), byText(a, b))
+	})
 	stacks = stacks[:min(len(stacks), maxStacks)]
 	slices.SortFunc(stacks, byText)
 	return stacks

@@ -2,6 +2,7 @@ package stacks
 
 import (
 	"bufio"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -58,4 +59,22 @@ func TestTheFlightRecorderIsTriggeredEvenWithoutStacks(t *testing.T) {
 	if line, _ := bufio.NewReader(pipe).ReadString('\n'); line != "1\n" || len(stacks) > 0 || !strings.Contains(whyNone, "no Python process") {
 		t.Errorf("the pipe has %q, and the stacks are %v (%s)", line, stacks, whyNone)
 	}
+}
+
+func TestWorkersDoNotPushTheHungRankOut(t *testing.T) {
+	request := Request{Program: []string{"/bin/sh", "-c", `exec grep -z ^AT= /proc/$0/environ`}}
+	for rank, place := range append(slices.Repeat([]string{"AT=all_reduce"}, 7), "AT=stuck") {
+		task := startTask(t, uint32(rank), place)
+		for worker := range 20 {
+			task.Pids = append(task.Pids, startTask(t, 0, fmt.Sprint("AT=loader", worker)).Pids...)
+		}
+		request.Tasks = append(request.Tasks, task)
+	}
+	stacks, whyNone := Collect(t.Context(), request)
+	for _, s := range stacks {
+		if strings.Contains(s.Frames, "stuck") && slices.Equal(s.Ranks, []uint32{7}) {
+			return
+		}
+	}
+	t.Errorf("rank 7 is not among the stacks %v (%s)", stacks, whyNone)
 }
