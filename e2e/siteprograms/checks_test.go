@@ -100,11 +100,18 @@ func TestTheResultsOfDCGMBecomeFindingsOfGPUs(t *testing.T) {
 			{"entity_group": %[1]q, "entity_id": %[2]d, "status": %[3]q, "warnings": [{"error_severity": %[4]d, "warning": "the cause"}]}]`,
 			group, id, status, severity))
 	}
+	failure := func(id, severity int, text string) string {
+		return strings.Replace(result("GPU", 1, "Fail", severity), `"the cause"`, fmt.Sprintf(`%q, "error_id": %d`, text, id), 1)
+	}
 	pass := result("GPU", 1, "Pass", 0)
 	for _, c := range []checkCase{
 		{name: "pass", output: pass, args: "diag -r 2 -j --fail-early", want: "found:"},
 		{name: "isolate", output: result("GPU", 1, "Fail", 2), want: "found: FAILED DCGM_MEMORY[5]"},
 		{name: "monitor", output: result("GPU", 1, "Fail", 1), want: "found: DEGRADED DCGM_MEMORY[5]"},
+		{name: "CUDA cannot start", output: failure(51, 1, "cuInit"), want: "found: FAILED DCGM_MEMORY[5]"},
+		{name: "an occupied GPU", output: failure(51, 1, "'out of memory'"), want: "found: DEGRADED DCGM_MEMORY[5]"},
+		{name: "no fabric manager", output: failure(108, 5, "cuInit"), want: "found: FAILED DCGM_MEMORY[5]"},
+		{name: "a narrow link", output: failure(46, 5, "width 8"), want: "found: DEGRADED DCGM_MEMORY[5]"},
 		{name: "warning", output: result("GPU", 1, "Warn", 5), want: "found: INFO DCGM_MEMORY[5]"},
 		{name: "a CPU", output: result("CPU", 1, "Fail", 2), want: "found: FAILED DCGM_MEMORY[]"},
 		{name: "a GPU that Muster does not know", output: result("GPU", 2, "Fail", 2), want: "found: FAILED CHECK_FAILED[]"},
@@ -139,6 +146,12 @@ func TestAWrongAllReduceFailsAndASlowOneDegrades(t *testing.T) {
 		{name: "wrong on a job's GPUs", output: summary("2 FAILED", "9"), env: jobOnTwoGPUs, want: "found: FAILED NCCL_WRONG_RESULTS[4 5]"},
 		{name: "slow on some GPUs", output: summary("0 OK", "9"), env: jobOnTwoGPUs, args: "-b 1G -e 1G -g 2 -c 1", want: "found:"},
 		{name: "a job without GPUs", output: summary("2 FAILED", "9"), env: "SLURM_JOB_ID=1", want: "found:"},
+		{name: "no fabric", output: "n1: Test CUDA failure common.cu:941 'system not yet initialized'\n", want: "found: FAILED NCCL_CUDA_ERROR[]"},
+		{name: "ECC", output: "n1: Test CUDA failure common.cu:9 'uncorrectable ECC error encountered'\n", want: "found: FAILED NCCL_CUDA_ERROR[]"},
+		{name: "NVLink", env: jobOnTwoGPUs, want: "found: FAILED NCCL_CUDA_ERROR[4 5]",
+			output: "NCCL WARN Cuda failure 'uncorrectable NVLink error detected during the execution'\nTest NCCL failure 'unhandled cuda error'\n"},
+		{name: "a test too new for the driver", want: "unknown: insufficient",
+			output: "n1: Test CUDA failure common.cu:9 'CUDA driver version is insufficient for CUDA runtime version'\n"},
 		{name: "no memory", output: "n1: Test CUDA failure common.cu:915 'out of memory'\n", want: "unknown: out of memory"},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.run(t, tools, "check-nccl", "--min-bandwidth", "400") })

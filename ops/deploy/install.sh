@@ -105,7 +105,7 @@ install_monitoring() {
 
 install_site_programs() {
   local name
-  for name in power-fence check-dcgm check-nccl borrow-from-slurm return-to-slurm; do
+  for name in power-fence check-dcgm check-nccl reset-gpus borrow-from-slurm return-to-slurm; do
     put 755 "share/muster/site/$name" <"ops/deploy/site/$name"
   done
   put 644 share/muster/site/slurm-loan.sh <ops/deploy/site/slurm-loan.sh
