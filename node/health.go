@@ -72,7 +72,10 @@ func openHealth(cfg *Config, bootID string, liveCookies func() []string, attempt
 			h.imitatedGPUs = &gpuwatch.Imitation{File: filepath.Join(imitated, "broken-gpus"), Conditions: set}
 		}
 	}
-	h.links = links.New(links.Config{Root: fabricRoot(cfg.Dir), Memory: filepath.Join(cfg.Dir, "links"), Conditions: set, Log: log})
+	h.links = links.New(links.Config{
+		Root: fabricRoot(cfg.Dir), Memory: filepath.Join(cfg.Dir, "links"), Conditions: set, Log: log,
+		Fabric: cfg.Fabric, InheritsFabric: cfg.Keeper != nil,
+	})
 	h.repairs = repair.New(repair.Config{Act: h.repair, Test: h.testAfterRepair, Finished: changed, Log: log})
 	if h.detectsGPUs = cfg.Accelerators != nil; h.detectsGPUs {
 		h.required = append(h.required, gpuwatch.Owner)
@@ -137,10 +140,12 @@ const acceptedLinks = "link/ACCEPTED"
 
 func (h *nodeHealth) testAfterRepair(ctx context.Context, order *apiv1.NodeRepair) error {
 	h.links.ReadAfterRepair(ctx, order.Fault == acceptedLinks)
-	err := h.site.AfterRepair(ctx)
-	h.selfCheck.Check()
-	h.readGPUs(ctx)
-	return err
+	return h.gpus.TestAfterRepair(ctx, func() error {
+		err := h.site.AfterRepair(ctx)
+		h.selfCheck.Check()
+		h.readGPUs(ctx)
+		return err
+	})
 }
 
 // hasFailedGPU reports whether the driver may have lost a GPU, which shifts the numbers of the others.

@@ -55,7 +55,7 @@ type gpuFault struct {
 	// Recovery is what the driver wants: "", "reset", "reboot", "drain_peers", "drain_and_reset", "imex_domain", "bus_reset",
 	// "system_reboot", or the driver's number for an action.
 	Recovery string `json:"recovery"`
-	// Fabric is "" (joined), "not_started" or "in_progress".
+	// Fabric is "" (joined), "not_started", "in_progress" or "not_supported".
 	Fabric string `json:"fabric"`
 	// FabricHealthMask, FabricHealthSummary and Clique are the driver's numbers.
 	FabricHealthMask    uint32 `json:"fabric_health_mask"`
@@ -93,6 +93,7 @@ var recoveryNames = map[string]uint32{
 
 var fabrics = map[string]uint8{
 	"": nvml.GPU_FABRIC_STATE_COMPLETED, "not_started": nvml.GPU_FABRIC_STATE_NOT_STARTED, "in_progress": nvml.GPU_FABRIC_STATE_IN_PROGRESS,
+	"not_supported": nvml.GPU_FABRIC_STATE_NOT_SUPPORTED,
 }
 
 // parseFaults reads the file and refuses what it does not know, so that no test waits for a fault that is never made.
@@ -126,7 +127,7 @@ func parseFaults(text []byte) (faults, error) {
 				g.Recovery, index)
 		}
 		if _, ok := fabrics[g.Fabric]; !ok {
-			return f, fmt.Errorf("fabric %q of GPU %s: not_started or in_progress", g.Fabric, index)
+			return f, fmt.Errorf("fabric %q of GPU %s: not_started, in_progress or not_supported", g.Fabric, index)
 		}
 	}
 	return f, nil

@@ -270,10 +270,10 @@ func TestADriverThatHangsAndComesBackWasUnknown(t *testing.T) {
 	c.await("well again", func(f []gpu.Finding) bool { return len(f) == 0 })
 }
 
-func TestADriverThatIsUnloadedIsUnknown(t *testing.T) {
+func TestADriverThatIsUnloadedFailsAllGPUs(t *testing.T) {
 	c := newCluster(t, nil)
 	faultFile(t, c.faults, `{"driver": "driver"}`)
-	c.await("unknown", only(gpu.CodeDriverUnknown))
+	c.await("failed", only(gpu.CodeDriverUnknown, 0, 1, 2, 3, 4, 5, 6, 7))
 	faultFile(t, c.faults, `{}`)
 	c.await("well again", func(f []gpu.Finding) bool { return len(f) == 0 })
 }
@@ -310,5 +310,15 @@ func TestChangedMIGInstancesAreNoticedWithinSomeReadings(t *testing.T) {
 			inv, _ := c.m.Inventory()
 			t.Fatalf("not within 60 s; devices are %v", gpu.ByNumber(inv))
 		}
+	}
+}
+
+func TestAGPUOfADomainFailsWhenItsFabricIsNoLongerSupported(t *testing.T) {
+	const gone = `{"gpus": {"3": {"fabric": "not_supported"}}}`
+	known := gpu.Merge(nil, asked(t, "inventory", "dgxb200", `{"cluster_uuid": "00000000-0000-0000-0000-000000000001"}`, &nodev1.GpuInventory{}))
+	inventory := gpu.Merge(known, asked(t, "inventory", "dgxb200", gone, &nodev1.GpuInventory{}))
+	found := gpu.Judge(gpu.Facts{Inventory: inventory, Health: asked(t, "health", "dgxb200", gone, &nodev1.GpuHealth{})}, time.Now())
+	if gpu.VerdictOn(found, 3) != gpu.Failed || gpu.VerdictOn(found, 2) == gpu.Failed {
+		t.Errorf("%+v", found)
 	}
 }

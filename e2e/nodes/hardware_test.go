@@ -32,7 +32,7 @@ func TestANodeThatComesBackSmallerIsDrained(t *testing.T) {
 	s.WaitState(patience, waiting, "COMPLETED")
 }
 
-func TestAMissingGPUShowsInSinfo(t *testing.T) {
+func TestAMissingDriverOrGPUTakesNoJobAndShowsInSinfo(t *testing.T) {
 	t.Parallel()
 	probe := filepath.Join(cluster.Bin(t), "muster-gpu")
 	if out, err := exec.Command(probe, "inventory", "--mock", "dgxh100:x").Output(); err != nil || strings.Contains(string(out), "unknown") {
@@ -51,6 +51,16 @@ func TestAMissingGPUShowsInSinfo(t *testing.T) {
 	n2.start(flags...)
 	s.await("muster nodes show n2", "...GPU-...")
 	s.await(show, "idle gpu:h100:8 none")
+
+	n2.stop()
+	setFaults(`{"driver": "library"}`)
+	n2.boot(flags...)
+	s.await("sinfo -h -R -o '%N %E'", "n2 ...the GPU driver does not work...")
+	waiting := s.must("sbatch --parsable -w n2 --gpus 1 --wrap true")
+	s.must("srun -w n2 true")
+	s.WaitState(patience, waiting, "PENDING")
+	setFaults(`{}`)
+	s.WaitState(patience, waiting, "COMPLETED")
 
 	n2.stop()
 	setFaults(`{"gpus": {"3": {"state": "missing"}}}`)

@@ -6,7 +6,8 @@
 // into findings, Left finds processes that no job owns, and the rest says how tasks are shown their devices.
 //
 // Invariants:
-//   - Silence, a missing library and a dead probe mean unknown, and unknown is never failed: what was known before stays, with its age.
+//   - Silence and a dead probe mean unknown, and unknown is never failed: what was known before stays, with its age.
+//   - A driver that does not work fails all known GPUs, and ends no work (driver.go).
 //   - At most one probe that can't be killed is answered by starting another; with two of them no more are started until one is gone.
 //   - A device's number (its bit in masks) is never given to another device while the first may come back. GPUs that
 //     the driver no longer lists keep theirs and are lost.

@@ -17,7 +17,14 @@ func (j *judge) fabric(d *nodev1.GpuDevice, r *nodev1.GpuReading) {
 		failed = notJoined + "; then reset the GPU or reboot the node"
 	}
 	switch r.Fabric {
-	case nodev1.GpuFabric_GPU_FABRIC_UNSPECIFIED, nodev1.GpuFabric_GPU_FABRIC_COMPLETED:
+	case nodev1.GpuFabric_GPU_FABRIC_COMPLETED:
+	case nodev1.GpuFabric_GPU_FABRIC_UNSPECIFIED:
+		if wasRead := len(r.Errors) == 0; wasRead && j.needsFabric(d) {
+			j.on(d, Finding{
+				Verdict: Failed, Severity: SeverityFailed, Owner: OwnerHardware, Code: CodeFabric,
+				Reason: `the driver reports its NVLink fabric as "not supported"`, Clears: failed,
+			})
+		}
 	case nodev1.GpuFabric_GPU_FABRIC_NOT_STARTED, nodev1.GpuFabric_GPU_FABRIC_IN_PROGRESS:
 		j.on(d, Finding{
 			Verdict: Failed, Severity: SeverityFailed, Owner: OwnerSite, Code: CodeFabric,
@@ -34,7 +41,29 @@ func (j *judge) fabric(d *nodev1.GpuDevice, r *nodev1.GpuReading) {
 // hasRackFabric reports whether the fabric manager runs on the rack's switches instead of the node. A node that has never joined
 // knows no domain, so the model decides too.
 func (j *judge) hasRackFabric(d *nodev1.GpuDevice) bool {
-	return NVLinkDomain(j.facts.Inventory) != "" || strings.Contains(d.Model, "GB200") || strings.Contains(d.Model, "GB300")
+	return NVLinkDomain(j.facts.Inventory) != "" || isRackModel(d)
+}
+
+func isRackModel(d *nodev1.GpuDevice) bool {
+	return strings.Contains(d.Model, "GB200") || strings.Contains(d.Model, "GB300")
+}
+
+// needsFabric reports whether a GPU without a fabric state is faulty. PCIe cards, single GPUs and older models never have one.
+func (j *judge) needsFabric(d *nodev1.GpuDevice) bool {
+	if d.MigEnabled {
+		return false
+	}
+	hasPeers, linksToPeers := false, uint32(0)
+	for _, p := range j.facts.Inventory.GetPairs() {
+		if p.A == d.Index || p.B == d.Index {
+			hasPeers = true
+			linksToPeers += p.Nvlinks
+		}
+	}
+	// A board without switches divides a GPU's links among its peers. Through switches, every peer is reached by all of them.
+	isWiredDirectly := linksToPeers > 0 && linksToPeers <= d.NvlinksActive
+	isOnRackTray := isRackModel(d) && hasPeers && !isWiredDirectly
+	return d.GetNvlinkDomain() != "" || isOnRackTray
 }
 
 // fabricProblems are the fields of the fabric health mask, with their severity under a driver that gives no summary.

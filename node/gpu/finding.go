@@ -97,8 +97,8 @@ type Finding struct {
 	EndsWork bool
 	// UUID of the GPU; empty if it concerns the node.
 	UUID string
-	// Devices are the numbers of the devices concerned, ascending: the GPU, or its MIG instances. Empty if it concerns the
-	// node, or a GPU of which nothing can be allocated; then the severity is info.
+	// Devices are the numbers of the devices concerned, ascending: the GPU, or its MIG instances; all if the driver has failed.
+	// Empty if it concerns the node, or a GPU of which nothing can be allocated; then the severity is info.
 	Devices []uint32
 	// Since is when it was found first.
 	Since time.Time

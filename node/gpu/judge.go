@@ -114,6 +114,10 @@ func (j *judge) whole() {
 		}
 		return
 	}
+	if failure, found := j.driverFailure(); found {
+		j.findings = append(j.findings, failure)
+		return
+	}
 	u := Finding{
 		Verdict: Unknown, Severity: SeverityDegraded, Owner: OwnerHardware, Code: CodeProbeUnknown,
 		Reason: f.Unknown.Sentence, Clears: clearsWithNextProbe, Since: f.UnknownSince,

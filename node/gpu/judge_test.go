@@ -125,6 +125,7 @@ func TestTheRemedyForAFabricNamesWhereItsManagerRuns(t *testing.T) {
 		for _, state := range []nodev1.GpuFabric{nodev1.GpuFabric_GPU_FABRIC_NOT_STARTED, nodev1.GpuFabric_GPU_FABRIC_FAILED} {
 			found := judged(func(f *Facts, r *nodev1.GpuReading) {
 				r.Fabric, f.Inventory.Devices[3].Model, f.Inventory.Devices[0].NvlinkDomain = state, c.model, &c.domain
+				f.Health.Gpus[0].Fabric = nodev1.GpuFabric_GPU_FABRIC_COMPLETED
 			})
 			if len(found) != 1 || !strings.Contains(found[0].Clears, c.want) {
 				t.Errorf("%s, %v: %+v", c.model, state, found)
@@ -133,14 +134,53 @@ func TestTheRemedyForAFabricNamesWhereItsManagerRuns(t *testing.T) {
 	}
 }
 
-func TestUnknownIsNeverFailed(t *testing.T) {
-	for code := range nodev1.GpuUnknownCode_name {
-		for _, f := range judged(func(f *Facts, _ *nodev1.GpuReading) {
-			f.Unknown = &nodev1.GpuUnknown{Code: nodev1.GpuUnknownCode(code), Sentence: "unknown: because"}
-		}) {
-			if f.Verdict != Unknown || f.Severity == SeverityFailed || f.EndsWork {
-				t.Errorf("%v: %+v", nodev1.GpuUnknownCode(code), f)
+func TestOnlyABrokenDriverFailsGPUsThatCannotBeRead(t *testing.T) {
+	failsAfter := map[string]time.Duration{
+		"NO_LIBRARY": 0, "NO_DRIVER": 0, "VERSION_MISMATCH": 0,
+		"NO_PERMISSION": 2 * time.Minute, "NVML_ERROR": 2 * time.Minute, "STUCK": 2 * time.Minute,
+	}
+	for code, name := range nodev1.GpuUnknownCode_name {
+		for _, age := range []time.Duration{0, time.Minute, time.Hour} {
+			facts := Facts{Unknown: &nodev1.GpuUnknown{Code: nodev1.GpuUnknownCode(code)}, UnknownSince: noon.Add(-age)}
+			if f := Judge(facts, noon)[0]; f.Severity == SeverityFailed {
+				t.Errorf("%s without known GPUs: %+v", name, f)
 			}
+			facts.Inventory = Merge(nil, machineOf(8))
+			after, canFail := failsAfter[strings.TrimPrefix(name, "GPU_UNKNOWN_CODE_")]
+			fails := canFail && age >= after
+			if f := Judge(facts, noon)[0]; (f.Severity == SeverityFailed) != fails || (len(f.Devices) == 8) != fails || f.EndsWork {
+				t.Errorf("%s for %v: %+v", name, age, f)
+			}
+		}
+	}
+}
+
+func TestOnlyAGPUOfARackFailsWithoutAFabricState(t *testing.T) {
+	for _, c := range []struct {
+		name, model, domain string
+		peers, linksToPeer  uint32
+		errors              []string
+		mig, fails          bool
+	}{
+		{name: "a tray", model: "NVIDIA GB200", peers: 3, linksToPeer: 18, fails: true},
+		{name: "a tray without links", model: "NVIDIA GB300", peers: 3, fails: true},
+		{name: "once in a domain", model: "NVIDIA GH200", domain: "rack.1", fails: true},
+		{name: "a single GPU", model: "NVIDIA GB200"},
+		{name: "a board without switches", model: "NVIDIA GB200", peers: 3, linksToPeer: 6},
+		{name: "PCIe cards", model: "NVIDIA H100 PCIe", peers: 3},
+		{name: "MIG mode", model: "NVIDIA GB200", domain: "rack.1", mig: true},
+		{name: "a failed call", model: "NVIDIA GB200", domain: "rack.1", errors: []string{"NVSwitch fabric: timeout"}},
+	} {
+		found := judged(func(f *Facts, r *nodev1.GpuReading) {
+			d := f.Inventory.Devices[3]
+			d.Model, d.NvlinkDomain, d.MigEnabled, d.NvlinksActive = c.model, &c.domain, c.mig, 18
+			r.Errors, f.Inventory.Pairs = c.errors, nil
+			for peer := range c.peers {
+				f.Inventory.Pairs = append(f.Inventory.Pairs, &nodev1.GpuPair{A: peer, B: 3, Nvlinks: c.linksToPeer})
+			}
+		})
+		if (VerdictOn(found, 3) == Failed) != c.fails {
+			t.Errorf("%s: %+v", c.name, found)
 		}
 	}
 }

@@ -66,6 +66,8 @@ type Monitor struct {
 	since  map[string]time.Time
 	slowed map[string]Finding
 	last   []Finding
+	// loadFailure is why new processes cannot load the driver, while the watching probe still can use it; else nil.
+	loadFailure *nodev1.GpuUnknown
 	// hasJudged is false until the first event, which is a change even if it leaves no finding.
 	hasJudged bool
 	changed   chan struct{}
@@ -238,6 +240,11 @@ func (m *Monitor) takeInventory(fresh *nodev1.GpuInventory, now time.Time) {
 }
 
 func (m *Monitor) setUnknown(u *nodev1.GpuUnknown, now time.Time) {
+	if isDriverAbsent(u) {
+		m.loadFailure = nil // The watching probe has noticed it too, and will report its end.
+	} else if isDriverAbsent(m.facts.Unknown) {
+		return // Only a reading shows that the driver is back.
+	}
 	if m.facts.Unknown == nil || m.facts.Unknown.Code != u.Code {
 		m.facts.UnknownSince = now
 	}
@@ -299,7 +306,11 @@ func key(f Finding) string { return f.Code + " " + f.UUID }
 
 // findings judges the facts, adds what came and went with the load, and says since when.
 func (m *Monitor) findings(now time.Time) []Finding {
-	found := Judge(m.facts, now)
+	facts := m.facts
+	if m.loadFailure != nil {
+		facts.Unknown, facts.UnknownSince = m.loadFailure, now
+	}
+	found := Judge(facts, now)
 	seen := map[string]bool{}
 	for i := range found {
 		k := key(found[i])
@@ -427,8 +438,14 @@ func (m *Monitor) Refresh(ctx context.Context) {
 	}
 }
 
+// probeAnswer is the output of a probe that runs once.
+type probeAnswer interface {
+	proto.Message
+	GetUnknown() *nodev1.GpuUnknown
+}
+
 // ask runs a probe for one answer.
-func (m *Monitor) ask(ctx context.Context, verb string, answer proto.Message) error {
+func (m *Monitor) ask(ctx context.Context, verb string, answer probeAnswer) error {
 	if m.pauses.isPaused() {
 		return errors.New("the GPU probe is paused")
 	}
@@ -449,6 +466,7 @@ func (m *Monitor) ask(ctx context.Context, verb string, answer proto.Message) er
 	how := p.end(patience)
 	switch {
 	case err == nil:
+		m.takeLoadResult(answer.GetUnknown())
 		return nil
 	case ctx.Err() != nil:
 		return ctx.Err()

@@ -12,9 +12,10 @@ func (w *Watcher) pause() (resume func()) {
 	return func() {}
 }
 
-// followDrain stops the probe while an operator has the node drained and no step runs.
+// followDrain stops the probe while an operator has the node drained and neither a step nor a test runs.
 func (w *Watcher) followDrain() {
-	switch isInMaintenance := w.drain.isDrained() && w.cfg.Monitor.Readings() != nil && len(w.cfg.LiveCookies()) == 0; {
+	isIdle := func() bool { return len(w.cfg.LiveCookies()) == 0 && !w.isTesting.Load() }
+	switch isInMaintenance := w.drain.isDrained() && w.cfg.Monitor.Readings() != nil && isIdle(); {
 	case isInMaintenance && w.resumeProbe == nil:
 		w.cfg.Log.Info("the node is drained and idle; GPUs are not monitored until it is resumed")
 		w.resumeProbe = w.pause()

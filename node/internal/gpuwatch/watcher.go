@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -34,7 +35,8 @@ const (
 	// inventorySettle is how long the inventory must differ from the specification: a GPU that is being reset comes back sooner.
 	inventorySettle = 10 * time.Second
 	// The processes on GPUs are listed firstScanDelay after the start, scanAfterJob after a job has ended, and every scanInterval;
-	// every strayScanInterval while there are processes of no job. Each listing starts a process that loads the driver's library.
+	// every strayScanInterval while there are processes of no job, or the driver has failed. Each listing starts a process that
+	// loads the driver's library, and so also tests that a new job could.
 	firstScanDelay    = 30 * time.Second
 	scanAfterJob      = 2 * time.Second
 	scanInterval      = 5 * time.Minute
@@ -75,6 +77,8 @@ type Watcher struct {
 	resumed, jobEnded wake.Signal
 	// readRequests has a channel for each ReadNow, which Run closes.
 	readRequests chan chan struct{}
+	// isTesting is set during the test after a repair.
+	isTesting atomic.Bool
 
 	// The fields below belong to Run.
 	started  time.Time
@@ -112,11 +116,21 @@ type refresher interface{ Refresh(context.Context) }
 
 // ReadNow returns when the conditions show a new reading, or after readPatience. A task often crashes before the next regular one.
 func (w *Watcher) ReadNow(ctx context.Context) {
-	if _, canRefresh := w.cfg.Monitor.(refresher); !canRefresh || len(w.cfg.Spec.GetGpus()) == 0 {
+	if !w.canRead() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, readPatience)
 	defer cancel()
+	w.read(ctx)
+}
+
+func (w *Watcher) canRead() bool {
+	_, canRefresh := w.cfg.Monitor.(refresher)
+	return canRefresh && len(w.cfg.Spec.GetGpus()) > 0
+}
+
+// read returns when Run has tried to take a reading and has published the conditions, or when ctx ends.
+func (w *Watcher) read(ctx context.Context) {
 	done := make(chan struct{})
 	select {
 	case w.readRequests <- done:
@@ -147,6 +161,9 @@ func (w *Watcher) Run(ctx context.Context) (inventoryChanged bool) {
 		}
 		if !now.Before(w.nextScan) {
 			w.scanProcesses(ctx)
+		}
+		if soon := time.Now().Add(strayScanInterval); w.hasDriverFailed() && soon.Before(w.nextScan) {
+			w.nextScan = soon
 		}
 		w.publishConditions(now)
 		select {
@@ -226,10 +243,16 @@ func (w *Watcher) scanProcesses(ctx context.Context) {
 	}
 }
 
+func (w *Watcher) hasDriverFailed() bool {
+	return slices.ContainsFunc(w.cfg.Monitor.Health(), func(f gpu.Finding) bool {
+		return f.Code == gpu.CodeDriverUnknown && f.Severity == gpu.SeverityFailed
+	})
+}
+
 func (w *Watcher) publishConditions(now time.Time) {
 	// Until this owner has published, the controllers keep the node's old conditions. A node without GPUs never gets a reading.
 	awaitsFirstReading := len(w.cfg.Spec.GetGpus()) > 0 && w.cfg.Monitor.Readings() == nil && now.Sub(w.started) < unknownAfter
-	if awaitsFirstReading {
+	if awaitsFirstReading && !w.hasDriverFailed() {
 		return
 	}
 	findings := append(w.healthFindings(), w.strays...)
