@@ -71,7 +71,7 @@ func newRoot(a *cli.App) *cobra.Command {
 		reports.GoodputCommand, reports.UsageCommand, reports.PostmortemCommand, reports.FailuresCommand)
 	group("access", "Access from outside the cluster (for users):",
 		access.ConsoleCommand, access.TokenCommand, access.LoginCommand, access.LogoutCommand, access.WhoamiCommand)
-	group("slurm", "Inside a Slurm cluster (for users):", install.StartCommand, install.AttachCommand, install.StartMemberCommand)
+	group("slurm", "Inside a Slurm cluster (for users):", install.StartCommand, install.AttachCommand, install.BugReportCommand, install.StartMemberCommand)
 	group("cluster", "Cluster administration (for operators):",
 		nodes.Command, nodes.PoolsCommand, nodes.PlanCommand,
 		admin.ClusterCommand, admin.ApplyCommand, admin.WebhookCommand, admin.AuditCommand,

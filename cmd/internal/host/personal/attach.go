@@ -8,8 +8,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 
+	"github.com/muster-hpc/muster/cmd/internal/host/startcheck"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 	"github.com/muster-hpc/muster/rpc/login"
@@ -38,7 +40,12 @@ func Attach(ctx context.Context, path string, command []string) (exitCode int, e
 	if isLive && record.Controllers == nil {
 		return 0, fmt.Errorf("the cluster is starting in the Slurm job %s; try again in a few seconds", record.SlurmJob)
 	}
-	h, err := newHost(dir)
+	if isLive {
+		if err := checkReachable(ctx, dir, record); err != nil {
+			return 0, err
+		}
+	}
+	h, err := newLoginHost(dir)
 	if err != nil {
 		return 0, err
 	}
@@ -64,10 +71,19 @@ func Attach(ctx context.Context, path string, command []string) (exitCode int, e
 	return h.runCommand(h.alive, command, login.TokenVariable+"="+token)
 }
 
+// checkReachable fails if no controller answers, as on a login host behind a firewall. It does not wait for a dead one.
+func checkReachable(ctx context.Context, dir runDir, record runRecord) error {
+	if err := startcheck.DialAny(ctx, record.Controllers); err != nil {
+		return fmt.Errorf("this host cannot reach the controllers at %s: %w. Behind a firewall, use `srun --jobid=%s --overlap -N1 -n1 muster attach %s COMMAND`",
+			strings.Join(record.Controllers, ", "), err, record.SlurmJob, dir)
+	}
+	return nil
+}
+
 func (h *host) startCopy() (addresses []string, _ error) {
 	var controllers []controller
 	for i := range controllerCount {
-		c, err := planController(i, "127.0.0.1")
+		c, err := planController(i, "127.0.0.1", &startcheck.Ports{})
 		if err != nil {
 			return nil, err
 		}

@@ -1,6 +1,7 @@
 package personal
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/internal/host/startcheck"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/ops/subprocess"
 	"github.com/muster-hpc/muster/ops/wake"
@@ -38,6 +40,10 @@ type host struct {
 	binDir string
 	// localDir is on the machine's own storage, because sockets and the agent's journal must not depend on the shared one.
 	localDir string
+	// dataDir has local checkpoints and images, if their place has too long a path for localDir.
+	dataDir string
+	// agentFlags name the ports and directories that the start checks have chosen.
+	agentFlags []string
 	// alive ends when a daemon cannot be kept running, with that as its cause.
 	alive   context.Context
 	fail    context.CancelCauseFunc
@@ -49,21 +55,23 @@ func newHost(dir runDir) (*host, error) {
 	if err != nil {
 		return nil, err
 	}
-	parent := os.TempDir()
-	if len(parent) > longestTempDir {
-		parent = "/tmp"
-	}
-	localDir, err := os.MkdirTemp(parent, "muster-")
-	if err != nil {
-		return nil, fmt.Errorf("%w; set TMPDIR to a directory that every node has", err)
-	}
-	h := &host{dir: dir, binDir: filepath.Dir(self), localDir: localDir}
+	h := &host{dir: dir, binDir: filepath.Dir(self)}
 	h.alive, h.fail = context.WithCancelCause(context.Background())
 	return h, nil
 }
 
-// longestTempDir keeps the path of a supervisor's socket within 107 bytes.
-const longestTempDir = 32
+// newLoginHost returns a host that runs no jobs. On a machine without local space it can therefore use the run directory.
+func newLoginHost(dir runDir) (*host, error) {
+	h, err := newHost(dir)
+	if err != nil {
+		return nil, err
+	}
+	places, finding := startcheck.ChooseLocalPlaces(startcheck.LocalCandidates())
+	if h.localDir, err = os.MkdirTemp(cmp.Or(places.Agent, string(dir)), "muster-"); err != nil {
+		return nil, fmt.Errorf("%w; %s; set TMPDIR to a local directory", err, finding.Message)
+	}
+	return h, nil
+}
 
 func (h *host) stopDaemons() {
 	h.fail(nil)
@@ -72,13 +80,23 @@ func (h *host) stopDaemons() {
 
 func (h *host) close() error {
 	h.stopDaemons()
-	return os.RemoveAll(h.localDir)
+	return errors.Join(os.RemoveAll(h.localDir), os.RemoveAll(h.dataDir))
 }
 
 // agentDir is below the private directory, because an agent opens its own to all users.
 func (h *host) agentDir() string { return filepath.Join(h.localDir, "a") }
 func (h *host) socket() string   { return filepath.Join(h.agentDir(), "agent.sock") }
 func (h *host) agentLog() string { return filepath.Join(h.localDir, "agent.log") }
+
+// keepAgentLog copies the agent's log to shared storage.
+func (h *host) keepAgentLog(planDir, name string) {
+	if h.localDir == "" {
+		return
+	}
+	if log, err := os.ReadFile(h.agentLog()); err == nil {
+		_ = os.WriteFile(filepath.Join(planDir, name+".agent.log"), log, 0o600) // The run does not depend on it.
+	}
+}
 
 // keepRunning starts a daemon, and again whenever it exits.
 func (h *host) keepRunning(program, logPath string, args ...string) error {
@@ -122,8 +140,8 @@ type controller struct {
 }
 
 // planController chooses free ports, so that several clusters can share the machine.
-func planController(index int, address string) (controller, error) {
-	addresses, err := chooseAddresses(address, 3)
+func planController(index int, address string, ports *startcheck.Ports) (controller, error) {
+	addresses, err := ports.Choose(address, 3)
 	if err != nil {
 		return controller{}, err
 	}
@@ -161,16 +179,18 @@ func (h *host) startController(c controller, stateDir, logDir string, all []stri
 }
 
 func (h *host) startAgent(name string, controllers []string, flags ...string) error {
+	flags = append(flags, h.agentFlags...)
 	return h.keepRunning("muster-agent", h.agentLog(), append(flags, "--dir="+h.agentDir(), "--name="+name, "--controllers="+strings.Join(controllers, ","))...)
 }
 
+const loginName = "muster-login"
+
 // logIn starts an agent that is no node, through which this user's commands reach the cluster.
 func (h *host) logIn(ctx context.Context, controllers []string) (*client.Client, error) {
-	const name = "muster-login"
-	if err := h.dir.certify(h.agentDir(), name, pki.RoleNode, "localhost"); err != nil {
+	if err := h.dir.certify(h.agentDir(), loginName, pki.RoleNode, "localhost"); err != nil {
 		return nil, err
 	}
-	if err := h.startAgent(name, controllers, "--login"); err != nil {
+	if err := h.startAgent(loginName, controllers, "--login"); err != nil {
 		return nil, err
 	}
 	return h.connect(ctx)
@@ -197,7 +217,7 @@ func (h *host) connect(ctx context.Context) (*client.Client, error) {
 // command returns one that uses this host's agent.
 func (h *host) command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	command := exec.CommandContext(ctx, program, args...)
-	command.Env = append(h.dir.innerEnvironment(h.binDir), client.SocketVariable+"="+h.socket())
+	command.Env = append(h.dir.innerEnvironment(h.binDir), client.SocketVariable+"="+h.socket(), DirVariable+"="+string(h.dir))
 	command.Stdout, command.Stderr = os.Stdout, os.Stderr
 	return command
 }

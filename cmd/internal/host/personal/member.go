@@ -2,7 +2,6 @@ package personal
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +9,9 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+
+	"github.com/muster-hpc/muster/cmd/internal/host/doctor"
+	"github.com/muster-hpc/muster/cmd/internal/host/startcheck"
 )
 
 // reaperVariable tells a member that its parent reaps for it.
@@ -27,17 +29,26 @@ type plan struct {
 	// BatchHost is the node with the coordinator, if that runs in a batch script. Options are for its deputy.
 	BatchHost string
 	Options   Options
+	// UsesContainers makes the start check the container runtime.
+	UsesContainers bool
 }
 
-// report is a line of a member's output. One field is set.
+// report is a line of a member's output.
 type report struct {
-	Controller *controller `json:",omitempty"`
+	// Node comes with either a Finding or an Answer.
+	Node    string          `json:",omitempty"`
+	Finding *doctor.Finding `json:",omitempty"`
+	Answer  *answer         `json:",omitempty"`
 	// IsEnding says that Slurm has sent SIGTERM.
 	IsEnding bool `json:",omitempty"`
 }
 
-// order is a line of the members' input: first the controllers start, then the agents, and at last the members stop.
+// order is a line of the members' input. After the rounds of checks the controllers start, then the agents, and at last the members stop.
 type order struct {
+	// LeftOut is the host list of the nodes that have failed a check.
+	LeftOut string
+	// Targets are the nodes to connect to in a round of checks.
+	Targets     startcheck.Addresses
 	Controllers []string
 	IsStop      bool
 }
@@ -47,9 +58,10 @@ func RunMember(ctx context.Context, planDir string) (exitCode int, _ error) {
 	if os.Getenv(reaperVariable) == "" {
 		return runAsSubreaper(ctx)
 	}
-	m := &member{planDir: planDir, name: os.Getenv("SLURMD_NODENAME"), orders: make(chan order, 2)}
+	m := &member{planDir: planDir, name: os.Getenv("SLURMD_NODENAME"), orders: make(chan order, maxRounds+2)}
 	if err := readJSON(filepath.Join(planDir, "plan.json"), &m.plan); err != nil {
-		return 0, fmt.Errorf("node %s: %w; the run directory must be on storage that all nodes share", m.name, err)
+		m.tellFinding(startcheck.NotShared(err))
+		return 0, nil
 	}
 	var err error
 	if m.host, err = newHost(m.plan.Dir); err != nil {
@@ -59,9 +71,7 @@ func RunMember(ctx context.Context, planDir string) (exitCode int, _ error) {
 	err = m.serve(ctx)
 	m.stopDaemons()
 	killOthers(os.Getppid()) // Tasks would keep writing to the local directory.
-	if log, err := os.ReadFile(m.agentLog()); err == nil {
-		_ = os.WriteFile(filepath.Join(planDir, m.name+".agent.log"), log, 0o600) // The run does not depend on it.
-	}
+	m.keepAgentLog(planDir, m.name)
 	if err = errors.Join(err, m.close()); err != nil {
 		return 0, fmt.Errorf("node %s: %w", m.name, err)
 	}
@@ -93,39 +103,41 @@ func (m *member) readOrders() {
 
 func (m *member) tell(r report) { _ = json.NewEncoder(os.Stdout).Encode(r) } // The coordinator may be dead.
 
-func (m *member) serve(terminated context.Context) error {
-	address := cmp.Or(m.plan.Machines[m.name].Address, m.name)
-	var own []controller
-	for i := range controllerCount {
-		if m.plan.Nodes[i%len(m.plan.Nodes)] != m.name {
-			continue
+// standBy keeps a member that is left out until the end. On the batch host it must still notice the coordinator's death.
+func (m *member) standBy(terminated context.Context) {
+	for isOpen := true; isOpen; {
+		select {
+		case _, isOpen = <-m.orders:
+		case <-terminated.Done():
+			return
 		}
-		c, err := planController(i, address)
-		if err != nil {
-			return err
-		}
-		own = append(own, c)
-		m.tell(report{Controller: &c})
 	}
-	first, isOpen := <-m.orders
-	if !isOpen {
+}
+
+func (m *member) serve(terminated context.Context) error {
+	own, controllers, err := m.passChecks()
+	if err != nil {
+		return err
+	}
+	if controllers == nil {
+		m.standBy(terminated)
 		return nil
 	}
 	for _, c := range own {
 		bootstrap := []string{"--bootstrap=" + filepath.Join(m.planDir, "configuration.json"), "--job-ids-above=" + strconv.FormatUint(m.plan.JobIDsAbove, 10)}
-		if err := m.startController(c, string(m.dir), m.planDir, first.Controllers, bootstrap...); err != nil {
+		if err := m.startController(c, string(m.dir), m.planDir, controllers, bootstrap...); err != nil {
 			return err
 		}
 	}
 	select {
-	case _, isOpen = <-m.orders:
+	case _, isOpen := <-m.orders:
+		if !isOpen {
+			return nil
+		}
 	case <-m.alive.Done():
 		return context.Cause(m.alive)
 	}
-	if !isOpen {
-		return nil
-	}
-	if err := m.startNode(address, first.Controllers); err != nil {
+	if err := m.startNode(m.address(), controllers); err != nil {
 		return err
 	}
 	if m.isDeputy() {

@@ -10,8 +10,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/internal/host/startcheck"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmlinks"
 	"github.com/muster-hpc/muster/ops/atomicfile"
 	"github.com/muster-hpc/muster/ops/enroll"
@@ -35,15 +37,26 @@ type coordinator struct {
 	record     runRecord
 	step       *step
 	api        *client.Client
+	// planDir has the plan and the logs of this allocation.
+	planDir string
+	// usable are the nodes that have passed the start checks and joined.
+	usable []string
 }
 
-func say(format string, args ...any) { fmt.Fprintf(os.Stderr, "muster start: "+format+"\n", args...) }
+func say(format string, args ...any) {
+	message := fmt.Sprintf(format, args...)
+	fmt.Fprintln(os.Stderr, "muster start:", message)
+	transcribe(message)
+}
 
 // Start runs a cluster in the present allocation until its script or shell, or the allocation, ends. The end of ctx counts as the latter.
 func Start(ctx context.Context, o Options) (exitCode int, err error) {
 	c := &coordinator{options: o}
 	spec, err := describeScript(o.Sbatch)
 	if err != nil {
+		return 0, err
+	}
+	if _, err := startcheck.ParsePorts(o.Ports); err != nil {
 		return 0, err
 	}
 	configuration, err := readConfiguration(o.ClusterFile)
@@ -66,12 +79,16 @@ func Start(ctx context.Context, o Options) (exitCode int, err error) {
 	if c.record, err = c.succeedLastAllocation(ctx, dir); err != nil {
 		return 0, err
 	}
-	if c.host, err = newHost(dir); err != nil {
+	if c.host, err = newLoginHost(dir); err != nil {
 		return 0, err
 	}
-	defer func() { err = errors.Join(err, c.shutDown()) }()
-	if err := c.boot(ctx, configuration); err != nil {
-		return 0, fmt.Errorf("%w (the logs are in %s)", err, dir.path("logs"))
+	defer func() {
+		if err = errors.Join(err, c.shutDown()); err != nil {
+			transcribe(err.Error())
+		}
+	}()
+	if err := c.boot(ctx, spec, configuration); err != nil {
+		return 0, fmt.Errorf("%w (`muster bug-report %s` packs the logs)", err, dir)
 	}
 	return c.serve(ctx, spec)
 }
@@ -96,12 +113,11 @@ func (c *coordinator) succeedLastAllocation(ctx context.Context, dir runDir) (ru
 }
 
 // boot returns when the controllers tolerate a failure and the nodes have joined.
-func (c *coordinator) boot(ctx context.Context, configuration []byte) error {
-	planDir, err := c.writePlan(ctx, configuration)
-	if err != nil {
+func (c *coordinator) boot(ctx context.Context, spec *apiv1.JobSpec, configuration []byte) (err error) {
+	if err := c.writePlan(ctx, spec, configuration); err != nil {
 		return err
 	}
-	if c.step, err = launchStep(c.allocation, c.binDir, planDir); err != nil {
+	if c.step, err = launchStep(c.allocation, c.binDir, c.planDir); err != nil {
 		return err
 	}
 	c.running.Go(func() {
@@ -114,38 +130,68 @@ func (c *coordinator) boot(ctx context.Context, configuration []byte) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(c.alive, func() { cancel(context.Cause(c.alive)) })()
-	if err := c.bootControllers(ctx); err != nil {
+	s := &survey{
+		step: c.step, planDir: c.planDir, results: startcheck.NewResults(c.allocation.nodes),
+		needed: max(1, int(spec.GetResources().GetNodesMin())),
+	}
+	defer func() { // A member's last report may explain an error.
+		s.receive()
+		s.printNews()
+	}()
+	if c.record.Controllers, err = s.checkNodes(ctx); err != nil {
+		return err
+	}
+	if err := c.bootControllers(ctx, s); err != nil {
 		return err
 	}
 	token, _, err := enroll.CreateToken(ctx, c.api, enroll.TokenOptions{Role: enroll.Node, Trusted: true, Lifetime: 2 * readyTimeout})
 	if err != nil {
 		return err
 	}
-	if err := atomicfile.WriteDurable(filepath.Join(planDir, tokenFile), []byte(token.Text()), 0o600); err != nil {
+	if err := atomicfile.WriteDurable(filepath.Join(c.planDir, tokenFile), []byte(token.Text()), 0o600); err != nil {
 		return err
 	}
 	if err := c.step.send(order{}); err != nil {
 		return err
 	}
-	return c.awaitNodes(ctx)
+	if err := s.awaitNodes(ctx, c.api); err != nil {
+		return err
+	}
+	c.usable = s.results.Usable()
+	if failed := s.results.Failed(); len(failed) > 0 {
+		say("going on without %s", notation.Fold(failed))
+	}
+	return nil
 }
 
-func (c *coordinator) writePlan(ctx context.Context, configuration []byte) (planDir string, _ error) {
-	planDir = c.dir.path("logs", c.allocation.job+"-"+time.Now().Format("20060102T150405"))
+func (c *coordinator) writePlan(ctx context.Context, spec *apiv1.JobSpec, configuration []byte) error {
+	planDir := c.dir.path("logs", c.allocation.job+"-"+time.Now().Format("20060102T150405"))
+	c.planDir = planDir
 	if err := errors.Join(os.MkdirAll(planDir, 0o700), os.MkdirAll(c.dir.path("bin"), 0o700)); err != nil {
-		return "", err
+		return err
 	}
+	script := readScriptText(spec, c.options.Sbatch)
 	number, _ := strconv.ParseUint(c.allocation.job, 10, 64)
-	return planDir, errors.Join(
+	return errors.Join(
+		beginTranscript(planDir, script),
 		c.dir.ensureCA(),
 		slurmlinks.Create(c.dir.path("bin"), c.binDir, true),
 		os.WriteFile(filepath.Join(planDir, "configuration.json"), configuration, 0o600),
 		writeJSON(filepath.Join(planDir, "plan.json"), plan{
 			Dir: c.dir, SlurmJob: c.allocation.job, Nodes: c.allocation.nodes, Machines: c.allocation.findMachines(ctx),
 			Memory: readMemoryRequest(), JobIDsAbove: number % slurmJobModulus * idsPerSlurmJob,
-			BatchHost: c.batchHost(), Options: c.options,
+			BatchHost: c.batchHost(), Options: c.options, UsesContainers: startcheck.UsesContainers(spec, script),
 		}),
 	)
+}
+
+// readScriptText returns sbatch's arguments, which include the text of --wrap, and then the script.
+func readScriptText(spec *apiv1.JobSpec, sbatch []string) string {
+	var script []byte
+	if at := len(sbatch) - len(spec.GetArgs()) - 1; at >= 0 {
+		script, _ = os.ReadFile(sbatch[at]) // With --wrap there is no file.
+	}
+	return strings.Join(sbatch, "\n") + "\n" + string(script)
 }
 
 // batchHost is empty where a person has started the cluster, as under salloc.
@@ -156,27 +202,33 @@ func (c *coordinator) batchHost() string {
 	return ""
 }
 
-func (c *coordinator) bootControllers(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+func (c *coordinator) bootControllers(ctx context.Context, s *survey) (err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, fmt.Errorf("they are not ready after %v", readyTimeout))
 	defer cancel()
-	if c.record.Controllers, err = c.step.awaitControllers(ctx); err != nil {
+	if err := errors.Join(s.send(order{Controllers: c.record.Controllers}), c.dir.writeRecord(c.record)); err != nil {
 		return err
 	}
-	if err := errors.Join(c.step.send(order{Controllers: c.record.Controllers}), c.dir.writeRecord(c.record)); err != nil {
-		return err
-	}
-	if c.api, err = c.logIn(ctx, c.record.Controllers); err != nil {
-		return err
-	}
-	for !c.promoteLearners(ctx) {
-		if !wake.Sleep(ctx, pollInterval) {
-			return fmt.Errorf("wait for %d voting controllers: %w", controllerCount, context.Cause(ctx))
-		}
+	addresses := strings.Join(c.record.Controllers, ", ")
+	defer time.AfterFunc(progressInterval, func() { say("waiting up to %v for the controllers at %s", readyTimeout, addresses) }).Stop()
+	if err := s.watchControllerNodes(ctx, c.awaitVoters); err != nil {
+		return fmt.Errorf("start the controllers at %s: %w; see the findings above, and c1.log to c3.log in %s", addresses, err, c.planDir)
 	}
 	if err := forgetNodes(ctx, c.api); err != nil {
 		return err
 	}
 	return forgetHosts(ctx, c.api)
+}
+
+func (c *coordinator) awaitVoters(ctx context.Context) (err error) {
+	if c.api, err = c.logIn(ctx, c.record.Controllers); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	for !c.promoteLearners(ctx) {
+		if !wake.Sleep(ctx, pollInterval) {
+			return context.Cause(ctx)
+		}
+	}
+	return nil
 }
 
 // promoteLearners reports whether all controllers vote. By itself the leader would watch a new one for seconds.
@@ -194,28 +246,13 @@ func (c *coordinator) promoteLearners(ctx context.Context) (allVote bool) {
 	return voters >= controllerCount
 }
 
-// awaitNodes goes on without the nodes that do not join in time. Spares may make up for them.
-func (c *coordinator) awaitNodes(ctx context.Context) error {
-	for began := time.Now(); ; {
-		up, err := listNodes(ctx, c.api, isUp)
-		if err != nil || len(up) == len(c.allocation.nodes) {
-			return cmp.Or(context.Cause(ctx), err)
-		}
-		if time.Since(began) > readyTimeout {
-			missing := slices.DeleteFunc(slices.Clone(c.allocation.nodes), func(name string) bool { return slices.Contains(up, name) })
-			say("going on without %s, which did not join within %v", notation.Fold(missing), readyTimeout)
-			return nil
-		}
-		wake.Sleep(ctx, 2*pollInterval)
-	}
-}
-
 func (c *coordinator) shutDown() error {
 	if c.api != nil {
 		c.api.Close()
 	}
 	if c.step != nil {
 		c.step.stop()
+		c.keepAgentLog(c.planDir, loginName)
 	}
 	c.record.SlurmJob, c.record.Controllers = "", nil
 	return errors.Join(c.close(), c.dir.writeRecord(c.record))

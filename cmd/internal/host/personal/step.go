@@ -2,6 +2,7 @@ package personal
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,11 +11,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
+	"regexp"
 	"strconv"
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/muster-hpc/muster/cmd/internal/host/startcheck"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // stepExitTimeout covers the members' own shutdown. srun would wait for a dead node until Slurm has noticed it.
@@ -24,10 +28,12 @@ const stepExitTimeout = 15 * time.Second
 type step struct {
 	srun   *exec.Cmd
 	orders io.WriteCloser
-	// controllers gets each controller once.
-	controllers chan controller
 	// ending is closed when a member has got SIGTERM, and exited when srun is gone.
 	ending, exited chan struct{}
+
+	mu sync.Mutex
+	// reports are those of the start checks that have not been taken. A node sends a few.
+	reports []report
 }
 
 // launchStep gives one task on each node everything that the allocation has there. Neither a dead node nor a member's exit ends the others.
@@ -39,12 +45,16 @@ func launchStep(a allocation, binDir, planDir string) (*step, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &step{srun: srun, controllers: make(chan controller, controllerCount), ending: make(chan struct{}), exited: make(chan struct{})}
-	srun.Stderr, srun.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for the coordinator.
+	s := &step{srun: srun, ending: make(chan struct{}), exited: make(chan struct{})}
+	srun.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for the coordinator.
 	if s.orders, err = srun.StdinPipe(); err != nil {
 		return nil, err
 	}
 	reports, err := srun.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	messages, err := srun.StderrPipe()
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +63,10 @@ func launchStep(a allocation, binDir, planDir string) (*step, error) {
 	}
 	go func() {
 		defer close(s.exited)
+		var reading sync.WaitGroup
+		reading.Go(func() { s.readMessages(messages) })
 		s.readReports(reports)
+		reading.Wait()
 		_ = srun.Wait() // It has said what went wrong.
 	}()
 	return s, nil
@@ -65,8 +78,8 @@ func (s *step) readReports(from io.Reader) {
 		var r report
 		switch {
 		case json.Unmarshal(lines.Bytes(), &r) != nil: // A site's task prolog may print.
-		case r.Controller != nil:
-			s.controllers <- *r.Controller
+		case r.Node != "":
+			s.addReport(r)
 		case r.IsEnding:
 			noteEnding()
 		}
@@ -75,18 +88,34 @@ func (s *step) readReports(from io.Reader) {
 
 var errStepEnded = errors.New("the Slurm step with Muster's daemons has ended; its messages are above")
 
-// awaitControllers returns the API addresses that the members have chosen.
-func (s *step) awaitControllers(ctx context.Context) (addresses []string, _ error) {
-	for len(addresses) < controllerCount {
-		select {
-		case c := <-s.controllers:
-			addresses = append(addresses, c.API)
-		case <-ctx.Done():
-			return nil, fmt.Errorf("wait for the first nodes: %w", context.Cause(ctx))
+// readMessages passes on srun's standard error. Only that tells of a member that could not start or was killed.
+func (s *step) readMessages(from io.Reader) {
+	ended := regexp.MustCompile(`^srun: error: (?:(\S+): tasks? [\d,-]+: (.*)|Node failure on (\S+))`)
+	for lines := bufio.NewScanner(from); lines.Scan(); {
+		fmt.Fprintln(os.Stderr, lines.Text())
+		transcribe(lines.Text())
+		if match := ended.FindStringSubmatch(lines.Text()); match != nil {
+			finding := startcheck.NotStarted("Muster's task has ended: " + cmp.Or(match[2], "node failure"))
+			nodes, _ := notation.Expand(cmp.Or(match[1], match[3]))
+			for _, node := range nodes {
+				s.addReport(report{Node: node, Finding: &finding})
+			}
 		}
 	}
-	slices.Sort(addresses)
-	return addresses, nil
+	_, _ = io.Copy(os.Stderr, from) // After a line that was too long, srun must not block.
+}
+
+func (s *step) addReport(r report) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reports = append(s.reports, r)
+}
+
+func (s *step) takeReports() (taken []report) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	taken, s.reports = s.reports, nil
+	return taken
 }
 
 func (s *step) send(o order) error { return json.NewEncoder(s.orders).Encode(o) }

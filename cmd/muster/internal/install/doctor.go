@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/host/doctor"
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
+	"github.com/muster-hpc/muster/cmd/internal/host/personal"
 	"github.com/muster-hpc/muster/cmd/internal/host/qualify"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -27,6 +30,8 @@ type diagnosis struct {
 	Host    doctor.Report `json:"host,omitempty"`
 	Cluster doctor.Report `json:"cluster,omitempty"`
 	Nodes   doctor.Report `json:"nodes,omitempty"`
+	// Start has the checks of `muster start`, in a cluster inside Slurm.
+	Start doctor.Report `json:"start,omitempty"`
 }
 
 // DoctorCommand is `muster doctor`.
@@ -92,6 +97,9 @@ func diagnose(ctx context.Context, a *cli.App, scope string) (found diagnosis, _
 	if unreachable == nil {
 		defer api.Close()
 	}
+	if dir := os.Getenv(personal.DirVariable); dir != "" && scope != "host" {
+		return diagnoseInsideSlurm(ctx, api, unreachable, dir), nil
+	}
 	if scope != "cluster" {
 		found.Host = doctor.ExamineHost(ctx, host, knownMembers(ctx, api))
 	}
@@ -103,6 +111,19 @@ func diagnose(ctx context.Context, a *cli.App, scope string) (found diagnosis, _
 		found.Cluster = doctor.Unreachable(unreachable)
 	}
 	return found, nil
+}
+
+// diagnoseInsideSlurm leaves out what only an installed cluster has: this host's daemons, cgroups and backups.
+func diagnoseInsideSlurm(ctx context.Context, api *client.Client, unreachable error, dir string) diagnosis {
+	found := diagnosis{Start: personal.ReadChecks(dir)}
+	if unreachable != nil {
+		found.Cluster = doctor.Unreachable(unreachable)
+		return found
+	}
+	found.Cluster = slices.DeleteFunc(doctor.ExamineCluster(ctx, api), func(f doctor.Finding) bool {
+		return f.Check == "backup" || strings.HasPrefix(f.Message, "no cgroup")
+	})
+	return found
 }
 
 // knownMembers returns the controllers' addresses as far as they can be learned, also without a quorum. api may be nil.
@@ -121,13 +142,14 @@ func knownMembers(ctx context.Context, api *client.Client) doctor.Members {
 }
 
 func printDiagnosis(a *cli.App, found diagnosis, strict bool) error {
-	all := slices.Concat(found.Host, found.Cluster, found.Nodes)
+	all := slices.Concat(found.Start, found.Host, found.Cluster, found.Nodes)
 	failures, warnings := all.Count(doctor.Failure), all.Count(doctor.Warning)
 	if a.JSON {
 		if err := a.PrintValue(found); err != nil {
 			return err
 		}
 	} else {
+		printFindings(a, "At the start", found.Start)
 		printFindings(a, "This host", found.Host)
 		printFindings(a, "Cluster", found.Cluster)
 		printFindings(a, "Nodes", found.Nodes)
