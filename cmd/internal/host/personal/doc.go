@@ -5,6 +5,8 @@
 // run directory on shared storage, so the next allocation continues the same cluster on other nodes.
 // If the coordinator's node dies, one member stands in for it (deputy.go).
 //
+// On a login host, Submit queues an allocation that runs Start. Continue then queues each further one.
+//
 // Invariants:
 //   - A run directory belongs to at most one live allocation. That is why the nodes of earlier ones may be fenced.
 //   - Whoever can read the run directory is the cluster's admin. It and the agents' directories have the mode 0700.

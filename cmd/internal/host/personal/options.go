@@ -30,9 +30,21 @@ type Options struct {
 	Sbatch []string
 	// IsInteractive starts a shell in place of a script.
 	IsInteractive bool
+	// Submission is the file with which Submit lets the run continue in another allocation, or empty.
+	Submission string
 }
 
+// ExpandDir replaces %a in a run directory by the index of the allocation in its job array.
+func ExpandDir(dir string) string {
+	return strings.ReplaceAll(dir, "%a", cmp.Or(os.Getenv("SLURM_ARRAY_TASK_ID"), "%a"))
+}
+
+// defaultDir gives each element of an outer job array a directory of its own.
 func defaultDir(spec *apiv1.JobSpec) string {
+	return filepath.Join(nameDir(spec), os.Getenv("SLURM_ARRAY_TASK_ID"))
+}
+
+func nameDir(spec *apiv1.JobSpec) string {
 	name := filepath.Base(cmp.Or(spec.GetName(), "cluster"))
 	return strings.TrimSuffix(name, filepath.Ext(name)) + ".muster"
 }

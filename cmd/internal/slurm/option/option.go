@@ -89,10 +89,19 @@ type Table struct {
 	StopAtOperand bool
 	// Site, if set, returns the options that the cluster declares. It is called only for a name that Options do not resolve.
 	Site func() ([]Option, error)
+	// Adapt, if set, may change each set that Parse and Environment return.
+	Adapt func(*Set) error
+}
+
+func (t *Table) adapt(set *Set) error {
+	if t.Adapt == nil {
+		return nil
+	}
+	return t.Adapt(set)
 }
 
 // ForDirectives returns the table for the words of a script, where options may follow an operand.
-func (t *Table) ForDirectives() *Table { return &Table{Options: t.Options, Site: t.Site} }
+func (t *Table) ForDirectives() *Table { return &Table{Options: t.Options, Site: t.Site, Adapt: t.Adapt} }
 
 // Takes reports whether Options give a long name, or that abbreviation, a meaning.
 func (t *Table) Takes(name string) bool {
@@ -177,7 +186,7 @@ func (t *Table) Parse(words []string) (*Set, []string, error) {
 		word := words[i]
 		switch {
 		case word == "--":
-			return set, append(operands, words[i+1:]...), nil
+			return set, append(operands, words[i+1:]...), t.adapt(set)
 		case strings.HasPrefix(word, "--"):
 			used, err := t.long(set, word, words[i+1:])
 			if err != nil {
@@ -191,12 +200,12 @@ func (t *Table) Parse(words []string) (*Set, []string, error) {
 			}
 			i += used
 		case t.StopAtOperand:
-			return set, append(operands, words[i:]...), nil
+			return set, append(operands, words[i:]...), t.adapt(set)
 		default:
 			operands = append(operands, word)
 		}
 	}
-	return set, operands, nil
+	return set, operands, t.adapt(set)
 }
 
 // long parses "--name", "--name=value" or "--name value"; it returns how many of the following words it took.
@@ -307,7 +316,7 @@ func (t *Table) Environment(lookup func(string) (string, bool)) (*Set, error) {
 		}
 		set.put(o, value, o.Arity != None && value != "")
 	}
-	return set, nil
+	return set, t.adapt(set)
 }
 
 // variable returns the first variable of the option that is set, and its value; the name is empty if none is.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/outer"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -19,6 +20,7 @@ const siteTimeout, siteHelpTimeout = 15 * time.Second, time.Second
 func Table(ctx context.Context, s *session.Session, command submit.Command) *option.Table {
 	table := command.Table()
 	table.Site = sync.OnceValues(func() ([]option.Option, error) { return readSiteOptions(ctx, s, siteTimeout) })
+	outer.Adapt(ctx, s, table)
 	return table
 }
 

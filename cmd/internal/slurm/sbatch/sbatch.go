@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/directive"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/outer"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/request"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
@@ -44,6 +45,7 @@ func Run(ctx context.Context, s *session.Session) int {
 // Spec returns what a command line asks for, without asking a cluster. Of a script that is not there only the options on the line count.
 func Spec(s *session.Session) (*apiv1.JobSpec, error) {
 	table := submit.Sbatch.Table()
+	outer.Adapt(context.Background(), s, table)
 	line, words, err := table.Parse(s.Args)
 	if err != nil {
 		return nil, err
@@ -70,8 +72,19 @@ type batch struct {
 	stepAsksToResume bool
 }
 
-// prepare reads the script and merges all options.
-func prepare(s *session.Session, table *option.Table, line *option.Set, words []string) (*batch, error) {
+// Call is what a call of sbatch asks for, before any value is interpreted.
+type Call struct {
+	// Options are merged from the command line, the variables and the script.
+	Options *option.Set
+	// Components are those of a heterogeneous job after the first.
+	Components []*option.Set
+	source     source
+	// stray are the words of directives that are no options.
+	stray []string
+}
+
+// Read reads the script and merges all options. line and words are the parsed command line.
+func Read(s *session.Session, table *option.Table, line *option.Set, words []string) (*Call, error) {
 	more, words, err := submit.Cut(table, words)
 	if err != nil {
 		return nil, err
@@ -104,7 +117,19 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	if err != nil {
 		return nil, err
 	}
-	stray, o = append(stray, others...), submit.Sbatch.GatherJobOptions(o, components)
+	return &Call{submit.Sbatch.GatherJobOptions(o, components), components, source, append(stray, others...)}, nil
+}
+
+// prepare turns a command line into a job.
+func prepare(s *session.Session, table *option.Table, line *option.Set, words []string) (*batch, error) {
+	call, err := Read(s, table, line, words)
+	if err != nil {
+		return nil, err
+	}
+	o, components, source, stray := call.Options, call.Components, call.source, call.stray
+	if err := outer.AdaptMainScript(table, o); err != nil {
+		return nil, err
+	}
 	stepAsksToResume := !o.Has("auto-resume") && o.Text("requeue") != "no" && !o.Has("no-kill") && autoResumedStep.Match(source.text)
 	if stepAsksToResume {
 		if err := o.Add(table, "auto-resume", "1"); err != nil {

@@ -2,6 +2,7 @@ package install
 
 import (
 	"cmp"
+	"errors"
 	"os"
 	"slices"
 	"strings"
@@ -12,21 +13,27 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/host/personal"
 	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 )
 
 // StartCommand is `muster start`.
 func StartCommand(*cli.App) *cobra.Command {
 	var o personal.Options
+	var queue personal.SubmitOptions
+	var wantsSubmit bool
 	var notice, maxWait string
 	c := &cobra.Command{
 		Use: "start [flags] [SBATCH_OPTION...] [SCRIPT [ARGUMENT...]]", Short: "Run a script under Muster inside a Slurm allocation, without root",
-		Long: `Start a cluster of your own on the nodes of the present Slurm allocation, and submit SCRIPT to it with --auto-resume.
-The flags below come first; other options go to sbatch. The job's output and exit code are passed on.
+		Long: `Start a cluster of your own on the nodes of a Slurm allocation, and submit SCRIPT to it with --auto-resume.
+Options other than the flags below are those of sbatch. The job's output and exit code are passed on.
 
-If the allocation ends first, the job gets its notice and the exit code is 75. The same command in another allocation continues
-from the job's checkpoints. Without SCRIPT, the cluster runs until a shell exits (on a terminal) or the allocation ends.`,
-		Example:            "  sbatch -N66 --exclusive --gpus-per-node=8 --no-kill --wrap 'muster start --spares=2 train.sbatch'\n  salloc -N4 --no-kill muster start",
+With --submit, on a login host, ask Slurm for what the script requests plus its --spares. The run continues across time limits
+until the script ends or you cancel the Slurm job.
+
+Without --submit, use the present allocation. If that ends first, the job gets its notice and the exit code is 75. The same command
+in another allocation continues the run. Without SCRIPT, the cluster runs until a shell exits (on a terminal) or the allocation ends.`,
+		Example: "  muster start --submit --spares=2 train.sbatch\n  salloc -N4 --no-kill muster start",
 		DisableFlagParsing: true,
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			if o.Sbatch, err = takeOwnFlags(c, args); err != nil {
@@ -41,8 +48,23 @@ from the job's checkpoints. Without SCRIPT, the cluster runs until a shell exits
 			if o.MaxWait, err = parseTime("max-wait", maxWait); err != nil {
 				return err
 			}
+			if err := personal.DeclareOuterSlurm(c.Context()); err != nil {
+				return err
+			}
+			if wantsSubmit {
+				queue.Flags = listAllocationFlags(c)
+				return exitWith(personal.Submit(c.Context(), o, queue))
+			}
+			if queue.IsDryRun || c.Flags().Changed("max-allocations") {
+				return cli.Usagef("--dry-run and --max-allocations need --submit")
+			}
+			o.Dir = personal.ExpandDir(o.Dir)
 			o.IsInteractive = term.IsTerminal(int(os.Stdin.Fd()))
-			return exitWith(personal.Start(c.Context(), o))
+			code, err := personal.Start(c.Context(), o)
+			if code == personal.ExitUnfinished && o.Submission != "" {
+				err = errors.Join(err, personal.Continue(c.Context(), o))
+			}
+			return exitWith(code, err)
 		},
 	}
 	f := c.Flags()
@@ -51,7 +73,30 @@ from the job's checkpoints. Without SCRIPT, the cluster runs until a shell exits
 	f.StringVar(&o.Ports, "ports", "", "TCP ports `LOW-HIGH` on which the nodes can reach each other (default 20000-32000)")
 	f.StringVar(&notice, "notice", "5m", "`TIME` before the allocation's limit at which jobs get their notice, at most half of the allocation")
 	f.StringVar(&maxWait, "max-wait", "30m", "give the allocation up when the job has been pending or held for this `TIME`")
+	f.BoolVar(&wantsSubmit, "submit", false, "queue a Slurm job for the script and its spares, and continue across time limits")
+	f.BoolVar(&queue.IsDryRun, "dry-run", false, "with --submit: check the request and print the sbatch command, but submit nothing")
+	f.IntVar(&queue.MaxAllocations, "max-allocations", 30, "with --submit: stop an unfinished run after `N` allocations")
+	f.StringVar(&o.Submission, "submission", "", "`file` in which --submit has recorded its request")
+	f.Lookup("submission").Hidden = true
 	return c
+}
+
+// listAllocationFlags returns the flags that --submit passes unchanged to the muster start in the allocation.
+func listAllocationFlags(c *cobra.Command) (words []string) {
+	for _, name := range []string{"config", "ports", "notice", "max-wait"} {
+		if flag := c.Flags().Lookup(name); flag.Changed {
+			words = append(words, "--"+name+"="+flag.Value.String())
+		}
+	}
+	return words
+}
+
+// lacksValue reports whether a word is an option of sbatch whose value is the next word.
+func lacksValue(word string) bool {
+	table := submit.Sbatch.Table()
+	_, _, alone := table.Parse([]string{word})
+	_, _, withValue := table.Parse([]string{word, "VALUE"})
+	return alone != nil && withValue == nil
 }
 
 // takeOwnFlags parses the command's own flags among the leading options, and returns the other words.
@@ -62,7 +107,10 @@ func takeOwnFlags(c *cobra.Command, args []string) (others []string, _ error) {
 		count := 1
 		switch flag := c.Flags().Lookup(name); {
 		case flag == nil && name != "-h":
-			others = append(others, args[0])
+			if lacksValue(args[0]) {
+				count = min(2, len(args))
+			}
+			others = append(others, args[:count]...)
 		case flag != nil && flag.NoOptDefVal == "" && !hasValue:
 			count = min(2, len(args))
 			fallthrough
@@ -112,6 +160,9 @@ read-only copy of its last state.`,
 			}
 			if len(command) == 0 {
 				command = []string{cmp.Or(os.Getenv("SHELL"), "/bin/sh")}
+			}
+			if err := personal.DeclareOuterSlurm(c.Context()); err != nil {
+				return err
 			}
 			return exitWith(personal.Attach(c.Context(), args[0], command))
 		},

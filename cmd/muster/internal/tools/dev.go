@@ -10,13 +10,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/muster-hpc/muster/cmd/internal/config"
 	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/internal/tools/demo"
 	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
@@ -149,12 +149,12 @@ func devReady(ctx context.Context, a *cli.App, cluster *dev.Cluster) error {
 		return a.PrintValue(status)
 	}
 	fmt.Fprintf(a.Out, "Cluster %s is ready in %s: %s\n\n", status.Cluster, status.Dir, count(status))
-	fmt.Fprintf(a.Out, "    eval \"$(muster dev env --dir %s)\"     # point sbatch, srun, squeue and muster at it\n", quote(status.Dir))
+	fmt.Fprintf(a.Out, "    eval \"$(muster dev env --dir %s)\"     # point sbatch, srun, squeue and muster at it\n", value.ShellLine(status.Dir))
 	fmt.Fprintf(a.Out, "    muster dev kill leader                 # try a controller failover\n")
 	if address := status.Processes[0].Metrics; address != "" {
-		fmt.Fprintf(a.Out, "    curl http://%s/metrics     # or: prometheus --config.file=%s\n", address, quote(filepath.Join(status.Dir, dev.ScrapeConfiguration)))
+		fmt.Fprintf(a.Out, "    curl http://%s/metrics     # or: prometheus --config.file=%s\n", address, value.ShellLine(filepath.Join(status.Dir, dev.ScrapeConfiguration)))
 	}
-	fmt.Fprintf(a.Out, "    muster dev down --dir %s\n", quote(status.Dir))
+	fmt.Fprintf(a.Out, "    muster dev down --dir %s\n", value.ShellLine(status.Dir))
 	return nil
 }
 
@@ -231,7 +231,7 @@ With --json, print {"name","role","pid","others","at"}, as pause, resume and sta
 			before, _ := cluster.Env("") // Kill reports a cluster that cannot be read
 			action, err := cluster.Kill(ctx, name, agentOnly)
 			if after, _ := cluster.Env(""); err == nil && !slices.Equal(before, after) {
-				fmt.Fprintf(a.ErrOut, "Commands authenticated through %s. To use another node, run: eval \"$(muster dev env --dir %s)\"\n", name, quote(*dir))
+				fmt.Fprintf(a.ErrOut, "Commands authenticated through %s. To use another node, run: eval \"$(muster dev env --dir %s)\"\n", name, value.ShellLine(*dir))
 			}
 			return action, err
 		}),
@@ -340,26 +340,17 @@ Use it as eval "$(muster dev env --dir DIR)".`,
 				return a.PrintValue(object)
 			}
 			for _, v := range variables {
-				value := quote(v.Value)
+				word := value.ShellLine(v.Value)
 				if v.Name == "PATH" {
-					value += `:"$PATH"`
+					word += `:"$PATH"`
 				}
-				fmt.Fprintf(a.Out, "export %s=%s\n", v.Name, value)
+				fmt.Fprintf(a.Out, "export %s=%s\n", v.Name, word)
 			}
 			return nil
 		}),
 	}
 	c.Flags().StringVar(&node, "node", "", "`node` whose agent the commands connect to")
 	return c
-}
-
-// quote makes a word for the shell.
-func quote(text string) string {
-	plain := strings.Trim(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-:,+=@%") == ""
-	if plain && text != "" {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
 func devLogs(a *cli.App, dir *string) *cobra.Command {
