@@ -198,7 +198,7 @@ func (a *Agent) prepare(ctx context.Context, s *step) (*run.Handle, error) {
 		if err != nil {
 			return nil, fmt.Errorf("fetch the batch script: %w", err)
 		}
-		if script, err = writeScript(s.dir, text, who); err != nil {
+		if script, err = writeScript(s.dir, taskdefaults.HookScript(text, a.cfg.TaskDefaults), who); err != nil {
 			return nil, err
 		}
 		if err := a.checkScript(s.dir, order); err != nil {
@@ -418,10 +418,11 @@ func (a *Agent) plan(s *step, src source, who account, l *binding.Layout, in env
 		Block:      a.block.Find(a.cfg.Spec, a.Settings()),
 		NoticeFile: a.records.noticeFile(order.GetJob().GetId(), order.GetFence().GetAttempt()),
 		Order:      order, Step: order.GetSteps()[0], Commands: a.cfg.Commands, OutputsFile: in.OutputsFile, OutputValues: in.OutputValues,
-		Bindings: l.Bindings, GPUs: a.cfg.Spec.GetGpus(), Reachable: a.binder.Reachable(gpus), GPUFailed: a.cfg.SharesGPUs || a.health.hasFailedGPU(),
+		Bindings: l.Bindings, GPUs: a.nameGPUs(), Reachable: a.binder.Reachable(gpus), GPUFailed: a.cfg.SharesGPUs || a.health.hasFailedGPU(),
 		LocalDir: a.checkpoints.LocalDir(order), Trace: traceOfStep(order).Launch,
 		User: taskdefaults.Apply(taskdefaults.Apply(in.User, a.cfg.TaskDefaults), recoveryVariables(order, a.Settings())),
 	})
+	taskdefaults.AddArray(environments, a.cfg.TaskDefaults)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	limit, warnings := a.timing(s)
@@ -440,6 +441,15 @@ func (a *Agent) plan(s *step, src source, who account, l *binding.Layout, in env
 	plan.AliveListen = loopback(a.cfg.Spec.GetTaskAddress())
 	plan.Tasks = a.tasks(s, src, l, environments)
 	return plan
+}
+
+// nameGPUs returns the node's GPUs with the names that tasks get. A failed GPU or a cgroup may shift the driver's indexes.
+func (a *Agent) nameGPUs() []*apiv1.Gpu {
+	if !a.cfg.SharesGPUs || a.cfg.Accelerators == nil || a.cfg.Groups != nil || a.health.hasFailedGPU() {
+		return a.cfg.Spec.GetGpus()
+	}
+	inventory, _ := a.cfg.Accelerators.Inventory()
+	return binding.NameByIndex(a.cfg.Spec.GetGpus(), inventory)
 }
 
 // taskProgramTimeoutMS bounds each program around a task. a.mu is held.

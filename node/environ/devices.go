@@ -120,9 +120,9 @@ func (r Request) visibleVariables(gpus []int) []string {
 		return ok && rest != "" && rest[0] >= '0' && rest[0] <= '9'
 	}
 	switch {
-	case digit("mi"), digit("gfx"), strings.HasPrefix(kind, "instinct"):
+	case digit("mi"), digit("gfx"), strings.HasPrefix(kind, "instinct"), kind == "amd":
 		return []string{"ROCR_VISIBLE_DEVICES", "GPU_DEVICE_ORDINAL"}
-	case digit("max"), digit("pvc"), kind == "pvc":
+	case digit("max"), digit("pvc"), kind == "pvc", kind == "intel":
 		return []string{"ZE_AFFINITY_MASK", "GPU_DEVICE_ORDINAL"}
 	}
 	return []string{"CUDA_VISIBLE_DEVICES", "GPU_DEVICE_ORDINAL"}

@@ -16,6 +16,7 @@ import (
 // Binder distributes a step's CPUs and GPUs over its tasks on this node. It never changes.
 type Binder struct {
 	spec     *apiv1.NodeSpec
+	cpus     confine.CPUNumbers
 	topology bind.Topology
 	// bindsCPUs is false on a node with declared CPUs, where the masks are computed but not applied.
 	bindsCPUs bool
@@ -25,7 +26,9 @@ type Binder struct {
 
 // New returns the Binder of a node.
 func New(node confine.Node) Binder {
-	return Binder{spec: node.Spec, topology: TopologyOf(node.Spec, node.BindCPUs), bindsCPUs: node.BindCPUs, hidesGPUs: node.HidesGPUs()}
+	cpus := node.CPUNumbers()
+	topology := renumber(TopologyOf(node.Spec, node.BindCPUs), cpus)
+	return Binder{spec: node.Spec, cpus: cpus, topology: topology, bindsCPUs: node.BindCPUs, hidesGPUs: node.HidesGPUs()}
 }
 
 // Layout is what each task of a step here runs and uses, by local id.
@@ -44,6 +47,7 @@ type Layout struct {
 func (b Binder) LayOut(order *nodev1.DesiredAttempt, step *nodev1.DesiredStep, script string) (*Layout, error) {
 	l := &Layout{Portions: environ.Portions(order, step)}
 	for part, p := range l.Portions {
+		p.CPUs = b.cpus.OnMachine(p.CPUs)
 		first := len(l.Args)
 		for _, rank := range p.Ranks {
 			args, ok := p.Program(rank)

@@ -8,32 +8,42 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/node/bind"
+	"github.com/muster-hpc/muster/node/internal/confine"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // TopologyOf is where the CPUs of a node are: as the machine says if they are its own, otherwise as the declaration has them.
 func TopologyOf(spec *apiv1.NodeSpec, detected bool) bind.Topology {
 	if detected {
-		if t, err := places("/sys/devices/system/cpu", spec.GetCpus()); err == nil {
+		if t, err := places("/sys/devices/system/cpu", confine.Node{Spec: spec, BindCPUs: true}.CPUNumbers()); err == nil {
 			return t
 		}
 	}
 	return bind.Regular(spec.GetCpus(), spec.GetSockets(), spec.GetCoresPerSocket(), spec.GetThreadsPerCore())
 }
 
+// renumber indexes a node's topology by the machine's numbers, which users' masks and the kernel use.
+func renumber(t bind.Topology, cpus confine.CPUNumbers) (onMachine bind.Topology) {
+	for i, cpu := range cpus {
+		gap := make(bind.Topology, cpu-len(onMachine))
+		onMachine = append(append(onMachine, gap...), t[i])
+	}
+	return onMachine
+}
+
 // places reads the socket and core of each CPU below a sysfs folder.
-func places(root string, cpus uint32) (bind.Topology, error) {
-	t := make(bind.Topology, cpus)
+func places(root string, cpus confine.CPUNumbers) (bind.Topology, error) {
+	t := make(bind.Topology, len(cpus))
 	coreNumbers := make(map[[2]int]int)
-	for i := range t {
+	for i, cpu := range cpus {
 		var at [2]int
 		for k, name := range []string{"physical_package_id", "core_id"} {
-			b, err := os.ReadFile(filepath.Join(root, "cpu"+strconv.Itoa(i), "topology", name))
+			b, err := os.ReadFile(filepath.Join(root, "cpu"+strconv.Itoa(cpu), "topology", name))
 			if err != nil {
-				return nil, fmt.Errorf("read where CPU %d is: %w", i, err)
+				return nil, fmt.Errorf("read where CPU %d is: %w", cpu, err)
 			}
 			if at[k], err = strconv.Atoi(strings.TrimSpace(string(b))); err != nil {
-				return nil, fmt.Errorf("read where CPU %d is: %w", i, err)
+				return nil, fmt.Errorf("read where CPU %d is: %w", cpu, err)
 			}
 		}
 		number, known := coreNumbers[at]

@@ -115,7 +115,7 @@ func (n Node) planCgroups(step Step) (*supervisorv1.ControlGroups, error) {
 func (n Node) groupLimits(cpus notation.Mask, memoryMB uint64) *supervisorv1.GroupLimits {
 	limits := &supervisorv1.GroupLimits{MemoryMb: memoryMB}
 	if n.BindCPUs {
-		limits.CpuMask, limits.CpuShares = cpus, sharesPerCPU*uint64(cpus.Count())
+		limits.CpuMask, limits.CpuShares = n.CPUNumbers().OnMachine(cpus), sharesPerCPU*uint64(cpus.Count())
 	}
 	return limits
 }

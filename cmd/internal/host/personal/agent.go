@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/muster-hpc/muster/ops/enroll"
 )
@@ -23,7 +24,8 @@ func (m *member) startNode(address string, controllers []string) error {
 		return fmt.Errorf("join the cluster: %w", err)
 	}
 	return m.startAgent(m.name, controllers, slices.Concat(s.agentFlags(), []string{
-		"--listen=" + listenAddress(advertised[0]), "--advertise=" + advertised[0], "--task-variables=PATH,SLURM_CONF",
+		"--listen=" + listenAddress(advertised[0]), "--advertise=" + advertised[0],
+		"--task-variables=" + strings.Join(markTaskVariables(), ","),
 	})...)
 }
 

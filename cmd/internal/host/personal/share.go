@@ -2,13 +2,19 @@ package personal
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 )
+
+// probeStartTimeout bounds the test of the GPU probe. A slower one is left to the agent.
+const probeStartTimeout = 10 * time.Second
 
 // memoryRequest is the allocation's, in MiB. At most one field is set, and none if the job may use all.
 type memoryRequest struct{ PerNode, PerCPU, PerGPU uint64 }
@@ -25,8 +31,8 @@ func readMemoryRequest() memoryRequest {
 // share is what Slurm has given a member of its machine.
 type share struct {
 	cpus uint64
-	// hasAllCPUs allows binding, for which the agent numbers CPUs as the machine does.
-	hasAllCPUs bool
+	// knowsCPUs allows binding: the member may run on just as many CPUs as it was given, so they are its own.
+	knowsCPUs bool
 	// memoryMB is 0 for all.
 	memoryMB uint64
 	gpus     []string
@@ -36,8 +42,7 @@ type share struct {
 
 func readShare(memory memoryRequest, nodeMB uint64, binDir string) (share, error) {
 	s := share{cpus: cmp.Or(readNumber("SLURM_CPUS_ON_NODE"), uint64(runtime.NumCPU()))}
-	online, _ := os.ReadFile("/sys/devices/system/cpu/online")
-	s.hasAllCPUs = s.cpus == uint64(runtime.NumCPU()) && string(online) == fmt.Sprintf("0-%d\n", s.cpus-1)
+	s.knowsCPUs = s.cpus == uint64(runtime.NumCPU())
 	for _, variable := range gpuVariables {
 		if list := os.Getenv(variable); s.gpus == nil && list != "" && list != "NoDevFiles" && os.Getenv("SLURM_STEP_GPUS") != "" {
 			s.gpus = strings.Split(list, ",")
@@ -47,16 +52,55 @@ func readShare(memory memoryRequest, nodeMB uint64, binDir string) (share, error
 	if _, err := os.Stat("/proc/driver/nvidia"); err == nil && s.gpuProbe == "" {
 		s.gpuProbe = binDir + "/muster-gpu"
 	}
+	if err := s.tryProbe(); err != nil {
+		say("node %s uses Slurm's list of GPUs and does not monitor their health, because %v", os.Getenv("SLURMD_NODENAME"), err)
+		s.gpuProbe = ""
+	}
 	var machine syscall.Sysinfo_t
 	err := syscall.Sysinfo(&machine)
 	s.memoryMB = min(machine.Totalram*uint64(machine.Unit)>>20, cmp.Or(memory.PerNode, memory.PerCPU*s.cpus, memory.PerGPU*uint64(len(s.gpus)), nodeMB))
 	return s, err
 }
 
+// tryProbe finds a probe that cannot start. It does not ask the driver, whose failure must keep jobs off the node.
+func (s share) tryProbe() error {
+	words := strings.Fields(s.gpuProbe)
+	if s.gpus == nil || len(words) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), probeStartTimeout)
+	defer cancel()
+	probe := exec.CommandContext(ctx, words[0], "--help")
+	probe.WaitDelay = time.Second
+	if output, err := probe.CombinedOutput(); err != nil && ctx.Err() == nil {
+		return fmt.Errorf("%s cannot start: %w: %.300s", words[0], err, strings.TrimSpace(string(output)))
+	}
+	return nil
+}
+
+// findGPUVendor returns a type for GPUs that are not NVIDIA's, by which the agent chooses the variable that lists them.
+// Unless gres.conf names the vendor, Slurm sets the variables of all.
+func findGPUVendor() string {
+	exists := func(path string) bool {
+		_, err := os.Stat(path)
+		return err == nil
+	}
+	lacksCUDA := os.Getenv("CUDA_VISIBLE_DEVICES") == ""
+	switch {
+	case exists("/proc/driver/nvidia"):
+		return ""
+	case os.Getenv("ROCR_VISIBLE_DEVICES") != "" && (lacksCUDA || exists("/dev/kfd")):
+		return "amd"
+	case os.Getenv("ZE_AFFINITY_MASK") != "" && lacksCUDA:
+		return "intel"
+	}
+	return ""
+}
+
 // agentFlags make an agent offer just the share. Slurm's cgroup, if there is one, confines all jobs together.
 func (s share) agentFlags() []string {
 	flags := []string{"--cgroups=off"}
-	if !s.hasAllCPUs {
+	if !s.knowsCPUs {
 		flags = append(flags, fmt.Sprintf("--cpus=%d", s.cpus))
 	}
 	if s.memoryMB > 0 {
@@ -66,7 +110,7 @@ func (s share) agentFlags() []string {
 	case s.gpus == nil:
 		return append(flags, "--gpu-probe=none")
 	case s.gpuProbe == "":
-		flags = append(flags, fmt.Sprintf("--gpus=%d", len(s.gpus)))
+		flags = append(flags, fmt.Sprintf("--gpus=%d", len(s.gpus)), "--gpu-type="+findGPUVendor())
 	default:
 		flags = append(flags, "--gpu-probe="+s.gpuProbe)
 	}

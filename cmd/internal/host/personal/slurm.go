@@ -22,19 +22,26 @@ const slurmTimeout = 30 * time.Second
 // forever stands for the time that a job without a limit has left.
 const forever = 100 * 365 * 24 * time.Hour
 
-// slurmCommand returns a command of Slurm itself, which inherits no options from the job.
-func slurmCommand(ctx context.Context, name string, args ...string) (*exec.Cmd, error) {
+// findSlurmProgram skips Muster's commands of the same name.
+func findSlurmProgram(name string) (string, error) {
 	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
 		program, err := exec.LookPath(filepath.Join(dir, name))
-		if target, _ := filepath.EvalSymlinks(program); err != nil || strings.HasPrefix(filepath.Base(target), "muster-") {
-			continue
+		if target, _ := filepath.EvalSymlinks(program); err == nil && !strings.HasPrefix(filepath.Base(target), "muster-") {
+			return program, nil
 		}
-		command := exec.CommandContext(ctx, program, args...)
-		command.Env = environmentWithout(func(name string) bool { return isOuterVariable(name) && !slices.Contains(slurmAccess, name) })
-		command.Env = append(command.Env, "SLURM_TIME_FORMAT=%s")
-		return command, nil
 	}
-	return nil, fmt.Errorf("PATH has no %s of Slurm; add Slurm's directory to it", name)
+	return "", fmt.Errorf("PATH has no %s of Slurm; add Slurm's directory to it", name)
+}
+
+// slurmCommand returns a command of Slurm itself, which inherits no options from the job.
+func slurmCommand(ctx context.Context, name string, args ...string) (*exec.Cmd, error) {
+	program, err := findSlurmProgram(name)
+	if err != nil {
+		return nil, err
+	}
+	command := exec.CommandContext(ctx, program, args...)
+	command.Env = append(environmentWithout(isSlurmOption), "SLURM_TIME_FORMAT=%s")
+	return command, nil
 }
 
 func askSlurm(ctx context.Context, name string, args ...string) (string, error) {
