@@ -317,4 +317,8 @@ const (
 	ExitRules = 11
 	// GroupMemory applies a job's rule for a lack of memory to its replica groups.
 	GroupMemory = 11
+	// FittedMoves lets a job without a time limit be moved into a reservation, where it gets the time that is left.
+	FittedMoves = 11
+	// UnreadyGPUs requeues a job that is about to start on GPUs without a driver or a fabric.
+	UnreadyGPUs = 11
 )
