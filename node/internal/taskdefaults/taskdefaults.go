@@ -25,7 +25,7 @@ func Apply(submitted, defaults []string) []string {
 		switch {
 		case !isSet, strings.HasPrefix(name, nodeValuePrefix), isPerNode && own == nodeValue:
 			merged = append(merged, entry)
-		case slices.Contains(searchPaths, name):
+		case slices.Contains(searchPaths, name) && !isPerNode: // Otherwise `module purge` would be undone.
 			merged = append(merged, name+"="+mergePaths(own, value))
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/muster-hpc/muster/cmd/internal/slurm/outer"
 )
 
 const (
@@ -58,10 +60,10 @@ func (a allocation) stepEnvironment(ctx context.Context, environment []string) [
 
 // markTaskVariables returns the names of a member's variables that every task on its node gets, even with --export=NONE.
 func markTaskVariables() []string {
-	names := []string{"SLURM_CONF", "BASH_ENV", "MUSTER_SITE_BASH_ENV", "MUSTER_INSIDE_SLURM"}
+	names := []string{"SLURM_CONF", "BASH_ENV", "MUSTER_SITE_BASH_ENV", outer.Variable}
 	inherited := strings.Split(os.Getenv(inheritedVariable), ",")
 	for _, entry := range os.Environ() {
-		if name := variableName(entry); isSiteVariable(name) && !slices.Contains(inherited, name) {
+		if name := variableName(entry); name == "PATH" || isSiteVariable(name) && !slices.Contains(inherited, name) {
 			markNodeValue(name)
 			names = append(names, name, nodeValuePrefix+name)
 		}

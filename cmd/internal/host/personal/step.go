@@ -45,6 +45,7 @@ func launchStep(a allocation, binDir, planDir string) (*step, error) {
 	if err != nil {
 		return nil, err
 	}
+	a.equipStep(srun)
 	s := &step{srun: srun, ending: make(chan struct{}), exited: make(chan struct{})}
 	srun.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for the coordinator.
 	if s.orders, err = srun.StdinPipe(); err != nil {
