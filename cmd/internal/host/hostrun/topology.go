@@ -15,6 +15,9 @@ import (
 	"strings"
 )
 
+// unknownPosition is the value of Oracle Cloud's labels on every machine whose position it does not know.
+const unknownPosition = "no-imds-data"
+
 // Topology says which labels of a Kubernetes node give the network position of a pod on it.
 type Topology struct {
 	// Machine is the Kubernetes node; empty means that no labels are read.
@@ -36,6 +39,11 @@ func (r *runner) describeTopology(ctx context.Context, t Topology) error {
 			return err
 		}
 		block, switches := t.place(labels)
+		if block == "" && switches == "" {
+			r.log.Warn("no label gives the machine's network position, so jobs are placed without it; "+
+				"name its labels in the chart's topology.blockLabels and topology.switchLabels", "machine", t.Machine)
+			return nil
+		}
 		r.log.Info("read the network position", "machine", t.Machine, "block", block, "switches", switches)
 		for _, option := range [][2]string{{"block", block}, {"switches", switches}} {
 			if option[1] != "" {
@@ -50,7 +58,7 @@ func (r *runner) describeTopology(ctx context.Context, t Topology) error {
 func (t Topology) place(labels map[string]string) (block, switches string) {
 	valuesOf := func(names []string) (values []string) {
 		for _, name := range names {
-			if value := labels[name]; value != "" {
+			if value := labels[name]; value != "" && value != unknownPosition {
 				values = append(values, strings.ReplaceAll(value, ".", "-"))
 			}
 		}

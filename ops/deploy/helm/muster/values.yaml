@@ -81,12 +81,14 @@ topology:
   # The first that the machine has counts. Without any, the block is named after the pool.
   blockLabels:
     - nvidia.com/gpu.clique
+    - accelerator.topograph.run/domain
     - network.topology.nvidia.com/accelerator
     - topology.k8s.aws/ultraserver-id
     - cloud.google.com/gce-topology-subblock
     - oci.oraclecloud.com/rdma.local_block_id
   # Each list goes from the top of the network to the leaf. The one of which the machine has the most labels counts.
   switchLabels:
+    - [fabric.topograph.run/tier-4, fabric.topograph.run/tier-3, fabric.topograph.run/tier-2, fabric.topograph.run/tier-1, fabric.topograph.run/tier-0]
     - [network.topology.nvidia.com/core, network.topology.nvidia.com/spine, network.topology.nvidia.com/leaf]
     - [network.topology.nvidia.com/datacenter, network.topology.nvidia.com/spine, network.topology.nvidia.com/block]
     - [topology.k8s.aws/network-node-layer-1, topology.k8s.aws/network-node-layer-2, topology.k8s.aws/network-node-layer-3, topology.k8s.aws/network-node-layer-4]
