@@ -96,3 +96,17 @@ func TestTerraformRendersValuesForTheChartAndGivesEachRoleOnlyItsSecrets(t *test
 		}
 	}
 }
+
+func TestAControllersScriptWithAThousandUsersFitsEC2sUserData(t *testing.T) {
+	var users string
+	for range 1000 {
+		users += "u" + strings.ToLower(rand.Text()[:7]) + ", "
+	}
+	out, err := applyModule(t, fmt.Sprintf(`cluster_name = "lab"
+		configuration = "accounts: [{name: lab, users: [%s]}]"
+		machines = { controllers = ["c1"], fetch_secret = "cat $1" }`, users))
+	must(t, err)
+	if size := len(out.Scripts.Value["controller"]); size == 0 || size > 16<<10 {
+		t.Errorf("the script has %d bytes", size)
+	}
+}
