@@ -13,6 +13,8 @@ fail() {
 
 declare -A machines=([amd64]=x86_64 [arm64]=aarch64)
 static_programs=(./cmd/muster ./cmd/muster-controller ./cmd/muster-agent ./cmd/muster-supervisor ./cmd/muster-container ./cmd/muster-slurm ./cmd/muster-srun)
+# The packages run with this glibc, which is that of RHEL 8.
+oldest_glibc=2.28
 native_arch=$($GO env GOHOSTARCH)
 
 # c_compiler ARCH prints the compiler for muster-gpu and muster-pmix.
@@ -33,6 +35,7 @@ check_arguments() {
   for format in $FORMATS; do
     [[ $format =~ ^(deb|rpm|tar\.gz)$ ]] || fail "unknown format $format; FORMATS takes deb, rpm and tar.gz"
   done
+  command -v readelf >/dev/null || fail "readelf is needed to check the programs; install binutils"
   for arch in $ARCHS; do
     [[ ${machines[$arch]:-} ]] || fail "unknown architecture $arch; ARCHS takes amd64 and arm64"
     compiler=$(c_compiler "$arch")
@@ -48,8 +51,9 @@ build_static() {
 }
 
 build_programs() {
+  GOARCH=$1 CC=$(c_compiler "$1") ops/deploy/glibc/build.sh "$work/$1/bin"
+  ops/deploy/glibc/check.sh $oldest_glibc "$work/$1"/bin/muster-{gpu,pmix}
   build_static "$1" "${static_programs[@]}"
-  CGO_ENABLED=1 GOOS=linux GOARCH=$1 CC=$(c_compiler "$1") $GO build -trimpath -ldflags "$LDFLAGS" -o "$work/$1/bin/" ./cmd/muster-gpu ./cmd/muster-pmix
 }
 
 # lay_out ARCH PREFIX DESTDIR
@@ -85,15 +89,14 @@ add_debian_files() {
 
 # build_main_package ARCH FORMAT
 build_main_package() {
-  local tree=$work/$1/$2 glibc
+  local tree=$work/$1/$2
   if [[ $2 == deb ]]; then
     ZSH_VENDOR_DIR=vendor-completions lay_out "$1" /usr "$tree"
     add_debian_files "$tree" muster
   else
     lay_out "$1" /usr "$tree"
   fi
-  glibc=$(grep -ahoE 'GLIBC_2\.[0-9]+' "$work/$1"/bin/muster-{gpu,pmix} | sort -V | tail -1)
-  ARCH=$1 GLIBC=${glibc#GLIBC_} run_nfpm muster.yaml "$2" "$tree"
+  ARCH=$1 GLIBC=$oldest_glibc run_nfpm muster.yaml "$2" "$tree"
 }
 
 # build_slurm_package FORMAT
