@@ -57,6 +57,7 @@ func (m *Machine) reportHealth(r *logv1.ReportHealth) *logv1.Result {
 	n = m.judge(n)
 	for _, c := range found {
 		m.endByCondition(n, c, before)
+		m.requeueLaunchesOnUnreadyGPUs(n, c)
 	}
 	m.takeBackLaunches(n)
 	if r.Repair != nil && !isOfController(m.s.Node(n.Number).Repair) {
@@ -224,6 +225,20 @@ func (m *Machine) drainForFailures(n *apiv1.Node, reason string) {
 
 func (m *Machine) countAutomaticDrain() {
 	m.s.SetHealthDrains(append(repair.RecentDrains(&m.s.View), m.now()))
+}
+
+// requeueLaunchesOnUnreadyGPUs takes back the jobs that are about to start on GPUs without a driver or a fabric. A waiting job is
+// placed as soon as a booted node joins, which is before the node's first report. Neither the job nor the node is charged.
+func (m *Machine) requeueLaunchesOnUnreadyGPUs(n *apiv1.Node, c *apiv1.Condition) {
+	preventsCUDA := c.Severity == conditionFailed && (c.Code == "GPU_DRIVER_UNKNOWN" || c.Code == "GPU_FABRIC")
+	if m.s.Level() < level.UnreadyGPUs || !preventsCUDA {
+		return
+	}
+	for _, a := range m.liveAttemptsOn(n.Number) {
+		if h, _ := holding(a, n.Number); a.State == attemptPreparing && shape.Overlap(h.gpus, c.GpuMask) {
+			m.finishAttempt(a, ending{class: classRequeued, sentence: fmt.Sprintf("node %s: %s", n.Spec.Name, conditionSentence(c))})
+		}
+	}
 }
 
 // endByCondition ends the work that a new condition is about. A condition that lasts ended it when it came; and what an operator lets run in
