@@ -22,6 +22,8 @@ const (
 	checksFile = "checks.json"
 	// progressInterval is how often a start says what it waits for.
 	progressInterval = 15 * time.Second
+	// stragglerTimeout is how long a start that has enough nodes waits for the next one. It leaves a node time to report a hung disk.
+	stragglerTimeout = 45 * time.Second
 	// After maxRounds choices of the controllers' nodes, the fault is not that of single nodes.
 	maxRounds = 8
 )
@@ -168,13 +170,19 @@ func (s *survey) awaitNodes(ctx context.Context, api *client.Client) error {
 	return s.announce()
 }
 
-// awaitAll calls update until each node is in done or has failed. A node that takes longer than readyTimeout fails.
+// awaitAll calls update until each node is in done or has failed. A node that takes too long fails.
 func awaitAll[T answer | *apiv1.Node](ctx context.Context, s *survey, goal string, done map[string]T, update func() error) error {
-	began, lastSaid := time.Now(), time.Now()
+	began := time.Now()
+	lastSaid, lastProgress := began, began
 	for wake.Sleep(ctx, 2*pollInterval) {
+		before := len(done)
 		if err := update(); err != nil && ctx.Err() == nil {
 			return err
 		}
+		if len(done) > before {
+			lastProgress = time.Now()
+		}
+		canGoOn := len(done) >= s.needed && time.Since(lastProgress) > stragglerTimeout
 		missing := slices.DeleteFunc(s.results.Usable(), func(node string) bool {
 			_, isDone := done[node]
 			return isDone
@@ -182,12 +190,13 @@ func awaitAll[T answer | *apiv1.Node](ctx context.Context, s *survey, goal strin
 		switch {
 		case len(missing) == 0:
 			return nil
-		case time.Since(began) > readyTimeout:
+		case canGoOn || time.Since(began) > readyTimeout:
+			late := startcheck.NotStarted(fmt.Sprintf("did not %s within %v", goal, time.Since(began).Round(time.Second)))
 			for _, node := range missing {
-				s.results.Add(node, startcheck.NotStarted(fmt.Sprintf("did not %s within %v", goal, readyTimeout)))
+				s.results.Add(node, late)
 			}
 		case time.Since(lastSaid) > progressInterval:
-			say("waiting up to %v for %s to %s", readyTimeout, notation.Fold(missing), goal)
+			say("waiting for %s to %s", notation.Fold(missing), goal)
 			lastSaid = time.Now()
 		}
 	}

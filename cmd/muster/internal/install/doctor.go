@@ -116,6 +116,11 @@ func diagnose(ctx context.Context, a *cli.App, scope string) (found diagnosis, _
 // diagnoseInsideSlurm leaves out what only an installed cluster has: this host's daemons, cgroups and backups.
 func diagnoseInsideSlurm(ctx context.Context, api *client.Client, unreachable error, dir string) diagnosis {
 	found := diagnosis{Start: personal.ReadChecks(dir)}
+	for i, f := range found.Start {
+		if f.Status == doctor.Failure { // The cluster works without such a node, as it does without one that is down.
+			found.Start[i].Status, found.Start[i].Message = doctor.Warning, "left out: "+f.Message
+		}
+	}
 	if unreachable != nil {
 		found.Cluster = doctor.Unreachable(unreachable)
 		return found
