@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -46,7 +47,8 @@ type containerOptions struct {
 type containerPrograms struct{ helper, runtime string }
 
 func (o *containerOptions) addFlags(fs *flag.FlagSet) {
-	fs.StringVar(&o.runtime, "container-runtime", "", "OCI runtime `program` for containers, or none (default: crun, or else runc)")
+	fs.StringVar(&o.runtime, "container-runtime", os.Getenv("MUSTER_CONTAINER_RUNTIME"),
+		"`program` for containers: crun, runc, enroot, apptainer, singularity or none (default: $MUSTER_CONTAINER_RUNTIME, or one that the node has)")
 	fs.StringVar(&o.scope, "container-scope", globalScope, "`scope` of named containers: global keeps them for later jobs, job removes them with the job")
 	fs.StringVar(&o.cacheParent, "image-cache", "", "local `directory` in which to create the cache of container images (default: --dir)")
 	fs.StringVar(&o.cacheSize, "image-cache-size", "", "`size` of the image cache, for all users together (default 100G)")
@@ -92,14 +94,71 @@ func (o *containerOptions) findPrograms() (containerPrograms, error) {
 	if err != nil {
 		return containerPrograms{}, fmt.Errorf("install muster-container beside muster-agent: %w", err)
 	}
-	if err := oci.Check(o.runtime); err != nil {
-		return containerPrograms{}, err
-	}
-	if err := tryMount(helper); err != nil {
-		return containerPrograms{}, err
-	}
-	runtime, err := oci.FindRuntime(o.runtime)
+	runtime, err := o.chooseRuntime(os.Geteuid() == 0, func(name string) (string, error) { return tryRuntime(helper, name) })
 	return containerPrograms{helper: helper, runtime: runtime}, err
+}
+
+// anyOCIRuntime stands for crun, or else runc.
+const anyOCIRuntime = ""
+
+// siteRuntimes give a container the GPU driver without a CDI specification, which only an administrator can install.
+var siteRuntimes = []string{"enroot", "apptainer", "singularity"}
+
+// chooseRuntime returns the path of the best runtime that try accepts.
+func (o *containerOptions) chooseRuntime(isRoot bool, try func(name string) (string, error)) (string, error) {
+	if o.runtime != "" || isRoot {
+		return try(o.runtime)
+	}
+	// enroot has the hooks that the site's Pyxis runs. An OCI runtime honours more options than Apptainer, if it can provide GPUs.
+	position := len(siteRuntimes)
+	if o.hasCDISpecification() {
+		position = 1
+	}
+	var ociErr error
+	for _, name := range slices.Insert(slices.Clone(siteRuntimes), position, anyOCIRuntime) {
+		path, err := try(name)
+		if _, isFault := errors.AsType[*mountError](err); err == nil || isFault && name != anyOCIRuntime {
+			return path, err
+		}
+		if name == anyOCIRuntime {
+			ociErr = err
+		}
+	}
+	return "", fmt.Errorf("none of %s is in PATH (load the site's module first), and %w", strings.Join(siteRuntimes, ", "), ociErr)
+}
+
+func (o *containerOptions) hasCDISpecification() bool {
+	dirs := o.setup.CDIDirs
+	if len(dirs) == 0 {
+		dirs = []string{"/etc/cdi", "/var/run/cdi"}
+	}
+	return slices.ContainsFunc(dirs, func(dir string) bool {
+		entries, _ := os.ReadDir(dir) // A directory that cannot be read provides nothing.
+		return len(entries) > 0
+	})
+}
+
+// tryRuntime returns the path of a runtime, or why the node cannot use it.
+func tryRuntime(helper, name string) (string, error) {
+	path, err := oci.FindRuntime(name)
+	if err != nil {
+		return "", err
+	}
+	err = oci.Check(name)
+	isSiteRuntime := slices.Contains(siteRuntimes, filepath.Base(path))
+	switch {
+	case err != nil && isSiteRuntime:
+		return "", &mountError{
+			cause:  fmt.Sprintf("tasks cannot enter the containers of %s: %v", path, err),
+			remedy: "ask an administrator, or have srun execute " + filepath.Base(path) + " itself instead of using --container-image",
+		}
+	case err != nil:
+		return "", err
+	case isSiteRuntime: // It does without an overlay.
+		return path, nil
+	default:
+		return path, tryMount(helper)
+	}
 }
 
 // mountError means that a node has the programs for containers, but that an ordinary user cannot mount one.
@@ -160,8 +219,11 @@ func runContainers(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprint(stdout, containersUsage)
 		return 0
 	}
-	opts, err := parse(args, io.Discard)
-	if err != nil {
+	opts := new(options)
+	var err error
+	if len(args) == 0 { // The defaults, without the options that only a running agent needs.
+		opts.containers.addFlags(flag.NewFlagSet(containersVerb, flag.ContinueOnError))
+	} else if opts, err = parse(args, io.Discard); err != nil {
 		fmt.Fprintf(stderr, "muster-agent: %v\n", err)
 		return 2
 	}

@@ -29,6 +29,7 @@ var commands = []command{
 	{container.MountCommand, "mount a container's root and execute the OCI runtime", container.Mount},
 	{container.InitCommand, "create the namespaces of the tasks in a container", container.Init},
 	{container.HoldCommand, "keep those namespaces until they are opened", container.Hold},
+	{container.AnnounceCommand, "keep the namespaces of enroot or Apptainer until they are opened", container.Announce},
 	{container.ReportCommand, "report the environment that an entrypoint made", container.Report},
 	{container.SaveCommand, "export a container's root to a squashfs file", container.Save},
 	{"check", "try whether an ordinary user can mount a container's root", container.Check},

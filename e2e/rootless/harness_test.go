@@ -74,13 +74,17 @@ func newNode(t *testing.T) *node {
 		t.Skip("needs root, to run steps as an ordinary user")
 	}
 	if err := oci.Check(os.Getenv("MUSTER_TEST_RUNTIME")); err != nil {
-		t.Skipf("%v (.ci/install-containers)", err)
+		t.Skipf("%v (.ci/install-containers, .ci/install-frameworks)", err)
 	}
 	busybox, err := exec.LookPath("busybox")
 	if err != nil {
 		t.Skip("needs busybox-static (.ci/install-containers)")
 	}
-	dir, err := os.MkdirTemp("/var/tmp", "muster,node:")
+	pattern := "muster,node:"
+	if isSiteRuntime(runtimeName()) { // They take neither character in the path of a root.
+		pattern = "muster-node"
+	}
+	dir, err := os.MkdirTemp("/var/tmp", pattern)
 	must(t, err)
 	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
 	must(t, os.Chmod(dir, 0o755))

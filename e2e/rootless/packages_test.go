@@ -59,6 +59,7 @@ func TestAptInstallsAPackageWithFilesOfOtherOwners(t *testing.T) {
 }
 
 func TestRootHasTheFilesOfOtherOwnersOnlyInAContainerThatIsSaved(t *testing.T) {
+	onlyUnder(t, "runc", "crun")
 	n := newNode(t)
 	if _, err := exec.LookPath("mksquashfs"); err != nil {
 		t.Skip("needs squashfs-tools (.ci/install-containers)")

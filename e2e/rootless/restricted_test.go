@@ -40,6 +40,7 @@ func restrictThread() error {
 }
 
 func TestAgentOffersContainersOnlyIfAUserCanMount(t *testing.T) {
+	onlyUnder(t, "runc", "crun")
 	newNode(t)
 	ask := func() string {
 		output, err := exec.Command(filepath.Join(programs, "muster-agent"), "containers", "--container-runtime", os.Getenv("MUSTER_TEST_RUNTIME"),

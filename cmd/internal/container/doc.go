@@ -12,10 +12,14 @@
 // The tasks' user namespace is nested in the runtime's. That gives the user their own uid, which runc cannot do with a single id, and
 // it locks the mounts: not even --container-remap-root can make a read-only mount writable.
 //
+// With enroot or Apptainer (site.go), mount executes announce (Announce), and run holds its namespaces. The site's runtime starts in
+// them, with the overlay as its root directory, and executes a second announce, whose namespaces are the tasks'. No process of the
+// runtime stays.
+//
 // Invariants:
 //   - Nothing writes to the image: it is the lower layer of an overlay.
 //   - Paths of the image are resolved within its root, whatever its symbolic links say.
-//   - The work does not depend on the size of the image.
+//   - The work does not depend on the size of the image, unless a site's runtime gets a copy because the node allows no overlay.
 //
 // Protocol of run: standard input has a ContainerRequest. Standard output is a socket, which gets one ContainerReady frame. Any byte
 // from the socket asks for the export of --container-save; its end releases the container. Standard error is the user's.

@@ -75,11 +75,16 @@ func (s *session) runEntrypoint(running *instance, entrypoint []string) error {
 // applyChanges returns a container's variables with what the entrypoint changed between before and after. The rest of after is the
 // first task's, and must not reach the others.
 func applyChanges(containerEnv, before, after []string) []string {
-	given, left := taskenv.Parse(before), taskenv.Parse(after)
+	left := taskenv.Parse(after)
 	env := slices.DeleteFunc(containerEnv, func(entry string) bool {
 		name, _, _ := strings.Cut(entry, "=")
 		return !left.Has(name)
 	})
+	return append(env, changedVariables(before, after)...)
+}
+
+func changedVariables(before, after []string) (env []string) {
+	given := taskenv.Parse(before)
 	for _, entry := range after {
 		name, value, _ := strings.Cut(entry, "=")
 		isChanged := !given.Has(name) || given.Get(name) != value

@@ -55,14 +55,19 @@ func (s *session) planMounts(image *supervisorv1.ContainerImage, devices *device
 		return nil, err
 	}
 	list = append(list, devices.mounts...)
-	s.addUserDirs(&list)
-	for _, mount := range slices.Concat(image.GetMounts(), s.options.GetMounts()) {
+	err := s.addJobMounts(&list, image.GetMounts())
+	return list, err
+}
+
+func (s *session) addJobMounts(list *mountList, ofImage []*apiv1.ContainerMount) error {
+	s.addUserDirs(list)
+	for _, mount := range slices.Concat(ofImage, s.options.GetMounts()) {
 		if err := list.add(mount); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	s.addOwnMounts(&list)
-	return list, nil
+	s.addOwnMounts(list)
+	return nil
 }
 
 // addUserDirs adds the home and checkpoint directories. A job can run without them, so a failure is a warning.

@@ -67,6 +67,9 @@ func (s *session) holdNamespaces(running *instance) error {
 // enterCommand returns a command that executes its further arguments in namespaces. A Go program cannot enter a user namespace
 // itself, because it always has several threads.
 func (s *session) enterCommand(namespaces []namespace) []string {
+	if len(namespaces) == 0 {
+		return nil
+	}
 	command := []string{s.nsenter, "--preserve-credentials"}
 	for _, ns := range namespaces {
 		command = append(command, "--"+ns.Kind+"="+ns.Path)
@@ -85,11 +88,10 @@ func (s *session) createNamespaces(running *instance, top layer, spec *specs.Spe
 		return err
 	}
 	defer log.Close()
-	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	ours, theirs, err := newSocketPair()
 	if err != nil {
-		return fmt.Errorf("creating a socket for the container: %w", err)
+		return err
 	}
-	ours, theirs := os.NewFile(uintptr(fds[0]), "container"), os.NewFile(uintptr(fds[1]), "container")
 	defer ours.Close()
 	cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = log, log, []*os.File{theirs}
 	if err := errors.Join(cmd.Start(), theirs.Close()); err != nil {
@@ -109,6 +111,14 @@ func (s *session) createNamespaces(running *instance, top layer, spec *specs.Spe
 		return fmt.Errorf("opening the container's namespaces: %w", err)
 	}
 	return nil
+}
+
+func newSocketPair() (ours, theirs *os.File, err error) {
+	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return nil, nil, fmt.Errorf("creating a socket for the container: %w", err)
+	}
+	return os.NewFile(uintptr(fds[0]), "container"), os.NewFile(uintptr(fds[1]), "container"), nil
 }
 
 // runtimeCommand writes the bundle, and returns the command that mounts its root and executes the runtime.

@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/cmd/internal/image/rootfs"
 	"github.com/muster-hpc/muster/cmd/internal/image/squashfs"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/container/oci"
@@ -23,13 +24,14 @@ import (
 
 // Subcommands of muster-container that this package executes.
 const (
-	MountCommand   = "mount"
-	InitCommand    = "init"
-	HoldCommand    = "hold"
-	ReportCommand  = "report"
-	SaveCommand    = "save"
-	TrialCommand   = "trial"
-	ProfileCommand = "apparmor"
+	MountCommand    = "mount"
+	InitCommand     = "init"
+	HoldCommand     = "hold"
+	AnnounceCommand = "announce"
+	ReportCommand   = "report"
+	SaveCommand     = "save"
+	TrialCommand    = "trial"
+	ProfileCommand  = "apparmor"
 )
 
 // session is one step's use of a container.
@@ -49,6 +51,7 @@ type session struct {
 // instance is a running container. Another step joins it through this record.
 type instance struct {
 	// Tasks are the namespaces of the tasks. Runtime are the ones in which the overlay is mounted at Root, with nothing on top of it.
+	// There are none of those if Root is a copy of the image.
 	Tasks   []namespace `json:"tasks"`
 	Runtime []namespace `json:"runtime"`
 	Root    string      `json:"root"`
@@ -115,26 +118,42 @@ func (s *session) open() (*instance, error) {
 // start builds a container on a layer, and runs its entrypoint.
 func (s *session) start(image *supervisorv1.ContainerImage, top layer) (*instance, error) {
 	running := &instance{Root: top.root(), WorkDir: filepath.Join("/", image.GetWorkDir())}
-	env := s.imageEnv(image)
-	devices, err := s.selectDevices(taskenv.Parse(s.environment(env, "")))
+	var err error
+	runtime := s.siteRuntime(image, top)
+	if runtime != nil {
+		err = s.buildWithSiteRuntime(runtime, running, top)
+	} else {
+		err = s.buildWithOCIRuntime(image, running, top)
+	}
 	if err != nil {
 		return nil, err
 	}
-	running.Env = taskenv.ToBytes(append(env, devices.env...))
-	mounts, err := s.planMounts(image, devices)
-	if err != nil {
-		return nil, err
-	}
-	if err := top.prepare(mounts, s.account()); err != nil {
-		return nil, fmt.Errorf("preparing the container's writable layer: %w", err)
-	}
-	if err := s.createNamespaces(running, top, s.runtimeSpec(top.root(), mounts, devices.hooks)); err != nil {
-		return nil, err
+	if _, isApptainer := runtime.(apptainer); isSIF(image) && !isApptainer {
+		if err := s.runEntrypoint(running, sifEnvCommand); err != nil {
+			return nil, fmt.Errorf("running the image's scripts in %s: %w", sifEnvDir, err)
+		}
 	}
 	if s.options.GetEntrypoint() && len(image.GetEntrypoint()) > 0 {
 		return running, s.runEntrypoint(running, image.GetEntrypoint())
 	}
 	return running, nil
+}
+
+func (s *session) buildWithOCIRuntime(image *supervisorv1.ContainerImage, running *instance, top layer) error {
+	env := s.imageEnv(image)
+	devices, err := s.selectDevices(taskenv.Parse(s.environment(env, "")))
+	if err != nil {
+		return err
+	}
+	running.Env = taskenv.ToBytes(append(env, devices.env...))
+	mounts, err := s.planMounts(image, devices)
+	if err != nil {
+		return err
+	}
+	if err := top.prepare(mounts, s.account()); err != nil {
+		return fmt.Errorf("preparing the container's writable layer: %w", err)
+	}
+	return s.createNamespaces(running, top, s.runtimeSpec(top.root(), mounts, devices.hooks))
 }
 
 func (s *session) imageEnv(image *supervisorv1.ContainerImage) []string {
@@ -156,7 +175,16 @@ func (s *session) workDir(running *instance) string {
 
 // save exports the overlay, which has the image and the changes but none of the container's mounts.
 func (s *session) save(running *instance) error {
-	args := append(s.enterCommand(running.Runtime), s.plan.GetProgram(), SaveCommand, running.Root, s.options.GetSavePath())
+	// Some files are unreadable to their owner, such as enroot's mount points. Only an OCI runtime's namespace makes the user root.
+	args := s.enterCommand(running.Runtime)
+	if isCopy := len(running.Runtime) == 0; isCopy {
+		if _, err := rootfs.Normalize(running.Root); err != nil {
+			return err
+		}
+	} else if s.siteRuntime(nil, layer{}) != nil {
+		args = append(args, s.remapCommand()...)
+	}
+	args = append(args, s.plan.GetProgram(), SaveCommand, running.Root, s.options.GetSavePath())
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Stderr = s.messages
 	if err := cmd.Run(); err != nil {

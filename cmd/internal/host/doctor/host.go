@@ -68,8 +68,6 @@ func ExamineHost(ctx context.Context, host *hostctl.Host, members Members) (r Re
 		r.run("cgroups", func(c *check) string { return checkCgroups(c, "/sys/fs/cgroup") })
 		r.run("gpus", func(c *check) string { return checkGPUs(ctx, c, host.Bin+"/muster-gpu") })
 		r.run("pmix", func(c *check) string { return checkPMIx(ctx, c, host.Bin+"/muster-pmix") })
-	}
-	if runsJobs {
 		r.run("containers", func(c *check) string {
 			return checkContainers(ctx, c, host.Program(hostctl.Agent), host.ConfigPath(hostctl.Agent))
 		})

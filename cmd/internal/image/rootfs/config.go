@@ -24,6 +24,9 @@ const (
 	maxConfigFileBytes = 256 << 10
 )
 
+// sifEntrypointFile is the entrypoint of an image that Apptainer built.
+const sifEntrypointFile = "/.singularity.d/runscript"
+
 var (
 	// workingDirLine is how enroot's /etc/rc enters the image's working directory.
 	workingDirLine = regexp.MustCompile(`(?m)^cd "(.*)" && unset OLDPWD`)
@@ -50,6 +53,8 @@ func ReadConfig(dir string) (imagespec.Config, error) {
 	config := imagespec.Config{Env: parseEnvironment(environment), Mounts: parseMounts(mounts), HasVariables: true}
 	if script != "" {
 		config.Entrypoint = []string{"/bin/sh", entrypointFile}
+	} else if _, err := os.Lstat(dir + sifEntrypointFile); err == nil {
+		config.Entrypoint = []string{sifEntrypointFile}
 	}
 	if match := workingDirLine.FindStringSubmatch(script); match != nil {
 		config.WorkingDir = unescapeDoubleQuoted.Replace(match[1])

@@ -28,11 +28,9 @@ const (
 func startConfined(command *exec.Cmd, dir string) error {
 	version := landlockVersion()
 	if version < minLandlockVersion {
-		// unsquashfs exits with 1 after printing its version.
-		banner, _ := exec.Command(command.Path, "-version").Output()
-		if !checksFileNames(string(banner)) {
+		if !isSafeUnconfined(command.Path) {
 			return imagespec.Failf(imagespec.CauseOther, "this node cannot unpack squashfs files safely; "+
-				"ask an administrator to install squashfs-tools 4.5.1 or later, or to enable Landlock")
+				"put squashfs-tools 4.5.1 or later in the job's PATH (conda-forge has it), or unpack the image and give its directory")
 		}
 		return command.Start()
 	}
@@ -47,6 +45,11 @@ func startConfined(command *exec.Cmd, dir string) error {
 		started <- command.Start()
 	}()
 	return <-started
+}
+
+func isSafeUnconfined(unsquashfs string) bool {
+	banner, _ := exec.Command(unsquashfs, "-version").Output() // It exits with 1 after printing its version.
+	return checksFileNames(string(banner))
 }
 
 // checksFileNames reports whether the output of "unsquashfs -version" names 4.5.1 or later.

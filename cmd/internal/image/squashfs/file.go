@@ -28,6 +28,8 @@ const (
 // File is an open squashfs file. Replacing the file at its path does not affect it.
 type File struct {
 	file *os.File
+	// offset is where the file system begins.
+	offset int64
 	// opened is the file's state at Open.
 	opened fileState
 }
@@ -39,7 +41,7 @@ type fileState struct {
 	modified, changed int64
 }
 
-// Open opens a squashfs file.
+// Open opens a squashfs file, or the root file system of a SIF file.
 func Open(path string) (*File, error) {
 	// Without O_NONBLOCK, opening a pipe waits for a writer.
 	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
@@ -47,16 +49,20 @@ func Open(path string) (*File, error) {
 		return nil, err
 	}
 	start := make([]byte, len(magic))
-	_, err = file.ReadAt(start, 0)
+	offset, err := findSIFRoot(file)
+	if !mounts.IsOutage(err) {
+		_, err = file.ReadAt(start, offset)
+	}
 	if mounts.IsOutage(err) {
 		file.Close()
 		return nil, err
 	}
 	if err != nil || string(start) != magic {
 		file.Close()
-		return nil, imagespec.Failf(imagespec.CauseInvalid, "the file is not in squashfs format; make one with \"enroot import\", --container-save or mksquashfs")
+		return nil, imagespec.Failf(imagespec.CauseInvalid, "the file is not in squashfs format, nor an unencrypted SIF image; "+
+			"make one with \"enroot import\", \"apptainer build\", --container-save or mksquashfs")
 	}
-	f := &File{file: file}
+	f := &File{file: file, offset: offset}
 	if f.opened, err = f.readState(); err != nil {
 		file.Close()
 		return nil, err

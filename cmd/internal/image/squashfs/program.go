@@ -1,6 +1,7 @@
 package squashfs
 
 import (
+	"cmp"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -9,18 +10,26 @@ import (
 	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
-// findProgram prefers the node's program to one in PATH, which is the job's.
+// apptainerPrograms is where Apptainer's packages keep their own squashfs-tools.
+const apptainerPrograms = "/usr/libexec/apptainer/bin"
+
+// findProgram prefers the node's program to one in PATH, which is the job's, unless the node's is an old unsquashfs.
 func findProgram(name string) (string, error) {
-	for _, dir := range filepath.SplitList(subprocess.SystemPath) {
-		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
-			return filepath.Join(dir, name), nil
+	var outdated string
+	for _, dir := range filepath.SplitList(subprocess.SystemPath + ":" + apptainerPrograms + ":" + os.Getenv("PATH")) {
+		program, err := exec.LookPath(filepath.Join(dir, name))
+		if err != nil || !filepath.IsAbs(dir) {
+			continue
 		}
+		if name != "unsquashfs" || isSafeUnconfined(program) {
+			return program, nil
+		}
+		outdated = cmp.Or(outdated, program)
 	}
-	program, err := exec.LookPath(name)
-	if err != nil {
+	if outdated == "" {
 		return "", imagespec.Failf(imagespec.CauseOther, "this node has no %s; ask an administrator to install squashfs-tools", name)
 	}
-	return program, nil
+	return outdated, nil
 }
 
 // maxOutputBytes is how much of a program's output is kept. It leaves space for a line about each device of a full /dev.

@@ -71,6 +71,9 @@ func (f *File) Unpack(ctx context.Context, root string, reserve func(total int64
 
 func (f *File) command(ctx context.Context, program string, options ...string) (*exec.Cmd, *subprocess.Head) {
 	messages := &subprocess.Head{Limit: maxOutputBytes}
+	if f.offset > 0 {
+		options = append(options, "-offset", strconv.FormatInt(f.offset, 10))
+	}
 	command := exec.CommandContext(ctx, program, append(options, inheritedImage)...)
 	command.Env = []string{"LC_ALL=C"}
 	command.ExtraFiles = []*os.File{f.file}

@@ -1,6 +1,7 @@
 package taskenv
 
 import (
+	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -16,6 +17,10 @@ type Container struct {
 	// Commands is a directory for the end of PATH; empty means none.
 	Commands string
 }
+
+// driverVariable in Env names a directory with the GPU driver's libraries, which tasks need whether the job's or the image's
+// LD_LIBRARY_PATH wins.
+const driverVariable = "MUSTER_DRIVER_LIBRARIES"
 
 const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
@@ -48,9 +53,8 @@ func (c Container) Merge(job []string) []string {
 	if !env.Has("PATH") {
 		env.set("PATH", defaultPath)
 	}
-	if path := env.Get("PATH"); c.Commands != "" && !slices.Contains(strings.Split(path, ":"), c.Commands) {
-		env.set("PATH", path+":"+c.Commands)
-	}
+	env.appendDir("PATH", c.Commands)
+	env.appendDir("LD_LIBRARY_PATH", container.Get(driverVariable))
 	if env.Has("PYTORCH_VERSION") {
 		addPyTorchVariables(env)
 	}
@@ -93,6 +97,13 @@ func (v *Variables) set(name, value string) {
 		v.names = append(v.names, name)
 	}
 	v.values[name] = value
+}
+
+// appendDir adds a directory to a search path that lacks it.
+func (v *Variables) appendDir(name, dir string) {
+	if dirs := filepath.SplitList(v.Get(name)); dir != "" && !slices.Contains(dirs, dir) {
+		v.set(name, strings.Join(append(dirs, dir), ":"))
+	}
 }
 
 // list empties v. A name that was deleted and set again is in names twice, and is listed once.
