@@ -140,7 +140,28 @@ func (j *outerJob) askWhetherItFits(ctx context.Context) (verdict string, _ erro
 		request := value.ShellLine(j.Sbatch[:len(j.Sbatch)-1]...)
 		return "", fmt.Errorf("nothing was submitted, because Slurm refuses the request (spares included):\n  %s\n%s", request, cmp.Or(verdict, err.Error()))
 	}
-	return verdict, nil
+	_, chosen, _ := strings.Cut(verdict, " in partition ")
+	return verdict, j.checkTimeLimit(ctx, cmp.Or(j.asked.Text("partition"), chosen))
+}
+
+// checkTimeLimit covers what --test-only lets pass unless the site has EnforcePartLimits. A QOS may lift a partition's limit.
+func (j *outerJob) checkTimeLimit(ctx context.Context, partitions string) error {
+	text := cmp.Or(j.asked.Text("time-min"), j.asked.Text("time"))
+	wanted, err := value.TimeLimit(text)
+	if err != nil || partitions == "" || j.asked.Has("qos") || j.asked.Has("clusters") {
+		return nil
+	}
+	output, _ := askSlurm(ctx, "sinfo", "--noheader", "--partition="+partitions, "--format=%l") // Sites may hide partitions.
+	limits := strings.Fields(output)
+	allows := func(limit string) bool {
+		seconds, err := value.TimeLimit(limit)
+		return err != nil || limit == "infinite" || wanted <= seconds
+	}
+	if len(limits) == 0 || slices.ContainsFunc(limits, allows) {
+		return nil
+	}
+	return fmt.Errorf("--time=%s exceeds the time limit of %s, so the job would never start; give --time=%s, since the run continues "+
+		"across limits, or name a --qos that allows more", text, partitions, limits[0])
 }
 
 // checkDir creates the run directory, and refuses one that another Slurm job uses or waits for, unless this job has a dependency.
