@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/internal/host/startcheck"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/outer"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
@@ -79,6 +80,9 @@ func checkSubmitOptions(o Options, so SubmitOptions) error {
 		return errors.New("--max-allocations must be at least 1")
 	case o.ClusterFile == "-":
 		return errors.New("the allocation cannot read this standard input; give --config a file")
+	}
+	if _, err := startcheck.ParsePorts(o.Ports); err != nil {
+		return err
 	}
 	_, err := readConfiguration(o.ClusterFile)
 	return err

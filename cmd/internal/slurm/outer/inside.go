@@ -129,7 +129,9 @@ func AdaptMainScript(table *option.Table, set *option.Set) error {
 		return nil
 	}
 	for _, name := range slices.Concat(startOptions, queueOptions) {
-		set.Drop(name)
+		if name != "hold" { // muster start holds the job itself, and releases it.
+			set.Drop(name)
+		}
 	}
 	if set.Text("requeue") == "no" {
 		set.Drop("requeue")
