@@ -20,7 +20,7 @@ const imageGroup = "image"
 func containerRows() []row {
 	rows := []row{
 		{name: "container-image", meta: "IMAGE", env: "PYXIS_CONTAINER_IMAGE", group: imageGroup, example: "registry.example.com#team/train:v1",
-			help: "run in this image: [USER@][REGISTRY#]IMAGE[:TAG], or the path of a .sqsh file or a directory", set: setContainerImage},
+			help: "run in this image: [USER@][REGISTRY#]IMAGE[:TAG], or the path of a .sqsh or .sif file or a directory", set: setContainerImage},
 		{name: "container-mounts", meta: "LIST", repeats: true, env: "PYXIS_CONTAINER_MOUNTS", example: "/data:/data:ro",
 			help: "mount paths of the node in the container: SRC[:DST[:FLAGS]],...", set: setContainerMounts},
 		{name: "container-workdir", meta: "DIR", env: "PYXIS_CONTAINER_WORKDIR", example: "/workspace",
