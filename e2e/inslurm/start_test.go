@@ -131,7 +131,7 @@ func TestOnlyItsOwnerReachesAClusterAndAPreemptedRunContinues(t *testing.T) {
 		t.Errorf("the copy took a job: %s", output)
 	}
 	second := s.run(submit)
-	s.awaitOutput(second, "version 2 from step 200")
+	s.awaitOutput(second, "(?s)job 5001001 again.*version 2 from step 200")
 }
 
 func TestTheRunOutlivesTheOuterScriptsNodeAndTheAllocationThenEnds(t *testing.T) {
@@ -151,6 +151,7 @@ func TestTheRunOutlivesTheOuterScriptsNodeAndTheAllocationThenEnds(t *testing.T)
 	s.expect(s.run("sleep 7; squeue -h -o %T:%N; muster attach wait.muster squeue -h -o %T; touch finish"), `RUNNING:n\[2-4\]\nRUNNING`)
 	s.await("scontrol -o show job "+job, "JobState=CANCELLED")
 	s.expect(s.run(output), "^done$")
+	s.awaitOutput(job, "n2 takes over")
 
 	// Two nodes lose the majority with the first one.
 	s.run("rm finish")

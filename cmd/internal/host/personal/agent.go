@@ -11,12 +11,8 @@ import (
 	"github.com/muster-hpc/muster/ops/enroll"
 )
 
-func (m *member) startNode(address string, controllers []string) error {
+func (m *member) startNode(controllers []string) error {
 	s, err := readShare(m.plan.Memory, m.plan.Machines[m.name].MemoryMB, m.binDir)
-	if err != nil {
-		return err
-	}
-	advertised, err := chooseAddresses(address, 1)
 	if err != nil {
 		return err
 	}
@@ -24,7 +20,6 @@ func (m *member) startNode(address string, controllers []string) error {
 		return fmt.Errorf("join the cluster: %w", err)
 	}
 	return m.startAgent(m.name, controllers, slices.Concat(s.agentFlags(), []string{
-		"--listen=" + listenAddress(advertised[0]), "--advertise=" + advertised[0],
 		"--task-variables=" + strings.Join(markTaskVariables(), ","),
 	})...)
 }

@@ -148,15 +148,6 @@ func planController(index int, address string, ports *startcheck.Ports) (control
 	return controller{Name: fmt.Sprintf("c%d", index+1), API: addresses[0], Raft: addresses[1], Console: addresses[2]}, nil
 }
 
-func chooseAddresses(host string, count int) ([]string, error) {
-	addresses, err := subprocess.FreeAddresses(count)
-	for i, address := range addresses {
-		_, port, _ := net.SplitHostPort(address)
-		addresses[i] = net.JoinHostPort(host, port)
-	}
-	return addresses, err
-}
-
 // listenAddress leaves a name out: on its own host it may mean loopback.
 func listenAddress(address string) string {
 	if host, port, _ := net.SplitHostPort(address); net.ParseIP(host) == nil {

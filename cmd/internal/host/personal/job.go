@@ -3,61 +3,122 @@ package personal
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
-	"github.com/muster-hpc/muster/ops/wake"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/cmd/internal/slurm/outer"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
-	"github.com/muster-hpc/muster/rpc/client"
 )
 
-const (
-	// jobPollSeconds is how soon a job's wait is noticed. Its end is noticed at once.
-	jobPollSeconds = 5
-	// outputTimeout is the time that the rest of an ended job's output gets.
-	outputTimeout = 10 * time.Second
-)
-
-// submit continues the last job's run if the script has the same arguments. Other arguments may mean another experiment.
-func (c *coordinator) submit(ctx context.Context, spec *apiv1.JobSpec) error {
-	if err := c.cancelJob(ctx); err != nil {
+// startScript continues the last run if the script has the same arguments. Other arguments may mean another experiment.
+// The job is held until it has its time limit.
+func (w *watcher) startScript(ctx context.Context, spec *apiv1.JobSpec) error {
+	w.limit.signalLead = time.Duration(spec.WarnSignal.GetLeadS()) * time.Second
+	if left := w.limit.left(); w.limit.signalLead+shutdownTime >= left {
+		return fmt.Errorf("the allocation has only %v left, and the script's --signal and its end need %v; raise the outer --time",
+			left.Round(time.Second), w.limit.signalLead+shutdownTime)
+	}
+	last, _, err := w.findJob(ctx, w.record.Job)
+	var changes *apiv1.RestartRequest
+	if err == nil && w.record.IsUnfinished && slices.Equal(spec.Args, w.record.Args) {
+		changes, err = w.continueJob(ctx, last, spec)
+	}
+	if err == nil && changes == nil {
+		err = w.replaceJob(ctx, last, spec)
+	}
+	if err := errors.Join(err, w.dir.writeRecord(w.record)); err != nil || w.record.ExitCode != nil {
 		return err
 	}
-	args := append([]string{"--parsable"}, siteOptions...)
+	job, _, err := w.findJob(ctx, w.record.Job)
+	if err != nil {
+		return err
+	}
+	w.alignTimeLimit(ctx, job, 0)
+	w.output.follow(ctx, job, job.Status.Attempt+1, job.Status.Attempt > 0)
+	switch {
+	case proto.Size(changes) > 0:
+		return w.restartJob(ctx, changes)
+	case job.Status.Held != 0:
+		return w.holdJob(ctx, false)
+	}
+	return nil
+}
+
+// replaceJob submits the script in place of the last job, which may be nil.
+func (c *coordinator) replaceJob(ctx context.Context, last *apiv1.Job, spec *apiv1.JobSpec) error {
+	var options []string
+	switch id := c.record.Job; {
+	case id == 0 || spec.Array != "":
+	case c.hasNeverSaved(ctx, id): // With --from-job the script would be held.
+		say("job %d has no recorded checkpoint, so the script starts from the beginning unless it finds its own", id)
+	case slices.Equal(spec.Args, c.record.Args):
+		say("continuing from the checkpoints of job %d; to start afresh, use another --dir", id)
+		options = append(options, fmt.Sprintf("--from-job=%d", id))
+	default:
+		say("job %d had other arguments, so its checkpoints are used only with --from-job=%[1]d", id)
+	}
+	queue, err := c.listJobs(ctx)
+	if err != nil {
+		return err
+	}
+	id, err := c.submitHeld(ctx, spec, options...)
+	if err != nil {
+		return err
+	}
+	if err := c.cancelJobs(ctx, findChain(last, queue)...); err != nil {
+		return err
+	}
+	c.record.scriptRun = scriptRun{Job: id, Args: spec.Args, IsUnfinished: true}
+	say("the script is job %d", id)
+	return nil
+}
+
+func (c *coordinator) submitHeld(ctx context.Context, spec *apiv1.JobSpec, options ...string) (id uint32, _ error) {
+	args := slices.Concat([]string{"--parsable"}, c.scriptOptions(spec), options, []string{"--hold"})
 	if spec.StdoutPath == "" {
 		args = append(args, "--output="+strings.ReplaceAll(string(c.dir), "%", "%%")+"/job-%j.out")
 	}
-	switch last := c.record.Job; {
-	case last == 0 || spec.Array != "":
-	case c.hasNeverSaved(ctx, last): // With --from-job the script would be held.
-		say("job %d has no recorded checkpoint, so the script starts from the beginning unless it finds its own", last)
-	case slices.Equal(spec.Args, c.record.Args):
-		say("continuing from the checkpoints of job %d; to start afresh, use another --dir", last)
-		args = append(args, fmt.Sprintf("--from-job=%d", last))
-	default:
-		say("job %d had other arguments, so its checkpoints are used only with --from-job=%[1]d", last)
+	args = append(args, c.options.Sbatch...)
+	if spares, areFewer := c.fitSpares(ctx, spec); areFewer {
+		endOfOptions := len(args) // The last value of an option counts.
+		if isWrapped := spec.CommandLine == "(null)"; !isWrapped {
+			endOfOptions -= 1 + len(spec.Args)
+		}
+		args = slices.Insert(args, endOfOptions, fmt.Sprintf("--spares=%d", spares))
 	}
-	command := c.command(ctx, c.dir.path("bin", "sbatch"), append(args, c.options.Sbatch...)...)
+	command := c.command(ctx, c.dir.path("bin", "sbatch"), args...)
 	command.Stdout = nil
 	output, err := command.Output()
 	if err != nil {
-		return fmt.Errorf("the script was refused (%w). The cluster has only what the outer job asked Slurm for: see its -N, -c, --mem "+
-			"and --gpus-per-node. Inside, ask for GPUs without a type", err)
+		return 0, fmt.Errorf("the script was refused (%w). The cluster has only what the outer job asked Slurm for: "+
+			"see its -N, -c, --mem and --gpus-per-node", err)
 	}
-	number, _, _ := strings.Cut(strings.TrimSpace(string(output)), ";")
-	id, err := strconv.ParseUint(number, 10, 32)
+	text, _, _ := strings.Cut(strings.TrimSpace(string(output)), ";")
+	number, err := strconv.ParseUint(text, 10, 32)
 	if err != nil {
-		return fmt.Errorf("sbatch submitted no job, and printed %q", output)
+		return 0, fmt.Errorf("sbatch submitted no job, and printed %q", output)
 	}
-	c.record.Job, c.record.Args = uint32(id), spec.Args
-	say("the script is job %d", id)
-	return c.dir.writeRecord(c.record)
+	return uint32(number), nil
+}
+
+// fitSpares lets the spares cover the nodes that are bad before the job's first start, which would wait for all of them.
+func (c *coordinator) fitSpares(ctx context.Context, spec *apiv1.JobSpec) (spares uint32, areFewer bool) {
+	usable, err := listNodes(ctx, c.api, takesJobs)
+	nodes := cmp.Or(spec.Resources.GetNodesMin(), uint32(len(usable)))
+	wanted := int(outer.CountSpares(spec, nodes))
+	possible := max(0, wanted-(len(c.allocation.nodes)-len(usable)))
+	if err != nil || possible == wanted {
+		return 0, false
+	}
+	say("only %d of %d nodes are usable, so the job starts with %d of its %d spares",
+		len(usable), len(c.allocation.nodes), possible, wanted)
+	return uint32(possible), true
 }
 
 // hasNeverSaved reports whether a job is known to have saved nothing, or only a part of its first numbered checkpoint.
@@ -67,55 +128,4 @@ func (c *coordinator) hasNeverSaved(ctx context.Context, job uint32) bool {
 		return entry.Verdict != apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL || entry.Pruned || entry.Step == 0
 	}
 	return err == nil && !slices.ContainsFunc(ledger.Checkpoints, mayHaveBeenComplete)
-}
-
-// cancelJob leaves a job alone that has ended.
-func (c *coordinator) cancelJob(ctx context.Context) error {
-	if c.record.Job == 0 {
-		return nil
-	}
-	_, err := c.api.Jobs().CancelJobs(ctx, &apiv1.CancelJobsRequest{RequestId: client.NewRequestID(), Filter: &apiv1.JobFilter{JobIds: []uint32{c.record.Job}}})
-	return err
-}
-
-// passOnOutput copies the job's output. The returned function waits for the rest of it.
-func (c *coordinator) passOnOutput(ctx context.Context) (finish func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		logs := c.command(ctx, filepath.Join(c.binDir, "muster"), "logs", "--follow", "--timeout=10m", fmt.Sprint(c.record.Job))
-		if err := logs.Run(); err != nil && ctx.Err() == nil {
-			say("the output is no longer copied; `muster attach %s scontrol show job %d` names its file", c.dir, c.record.Job)
-		}
-	}()
-	return func() {
-		defer time.AfterFunc(outputTimeout, cancel).Stop()
-		<-done
-		cancel()
-	}
-}
-
-// awaitJob returns the job's exit code, or gives the allocation up when the job has not run for MaxWait.
-func (c *coordinator) awaitJob(ctx context.Context) (exitCode int, _ error) {
-	lastRan, obstacle := time.Now(), ""
-	for ctx.Err() == nil {
-		answer, err := c.api.Wait().WaitJob(ctx, &apiv1.WaitJobRequest{JobId: c.record.Job, TimeoutS: new(uint32(jobPollSeconds))})
-		switch {
-		case err != nil:
-			obstacle = rpc.Sentence(err)
-			wake.Sleep(ctx, time.Second)
-		case answer.GetEnded():
-			return int(answer.GetExitCode()), nil
-		case answer.State == apiv1.JobState_JOB_STATE_PENDING:
-			obstacle = cmp.Or(answer.Job.Status.Sentence, value.Reason(answer.Job.Status))
-		default:
-			lastRan = time.Now()
-		}
-		if time.Since(lastRan) > c.options.MaxWait {
-			say("job %d has not run for %v, so the allocation is given up: %s", c.record.Job, c.options.MaxWait, obstacle)
-			return 1, nil
-		}
-	}
-	return 0, context.Cause(ctx)
 }

@@ -55,6 +55,9 @@ type order struct {
 
 // RunMember is the task of the Slurm step on one node. ctx ends with SIGTERM.
 func RunMember(ctx context.Context, planDir string) (exitCode int, _ error) {
+	if isSurplusTask() {
+		return 0, nil
+	}
 	if os.Getenv(reaperVariable) == "" {
 		return runAsSubreaper(ctx)
 	}
@@ -137,9 +140,10 @@ func (m *member) serve(terminated context.Context) error {
 	case <-m.alive.Done():
 		return context.Cause(m.alive)
 	}
-	if err := m.startNode(m.address(), controllers); err != nil {
+	if err := m.startNode(controllers); err != nil {
 		return err
 	}
+	go m.forwardSignals() // It ends with the process.
 	if m.isDeputy() {
 		go func() { // It ends with the process.
 			if err := m.deputize(terminated); err != nil && terminated.Err() == nil && m.alive.Err() == nil {

@@ -38,16 +38,37 @@ func anyNode(*apiv1.Node) bool { return true }
 
 func isUp(n *apiv1.Node) bool { return n.State == apiv1.NodeState_NODE_STATE_UP }
 
+func takesJobs(n *apiv1.Node) bool { return isUp(n) && !n.Drain }
+
+func fenceNodes(ctx context.Context, api *client.Client, names []string, reason string) error {
+	_, err := api.Cluster().UpdateNodes(ctx, &apiv1.UpdateNodesRequest{
+		RequestId: client.NewRequestID(), Names: names, Change: &apiv1.UpdateNodesRequest_Fenced{Fenced: true}, Reason: reason,
+	})
+	return err
+}
+
+// fenceRemovedNodes ends the wait of jobs for nodes that both Muster and Slurm have given up. Slurm requeues its own
+// jobs on the same evidence, and such a node never returns to the allocation to confirm its cleanup.
+func fenceRemovedNodes(ctx context.Context, api *client.Client, nodes []*apiv1.Node, removed []string) error {
+	var names []string
+	for _, n := range nodes {
+		if !isUp(n) && len(n.Owners) > 0 && slices.Contains(removed, n.Spec.Name) {
+			names = append(names, n.Spec.Name)
+		}
+	}
+	if names == nil {
+		return nil
+	}
+	return fenceNodes(ctx, api, names, "Slurm has removed it from the allocation")
+}
+
 // forgetNodes removes the nodes of the last allocation, whose processes Slurm has killed. Their jobs are requeued.
 func forgetNodes(ctx context.Context, api *client.Client) error {
 	names, err := listNodes(ctx, api, anyNode)
 	if err != nil || len(names) == 0 {
 		return err
 	}
-	_, err = api.Cluster().UpdateNodes(ctx, &apiv1.UpdateNodesRequest{
-		RequestId: client.NewRequestID(), Names: names, Change: &apiv1.UpdateNodesRequest_Fenced{Fenced: true}, Reason: "its Slurm allocation has ended",
-	})
-	if err != nil {
+	if err := fenceNodes(ctx, api, names, "its Slurm allocation has ended"); err != nil {
 		return fmt.Errorf("fence the nodes of the last allocation: %w", err)
 	}
 	removed, err := api.NodeAdmin().RemoveNodes(ctx, &apiv1.RemoveNodesRequest{RequestId: client.NewRequestID(), Names: names})

@@ -32,9 +32,11 @@ type runRecord struct {
 	// SlurmJob is the allocation. It is empty once its cluster has stopped.
 	SlurmJob    string   `json:"slurm_job"`
 	Controllers []string `json:"controllers"`
-	// Job is the last job of the script, and Args are the arguments that the script got.
-	Job  uint32   `json:"job"`
-	Args []string `json:"args"`
+	// Output is the file of the coordinator's messages, and LocalDir its directory on its node. Members that outlive
+	// it need them.
+	Output   string `json:"output,omitzero"`
+	LocalDir string `json:"local_dir,omitzero"`
+	scriptRun
 }
 
 func (d runDir) readRecord() (runRecord, error) {
@@ -89,6 +91,16 @@ func (d runDir) claim() (unlock func() error, _ error) {
 		return nil, errors.Join(fmt.Errorf("lock %s: %w; give --dir a place on a file system with flock", d, err), lock.Close())
 	}
 	return lock.Close, nil
+}
+
+// isAbandoned reports whether no coordinator on this machine has the lock.
+func (d runDir) isAbandoned() bool {
+	lock, err := os.Open(d.path("lock"))
+	if err != nil {
+		return false
+	}
+	defer lock.Close()
+	return syscall.Flock(int(lock.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) == nil
 }
 
 // ensureCA creates the cluster's CA at the first start.

@@ -19,9 +19,6 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// siteOptions make sbatch drop the directives that have had their effect on the allocation.
-var siteOptions = []string{"--" + outer.MainScript}
-
 // DeclareOuterSlurm tells the commands that descend from this process that they run inside Slurm, and which options its plugins add.
 func DeclareOuterSlurm(ctx context.Context) error {
 	var words []string

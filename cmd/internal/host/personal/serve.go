@@ -3,17 +3,22 @@ package personal
 import (
 	"cmp"
 	"context"
-	"errors"
 	"os"
+	"sync"
+	"syscall"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/rpc"
 )
 
-// Slurm is asked for the time limit, which may change, after a tenth of the time that is left, within these bounds.
-const minLimitPoll, maxLimitPoll = 2 * time.Second, time.Minute
+const (
+	// exitCancelled is that of a process that SIGTERM has ended.
+	exitCancelled = 128 + int(syscall.SIGTERM)
+	// longRun is the time after which a job without signs of progress is taken to have made some.
+	longRun = 10 * time.Minute
+)
 
 // outcome is how the work of an allocation has ended.
 type outcome struct {
@@ -23,57 +28,91 @@ type outcome struct {
 
 // serve runs the script's job, a shell or nothing. spec is nil without a script.
 func (c *coordinator) serve(interrupted context.Context, spec *apiv1.JobSpec) (exitCode int, _ error) {
-	say("the cluster runs on %s; reach it with: muster attach %s", notation.Fold(c.allocation.nodes), c.dir)
-	if spec != nil {
-		if err := c.submit(c.alive, spec); err != nil {
-			return 0, err
+	say("the cluster runs on %s; reach it with: muster attach %s", notation.Fold(c.usable), c.dir)
+	c.record.Output, c.record.LocalDir = findOwnOutput(), c.localDir
+	c.running.Go(func() { relaySignals(c.alive, func(number uint32) { signalJobs(c.alive, c.api, number, true) }) })
+	return c.oversee(interrupted, func(ctx context.Context, w *watcher) error {
+		if spec == nil {
+			return c.dir.writeRecord(c.record)
 		}
-		defer c.passOnOutput(c.alive)()
-	}
-	return c.oversee(interrupted)
+		return w.startScript(ctx, spec)
+	})
 }
 
-// work returns what ends the cluster before the allocation does, or nil.
-func (c *coordinator) work() func(context.Context) (exitCode int, _ error) {
-	switch {
-	case len(c.options.Sbatch) > 0:
-		return c.awaitJob
-	case c.options.IsInteractive:
-		return func(ctx context.Context) (int, error) {
-			return c.runCommand(ctx, []string{cmp.Or(os.Getenv("SHELL"), "/bin/sh")})
-		}
-	}
-	return nil
-}
+func (c *coordinator) hasScript() bool { return len(c.options.Sbatch) > 0 }
 
-// oversee waits for the work, and gives the jobs notice if the allocation ends first.
-func (c *coordinator) oversee(interrupted context.Context) (exitCode int, _ error) {
+// oversee calls begin, waits for the work, and gives the jobs notice if the allocation ends first.
+func (c *coordinator) oversee(interrupted context.Context, begin func(context.Context, *watcher) error) (exitCode int, _ error) {
 	ctx, cancel := context.WithCancel(c.alive)
 	defer cancel()
-	finished := make(chan outcome, 1)
-	if work := c.work(); work != nil {
-		c.running.Go(func() {
-			exitCode, err := work(ctx)
+	w := &watcher{
+		coordinator: c, reporter: startReporter(ctx), output: outputCopier{api: c.api}, began: time.Now(), lastRan: time.Now(),
+		limit: timeLimit{slurmJob: c.allocation.job, notice: c.options.Notice},
+	}
+	go c.dir.watchStorage(ctx) // Nothing waits for it, because it may hang.
+	w.limit.refresh(ctx)
+	w.reporter.set(time.Now(), "waiting for the controllers to take the script")
+	if err := begin(ctx, w); err != nil {
+		return 0, err
+	}
+	w.reporter.set(time.Now(), "")
+	defer w.output.finish(cancel)
+
+	o, left := w.awaitWork(ctx, interrupted)
+	w.reporter.set(time.Now(), "")
+	isFinished := !c.record.IsUnfinished && c.hasScript()
+	switch {
+	case o.err != nil:
+		return 0, o.err
+	case isFinished && o.exitCode == ExitUnfinished:
+		say("the script has exited with %d, which would ask for another allocation; passing on 1", ExitUnfinished)
+		return 1, nil
+	case isFinished:
+		return o.exitCode, nil
+	}
+	w.vacate(ctx, left)
+	if o.exitCode != ExitUnfinished {
+		return o.exitCode, nil
+	}
+	return w.decideContinuation(ctx), nil
+}
+
+// awaitWork returns with the time that the jobs get to leave.
+func (w *watcher) awaitWork(ctx, interrupted context.Context) (_ outcome, left time.Duration) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	working, stop := context.WithCancel(ctx)
+	defer stop()
+	finished, nearLimit := make(chan outcome, 1), make(chan struct{})
+	if w.options.IsInteractive && !w.hasScript() {
+		w.running.Go(func() { // The shell stays open while the jobs save.
+			exitCode, err := w.runCommand(ctx, []string{cmp.Or(os.Getenv("SHELL"), "/bin/sh")})
+			finished <- outcome{exitCode, err}
+		})
+	} else {
+		running.Go(func() {
+			exitCode, err := w.watch(working, func(job *apiv1.Job) { w.output.follow(ctx, job, 1, false) })
 			finished <- outcome{exitCode, err}
 		})
 	}
-	nearLimit := make(chan time.Duration, 1)
-	c.running.Go(func() { c.watchLimit(ctx, nearLimit) })
-
-	left := killWait
+	running.Go(func() {
+		if w.limit.awaitNotice(working) {
+			close(nearLimit)
+		}
+	})
+	left = killWait
 	select {
 	case o := <-finished:
-		if !c.isEnding() {
-			return o.exitCode, errors.Join(o.err, c.vacate(ctx, left))
-		}
-	case left = <-nearLimit:
+		return o, left
+	case <-ctx.Done():
+		return outcome{err: context.Cause(ctx)}, left
+	case <-nearLimit:
+		left = w.limit.left()
 	case <-interrupted.Done():
-	case <-c.step.ending:
-	case <-c.alive.Done():
-		return 0, context.Cause(c.alive)
+	case <-w.step.ending:
 	}
-	say("the allocation ends, so the jobs get their notice; run the same command in another to continue")
-	return ExitUnfinished, c.vacate(ctx, left)
+	say("the allocation ends, so the jobs get their notice")
+	return outcome{exitCode: ExitUnfinished}, left
 }
 
 // isEnding reports whether Slurm has sent SIGTERM. Tasks may have got it too, so that a job's end does not show that its work is done.
@@ -86,36 +125,53 @@ func (c *coordinator) isEnding() bool {
 	}
 }
 
-// vacate gives the jobs notice, unless the members do, and waits until they have left the nodes. The script's job is then cancelled, because
-// the next allocation submits the script as it is by then.
-func (c *coordinator) vacate(ctx context.Context, left time.Duration) error {
-	if !c.isEnding() {
-		if err := giveNotice(ctx, c.api, left); err != nil {
-			return err
+// vacate gives the jobs notice, unless the members do, and waits until they have left the nodes. They stay in the
+// queue. If that fails, the next allocation requeues them.
+func (w *watcher) vacate(ctx context.Context, left time.Duration) {
+	if w.hasLostMajority() {
+		return
+	}
+	if w.isEnding() {
+		left = askGraceTime(ctx, w.allocation.job)
+	}
+	ctx, cancel := context.WithTimeout(ctx, max(left, killWait)-shutdownTime/2)
+	defer cancel()
+	if !w.isEnding() {
+		if err := giveNotice(ctx, w.api, left); err != nil {
+			say("the jobs have got no notice: %s", rpc.Sentence(err))
+			return
 		}
 	}
-	awaitEmptyNodes(ctx, c.api, nil)
-	if len(c.options.Sbatch) == 0 || ctx.Err() != nil {
-		return nil
+	if w.limit.signalLead > 0 { // The notice brings the signal. The job's limit would repeat it during the save.
+		job, _, _ := w.findJob(ctx, w.record.Job)
+		w.alignTimeLimit(ctx, job, w.limit.signalLead)
 	}
-	return c.cancelJob(ctx)
+	awaitEmptyNodes(ctx, w.api, nil)
 }
 
-// watchLimit sends the time that is left once the notice is due, but not before half of the allocation is used.
-func (c *coordinator) watchLimit(ctx context.Context, due chan<- time.Duration) {
-	began := time.Now()
-	end := began.Add(forever)
-	for {
-		if left, err := askTimeLeft(ctx, c.allocation.job); err == nil { // Otherwise the last answer stands.
-			end = time.Now().Add(left)
+// decideContinuation returns ExitUnfinished unless another allocation is unwanted or would be wasted.
+func (w *watcher) decideContinuation(ctx context.Context) (exitCode int) {
+	if isLive, err := hasProcesses(context.WithoutCancel(ctx), w.allocation.job); err == nil && !isLive && w.isEnding() {
+		say("Slurm has ended the allocation; the same command in another continues the run")
+		return exitCancelled
+	}
+	isPreempted := w.isEnding() // That says nothing about the run.
+	if w.hasScript() && !isPreempted {
+		if len(w.queue) > 0 && !w.hasWork() {
+			say("another allocation would not help %s", describeWait(w.queue[0]))
+			return 1
 		}
-		untilNotice := time.Until(end) - min(c.options.Notice, end.Sub(began)/2)
-		if untilNotice <= 0 {
-			due <- time.Until(end)
-			return
-		}
-		if !wake.Sleep(ctx, min(untilNotice, max(minLimitPoll, min(untilNotice/10, maxLimitPoll)))) {
-			return
+		hasRunLong := w.longestRun > min(longRun, time.Since(w.began)/4) || w.hasEndedJob
+		if w.record.countStall(w.readProgress(ctx), hasRunLong); w.record.Stalled >= maxStalledAllocations {
+			say("%d allocations in a row have made no progress, so the run stops; see: muster attach %s muster postmortem %d",
+				w.record.Stalled, w.dir, w.record.Job)
+			return 1
 		}
 	}
+	var ids []uint32
+	for _, job := range w.queue {
+		ids = append(ids, job.Id)
+	}
+	say("the same command in another allocation continues the unfinished jobs %v", ids)
+	return ExitUnfinished
 }

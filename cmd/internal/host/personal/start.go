@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/startcheck"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmlinks"
 	"github.com/muster-hpc/muster/ops/atomicfile"
 	"github.com/muster-hpc/muster/ops/enroll"
 	"github.com/muster-hpc/muster/ops/wake"
@@ -88,7 +87,7 @@ func Start(ctx context.Context, o Options) (exitCode int, err error) {
 		}
 	}()
 	if err := c.boot(ctx, spec, configuration); err != nil {
-		return 0, fmt.Errorf("%w (`muster bug-report %s` packs the logs)", err, dir)
+		return c.record.judgeFailedStart(ctx, fmt.Errorf("%w (`muster bug-report %s` packs the logs)", err, dir))
 	}
 	return c.serve(ctx, spec)
 }
@@ -175,7 +174,7 @@ func (c *coordinator) writePlan(ctx context.Context, spec *apiv1.JobSpec, config
 	return errors.Join(
 		beginTranscript(planDir, script),
 		c.dir.ensureCA(),
-		slurmlinks.Create(c.dir.path("bin"), c.binDir, true),
+		c.dir.installCommands(c.binDir),
 		os.WriteFile(filepath.Join(planDir, "configuration.json"), configuration, 0o600),
 		writeJSON(filepath.Join(planDir, "plan.json"), plan{
 			Dir: c.dir, SlurmJob: c.allocation.job, Nodes: c.allocation.nodes, Machines: c.allocation.findMachines(ctx),
@@ -213,7 +212,7 @@ func (c *coordinator) bootControllers(ctx context.Context, s *survey) (err error
 	if err := s.watchControllerNodes(ctx, c.awaitVoters); err != nil {
 		return fmt.Errorf("start the controllers at %s: %w; see the findings above, and c1.log to c3.log in %s", addresses, err, c.planDir)
 	}
-	if err := forgetNodes(ctx, c.api); err != nil {
+	if err := c.closeLastAllocation(ctx); err != nil {
 		return err
 	}
 	return forgetHosts(ctx, c.api)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"strings"
 	"syscall"
 	"time"
 
@@ -11,8 +12,13 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostrun"
 	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/subprocess"
 	"github.com/muster-hpc/muster/ops/wake"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
+
+// lingerTime is how long the member of an empty node waits, so that the coordinator can read the last output.
+const lingerTime = 2 * time.Second
 
 // runAsSubreaper keeps orphans among this process's descendants, where Slurm and killOthers find them.
 func runAsSubreaper(ctx context.Context) (exitCode int, _ error) {
@@ -42,32 +48,56 @@ func killOthers(reaper int) {
 // the members with a controller give the notice.
 func (m *member) outlastTermination(hasController bool) error {
 	m.tell(report{IsEnding: true})
-	api, err := m.connect(m.alive)
+	left := askGraceTime(m.alive, m.plan.SlurmJob)
+	ctx, cancel := context.WithTimeout(m.alive, left-shutdownTime/2) // The rest is for the cleanup.
+	defer cancel()
+	var outputs []string
+	defer func() { m.tidyAfterCoordinator(outputs) }()
+	api, err := m.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer api.Close()
-	watched := []string{m.name}
+	watched, linger := []string{m.name}, lingerTime
 	if hasController {
-		watched = nil
-		left, _ := askTimeLeft(m.alive, m.plan.SlurmJob)
-		if left > maxGraceTime { // The signal has another cause.
-			left = 0
-		}
-		if err := giveNotice(m.alive, api, left); err != nil {
+		watched, linger = nil, lingerTime+2*nodePollInterval // The other members may still be asking.
+		if err := giveNotice(ctx, api, left); err != nil {
 			return err
 		}
 	}
-	select {
-	case <-m.orders:
-	case <-m.alive.Done():
-		return context.Cause(m.alive)
+	if run, _ := m.dir.readRecord(); m.name == m.plan.BatchHost && len(m.plan.Options.Sbatch) > 0 {
+		if answer, err := api.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: run.Job}); err == nil {
+			outputs = outputFiles(answer.Job)
+		}
 	}
-	ctx, cancel := context.WithTimeout(m.alive, killWait)
-	defer cancel()
 	awaitEmptyNodes(ctx, api, watched)
-	if hasController { // The other members are still asking.
-		wake.Sleep(ctx, 2*nodePollInterval)
-	}
+	wake.Sleep(ctx, linger)
 	return nil
+}
+
+// askGraceTime returns the time from Slurm's SIGTERM to its SIGKILL.
+func askGraceTime(ctx context.Context, slurmJob string) time.Duration {
+	ctx, cancel := context.WithTimeout(ctx, shutdownTime/2)
+	defer cancel()
+	left, _ := askTimeLeft(ctx, slurmJob)
+	if left > maxGraceTime { // The signal has another cause.
+		return killWait
+	}
+	return max(left, killWait)
+}
+
+// tidyAfterCoordinator does what a killed coordinator could not. Slurm kills it as soon as the outer script has died.
+func (m *member) tidyAfterCoordinator(outputs []string) {
+	const tailBytes = 2000
+	run, err := m.dir.readRecord()
+	if err != nil || m.name != m.plan.BatchHost || run.SlurmJob != m.plan.SlurmJob || !m.dir.isAbandoned() {
+		return
+	}
+	takeOverOutput(run.Output, unix.Stderr)
+	for _, path := range outputs {
+		say("Slurm has ended the allocation; %s ends with:\n%s", path, strings.TrimSpace(subprocess.ReadFileTail(path, tailBytes)))
+	}
+	if err := os.RemoveAll(run.LocalDir); err != nil {
+		say("%v", err)
+	}
 }

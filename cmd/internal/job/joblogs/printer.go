@@ -68,6 +68,17 @@ type stream struct {
 	partial []byte
 }
 
+// Skip leaves out the beginning of an output file, which has been printed already.
+func (p *Printer) Skip(path string, size uint64) {
+	if path == "" || p.Truncates {
+		return
+	}
+	if p.printed == nil {
+		p.printed = map[string]uint64{}
+	}
+	p.printed[path] = size
+}
+
 // Print prints what an attempt has written so far; 0 means the latest attempt.
 func (p *Printer) Print(ctx context.Context, attempt uint32) error {
 	streams, err := p.findStreams(ctx, attempt)
@@ -222,12 +233,7 @@ func (p *Printer) printPiece(ctx context.Context, s *stream) (*apiv1.ReadLogResp
 			s.request.Rank, piece.Offset-s.request.Offset)
 	}
 	s.request.Offset, s.ended = piece.GetNextOffset(), piece.GetEnd()
-	if s.path != "" && !p.Truncates {
-		if p.printed == nil {
-			p.printed = map[string]uint64{}
-		}
-		p.printed[s.path] = s.request.Offset
-	}
+	p.Skip(s.path, s.request.Offset)
 	return piece, p.write(s, piece.Data, s.ended)
 }
 
