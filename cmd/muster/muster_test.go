@@ -83,7 +83,7 @@ func TestWrongUsageIsRefusedBeforeAnybodyIsAsked(t *testing.T) {
 		{"goodput", "--account", cli.ExitUsage},
 		{"goodput --cluster 17", "omit 17", cli.ExitUsage},
 		{"postmortem 17 18", "takes one job id", cli.ExitUsage},
-		{"submit --wrap x --spares 0", "2 or 5%", cli.ExitUsage},
+		{"submit --wrap x --spares=-1", "2 or 5%", cli.ExitUsage},
 		{"submit --wrap x --no-requeue --spares 1", "--no-requeue forbids it", cli.ExitUsage},
 		{"submit --wrap x --no-requeue --recover", "--no-requeue forbids it", cli.ExitUsage},
 		{"nodes n[1-", "n[1-", cli.ExitUsage},

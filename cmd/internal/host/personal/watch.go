@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/ops/jobreport"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -141,6 +142,11 @@ func (w *watcher) noteEnd(ctx context.Context, script *apiv1.WaitJobResponse, fo
 	}
 	if w.record.ExitCode != nil {
 		return nil
+	}
+	if _, attempt, _ := w.findJob(ctx, w.record.Job); attempt != nil {
+		for _, warning := range jobreport.Warnings(attempt) {
+			say("warning: %s", value.Safe(warning))
+		}
 	}
 	w.record.ExitCode, w.lastRan = new(int(script.GetExitCode())), time.Now()
 	if w.hasWork() {

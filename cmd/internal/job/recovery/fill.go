@@ -243,8 +243,10 @@ func (r *reader) spares(text string) error {
 	number, percent := strings.CutSuffix(text, "%")
 	n, err := count(number)
 	switch {
+	case number == "0": // It overrides a directive.
+		r.policy.Spares, r.policy.SparePercent = 0, 0
 	case err != nil:
-		return errors.New("use a positive number of nodes or a percentage of the job's nodes, for example 2 or 5%")
+		return errors.New("use a number of nodes or a percentage of the job's nodes, for example 2 or 5%")
 	case percent && n > 100:
 		return errors.New("use at most 100%")
 	case percent:

@@ -80,7 +80,7 @@ func TestWrongValuesGetASentenceWithThePossibleOnes(t *testing.T) {
 		"--on-failure=hardware:requeue:many":            "not a positive number",
 		"--on-failure=hardware:hold:3":                  "hold does not restart the job",
 		"--on-failure=hang:hold --on-failure=hang:fail": "two rules for hang",
-		"--spares=0":    "2 or 5%",
+		"--spares=-1":   "2 or 5%",
 		"--spares=101%": "100%",
 		"--spares=2 --on-failure=hardware:requeue":       "keeps its nodes",
 		"--stalled-tries=0":                              "not a positive number",
