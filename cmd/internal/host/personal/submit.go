@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/startcheck"
+	"github.com/muster-hpc/muster/cmd/internal/image/squashfs"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/outer"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
@@ -100,6 +101,9 @@ func planOuterJob(o Options, so SubmitOptions) (*outerJob, error) {
 	spec, err := describeScript(inner)
 	if err != nil {
 		return nil, err
+	}
+	if startcheck.UsesContainers(spec, call.Script()) && !squashfs.CanUnpackSafely() {
+		say("warning: nodes that are set up like this host cannot unpack .sqsh and .sif images safely; %s", squashfs.Remedy)
 	}
 	dir, dirErr := filepath.Abs(cmp.Or(o.Dir, nameDir(spec)))
 	workDir, workErr := os.Getwd()

@@ -23,14 +23,21 @@ const (
 		unix.LANDLOCK_ACCESS_FS_MAKE_SYM | unix.LANDLOCK_ACCESS_FS_REFER
 )
 
+// Remedy is for a host that cannot unpack.
+const Remedy = "put squashfs-tools 4.5.1 or later in the job's PATH (conda-forge has it), or unpack the image and give its directory"
+
+// CanUnpackSafely reports whether this host has Landlock, or else an unsquashfs in PATH that needs none.
+func CanUnpackSafely() bool {
+	return landlockVersion() >= minLandlockVersion || isSafeUnconfined("unsquashfs")
+}
+
 // startConfined starts unsquashfs so that it writes only below dir. The command needs a Stdout and a Stderr, because the confined thread
 // cannot open /dev/null for writing.
 func startConfined(command *exec.Cmd, dir string) error {
 	version := landlockVersion()
 	if version < minLandlockVersion {
 		if !isSafeUnconfined(command.Path) {
-			return imagespec.Failf(imagespec.CauseOther, "this node cannot unpack squashfs files safely; "+
-				"put squashfs-tools 4.5.1 or later in the job's PATH (conda-forge has it), or unpack the image and give its directory")
+			return imagespec.Failf(imagespec.CauseOther, "this node cannot unpack squashfs files safely; %s", Remedy)
 		}
 		return command.Start()
 	}

@@ -83,6 +83,9 @@ type Call struct {
 	stray []string
 }
 
+// Script returns the script's text.
+func (c *Call) Script() string { return string(c.source.text) }
+
 // Read reads the script and merges all options. line and words are the parsed command line.
 func Read(s *session.Session, table *option.Table, line *option.Set, words []string) (*Call, error) {
 	more, words, err := submit.Cut(table, words)
