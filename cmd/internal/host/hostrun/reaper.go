@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 	"syscall"
 )
 
@@ -18,7 +19,9 @@ func IsProcessOne() bool { return os.Getpid() == 1 }
 // code. The child gets SIGTERM when ctx ends.
 //
 // One process cannot do both jobs: waiting for any child would take exit statuses away from package os/exec.
-func RunAsReaper(ctx context.Context) (exitCode int, _ error) {
+//
+// The child also gets the relayed signals.
+func RunAsReaper(ctx context.Context, relayed ...os.Signal) (exitCode int, _ error) {
 	self, err := os.Executable()
 	if err != nil {
 		return 0, err
@@ -29,6 +32,15 @@ func RunAsReaper(ctx context.Context) (exitCode int, _ error) {
 	}
 	stop := context.AfterFunc(ctx, func() { _ = child.Signal(syscall.SIGTERM) }) // fails only if the child has exited
 	defer stop()
+	signals := make(chan os.Signal, len(relayed))
+	for _, s := range relayed {
+		signal.Notify(signals, s)
+	}
+	go func() { // It ends with the process.
+		for s := range signals {
+			_ = child.Signal(s)
+		}
+	}()
 	for {
 		var status syscall.WaitStatus
 		pid, err := syscall.Wait4(-1, &status, 0, nil)

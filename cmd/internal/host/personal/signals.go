@@ -6,21 +6,28 @@ import (
 	"os/signal"
 	"slices"
 	"syscall"
+	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
-// relaySignals calls pass for the signals with which users ask a program to save, until ctx ends.
+// userSignals are those with which users ask a program to save.
+var userSignals = []os.Signal{syscall.SIGUSR1, syscall.SIGUSR2}
+
+// relaySignals calls pass for userSignals, until ctx ends.
 func relaySignals(ctx context.Context, pass func(number uint32)) {
-	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, syscall.SIGUSR1, syscall.SIGUSR2)
+	signals, passed := make(chan os.Signal, len(userSignals)), map[os.Signal]time.Time{}
+	signal.Notify(signals, userSignals...)
 	defer signal.Stop(signals)
 	for {
 		select {
 		case s := <-signals:
-			pass(uint32(s.(syscall.Signal)))
+			if isEcho := time.Since(passed[s]) < time.Second; !isEcho { // Slurm may signal both a member and its reaper.
+				pass(uint32(s.(syscall.Signal)))
+				passed[s] = time.Now()
+			}
 		case <-ctx.Done():
 			return
 		}

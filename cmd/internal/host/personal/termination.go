@@ -26,7 +26,7 @@ func runAsSubreaper(ctx context.Context) (exitCode int, _ error) {
 		return 0, err
 	}
 	defer killOthers(os.Getpid())
-	return hostrun.RunAsReaper(ctx)
+	return hostrun.RunAsReaper(ctx, userSignals...)
 }
 
 // killOthers kills the descendants of the subreaper, but not the caller. Each round makes the next generation its children.
