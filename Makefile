@@ -164,6 +164,10 @@ test-kubernetes: ## install, use and upgrade the chart under a real kubelet (nee
 	$(MAKE) --no-print-directory image IMAGE=localhost/muster:old PGO=off
 	$(TEST) -tags integration -count 1 -timeout 30m -v -exec $(CURDIR)/e2e/kubernetes/live/sandbox.sh ./e2e/kubernetes/live
 
+.PHONY: test-slurm
+test-slurm: build ## e2e/differential and e2e/inslurm against Slurm 24.11; RUN=NAME selects (needs root, mmdebstrap and .ci/install-slurm)
+	$(TEST) -tags integration -count 1 -p 1 -timeout 45m -run '$(RUN)' -exec $(CURDIR)/.ci/with-slurm-24.11 ./e2e/differential ./e2e/inslurm
+
 .PHONY: test-race
 test-race: ## unit tests under the race detector
 	CGO_ENABLED=1 $(GO) test -race -timeout 1h $(PKGS)
