@@ -106,7 +106,7 @@ func (c JobChange) After() *apiv1.JobSpec {
 		spec.Qos = change.Qos
 		spec.Account, spec.Qos = quota.Named(c.View, spec, c.Owner())
 	case *apiv1.UpdateJobRequest_Reservation:
-		spec.Reservation = change.Reservation
+		setReservation(c.View, c.Job, spec, change.Reservation)
 	case *apiv1.UpdateJobRequest_Dependency:
 		spec.Dependencies = change.Dependency.GetDependencies()
 		spec.AnyDependency = change.Dependency.GetAnyDependency()

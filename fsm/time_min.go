@@ -2,14 +2,16 @@ package fsm
 
 import (
 	"github.com/muster-hpc/muster/fsm/internal/admission"
+	"github.com/muster-hpc/muster/fsm/internal/reservations"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
-// This file applies JobSpec.time_min_s to placements and requeues. It needs no check of the feature level: below level.NodeRequests the field is 0.
+// This file applies JobSpec.time_min_s to placements and requeues. Those need no check of the feature level: below level.NodeRequests the field is 0.
 
 // withPlacedLimit returns the job, not stored yet, with the lowered time limit of a placement.
 func withPlacedLimit(p *logv1.Place, job *apiv1.Job) (*apiv1.Job, *apiv1.ErrorDetail) {
@@ -40,4 +42,33 @@ func (m *Machine) restoreTimeLimit(old, job *apiv1.Job) {
 		limit = min(limit, most)
 	}
 	job.Status.TimeLimitS = max(job.Status.TimeLimitS, limit)
+}
+
+// TimeMinInReservation returns the minimum time limit of a job whose limit in force is limitS. A job that has asked for no limit, and is too
+// long for a reservation that it names, accepts a tenth of that reservation, or an hour if that is less. The planner then gives it the time
+// that is left, but no short gap between other jobs.
+func TimeMinInReservation(v *View, spec *apiv1.JobSpec, limitS uint32) uint32 {
+	const hourS = 3600
+	hasOwnLimit := spec.TimeLimitS != 0 && spec.TimeLimitS != state.Unlimited
+	if hasOwnLimit || spec.TimeMinS != 0 {
+		return spec.TimeMinS
+	}
+	shortestS := int64(limitS)
+	for _, name := range reservations.WantedReservations(spec) {
+		if r := v.Entry(state.EntryReservation.Key(name)).GetReservation(); r != nil && !r.Flex {
+			shortestS = min(shortestS, admission.TimeLeftIn(v, r, spec))
+		}
+	}
+	if shortestS == int64(limitS) {
+		return 0
+	}
+	return uint32(min(max(shortestS/10, 1), hourS))
+}
+
+// setReservation moves spec, which is a copy of a pending job's, into a reservation.
+func setReservation(v *View, job *apiv1.Job, spec *apiv1.JobSpec, reservation string) {
+	spec.Reservation = reservation
+	if v.Level() >= level.FittedMoves {
+		spec.TimeMinS = TimeMinInReservation(v, spec, job.Status.TimeLimitS)
+	}
 }

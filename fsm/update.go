@@ -441,7 +441,7 @@ func (m *Machine) moveTo(job *apiv1.Job, reservation string) *apiv1.ErrorDetail 
 		return refusal
 	}
 	m.stopKeeping(m.lastAttempt(job))
-	m.changeSpec(job, func(spec *apiv1.JobSpec, _ *apiv1.JobStatus) { spec.Reservation = reservation })
+	m.changeSpec(job, func(spec *apiv1.JobSpec, _ *apiv1.JobStatus) { setReservation(&m.s.View, job, spec, reservation) })
 	return nil
 }
 

@@ -226,6 +226,7 @@ func (c *Control) runLoops(ctx context.Context, term uint64, surveyPause time.Du
 		{"limits", r.afterRestore(r.limits)},
 		{"activity", r.afterRestore(r.watchActivity)},
 		{"reservations", r.afterRestore(r.reservations)},
+		{"refill", r.afterRestore(r.refillReservations)},
 		{"pools", r.tendPools},
 		{"charge", r.charge},
 		{"digests", r.digests},

@@ -14,7 +14,7 @@ import (
 // checkFlagsEvery spaces the checks that read all nodes or all active jobs.
 const checkFlagsEvery = 5 * time.Second
 
-// followFlags returns the changes that TIME_FLOAT, PURGE_COMP, PART_NODES and REPLACE call for.
+// followFlags returns the changes that TIME_FLOAT, PURGE_COMP and PART_NODES call for.
 func (u *upkeep) followFlags(v *fsm.View, at time.Time) (commands []*logv1.Command) {
 	if at.Sub(u.flagsChecked).Abs() < checkFlagsEvery {
 		return nil
@@ -24,8 +24,7 @@ func (u *upkeep) followFlags(v *fsm.View, at time.Time) (commands []*logv1.Comma
 	for e := range v.Entries(state.EntryReservation) {
 		r := e.GetReservation()
 		mustFloat = mustFloat || fsm.MustFloat(r, at.Unix())
-		isActive := !at.Before(r.StartTime.AsTime()) && at.Before(r.EndTime.AsTime())
-		if isActive && r.PurgeAfterS > 0 && !hasJobs(v, r.Name) {
+		if isActiveAt(r, at) && r.PurgeAfterS > 0 && !hasJobs(v, r.Name) {
 			if unused[r.Name] = u.unused[r.Name]; unused[r.Name].IsZero() {
 				unused[r.Name] = at
 			}
@@ -34,7 +33,12 @@ func (u *upkeep) followFlags(v *fsm.View, at time.Time) (commands []*logv1.Comma
 				continue
 			}
 		}
-		if nodes := wantedNodes(v, r, isActive); len(nodes) > 0 && !slices.Equal(nodes, r.Nodes) && at.Sub(u.tried[r.Name]) >= retryAfter(r) {
+		members := v.PartitionNodes(r.Partition)
+		// The tries are spaced, because a partition's new node may be refused for as long as a job runs there.
+		if !r.PartitionNodes || members == nil || at.Sub(u.tried[r.Name]) < replaceNodeAfter {
+			continue
+		}
+		if nodes := slices.Collect(members.All()); len(nodes) > 0 && !slices.Equal(nodes, r.Nodes) {
 			u.tried[r.Name] = at
 			commands = append(commands, givingNodes(e, nodes))
 		}
@@ -46,25 +50,8 @@ func (u *upkeep) followFlags(v *fsm.View, at time.Time) (commands []*logv1.Comma
 	return commands
 }
 
-// retryAfter spaces the changes of a reservation's nodes. A partition's new node may be refused for as long as a job runs there.
-func retryAfter(r *apiv1.Reservation) time.Duration {
-	if r.PartitionNodes {
-		return replaceNodeAfter
-	}
-	return 0
-}
-
-// wantedNodes returns the nodes that a reservation's flags ask for, ascending; nil if they ask for no change.
-func wantedNodes(v *fsm.View, r *apiv1.Reservation, isActive bool) []uint32 {
-	if members := v.PartitionNodes(r.Partition); r.PartitionNodes && members != nil {
-		return slices.Collect(members.All())
-	}
-	isAllocated := func(number uint32) bool { return len(v.Node(number).GetOwners()) > 0 }
-	if !isActive || !r.ReplaceAllocated || !slices.ContainsFunc(r.Nodes, isAllocated) {
-		return nil
-	}
-	nodes, _ := fsm.ChooseNodes(v, r) // Without replacements it keeps what it has.
-	return nodes
+func isActiveAt(r *apiv1.Reservation, at time.Time) bool {
+	return !at.Before(r.StartTime.AsTime()) && at.Before(r.EndTime.AsTime())
 }
 
 // hasJobs reports whether an active job names a reservation, or runs in it.

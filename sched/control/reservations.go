@@ -52,18 +52,22 @@ func (r *leaderTerm) reservations(ctx context.Context) error {
 		}
 		commands := slices.Concat(u.forewarn(v, now(v)), u.replace(v, now(v)), u.followFlags(v, now(v)))
 		for _, cmd := range commands {
-			result, err := r.decide(ctx, cmd)
-			switch {
-			case ctx.Err() != nil:
-				return nil
-			case err != nil:
-				r.log.Warn("could not update a reservation; retrying", "error", err)
-			case result.GetRefusal() != nil:
-				r.log.Info("a reservation update was refused", "reason", result.Refusal.Reason, "sentence", result.Refusal.Sentence)
-			}
+			r.proposeForReservation(ctx, cmd)
 		}
 	}
 	return nil
+}
+
+// proposeForReservation only logs a failure, because the loop's next round tries again.
+func (r *leaderTerm) proposeForReservation(ctx context.Context, cmd *logv1.Command) {
+	result, err := r.decide(ctx, cmd)
+	switch {
+	case ctx.Err() != nil:
+	case err != nil:
+		r.log.Warn("could not update a reservation; retrying", "error", err)
+	case result.GetRefusal() != nil:
+		r.log.Info("a reservation update was refused", "reason", result.Refusal.Reason, "sentence", result.Refusal.Sentence)
+	}
 }
 
 // forewarn returns the notices that are due for jobs which would still run when maintenance begins, and takes back those for maintenance that does not

@@ -43,15 +43,20 @@ func checkReservationTime(v *state.View, r *apiv1.Reservation, spec *apiv1.JobSp
 	for _, p := range partitions {
 		limit = min(limit, timeLimit(LeastTime(spec), p))
 	}
-	span := reserve.First(r)
-	if reserve.Period(r) == 0 {
-		span.Begin = max(span.Begin, v.Now().GetSeconds(), spec.BeginTime.GetSeconds())
-	}
-	if left := max(span.End-span.Begin, 0); int64(limit) > left {
+	if left := TimeLeftIn(v, r, spec); int64(limit) > left {
 		return txn.Refuse("TIME_LIMIT_INVALID", "reservation "+r.Name, "asks for %s; reservation %s allows at most %s: give it a shorter --time", txn.FormatDuration(limit), r.Name,
 			txn.FormatDuration(uint32(left)))
 	}
 	return nil
+}
+
+// TimeLeftIn returns for how many seconds a job could run in a reservation at most.
+func TimeLeftIn(v *state.View, r *apiv1.Reservation, spec *apiv1.JobSpec) int64 {
+	span := reserve.First(r)
+	if reserve.Period(r) == 0 {
+		span.Begin = max(span.Begin, v.Now().GetSeconds(), spec.BeginTime.GetSeconds())
+	}
+	return max(span.End-span.Begin, 0)
 }
 
 // checkRoom says why a job never fits with its spares into any of its partitions, or into any of the reservations that it asks for.

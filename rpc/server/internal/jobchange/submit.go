@@ -206,6 +206,7 @@ func (s *Service) PrepareTrial(ctx context.Context, spec *apiv1.JobSpec) (*apiv1
 	if err != nil {
 		return nil, nil, err
 	}
+	fitIntoReservation(view, rpc.PrincipalOf(ctx), spec)
 	job, err := s.prepare(ctx, view, func() (*fsm.View, error) { return s.core.View(ctx, nil) }, 0, &apiv1.JobSubmission{Spec: spec}, false)
 	if err != nil {
 		return nil, nil, err

@@ -12,7 +12,6 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
-	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -57,19 +56,13 @@ func (s *Service) completeJob(ctx context.Context, view *fsm.View, job *apiv1.Jo
 	return warnings, nil
 }
 
-// fitIntoReservation lets a job without a time limit of its own have what is left of its reservation when it starts, if that is less than
-// its partition's default. The minimum keeps it out of short gaps between other jobs.
+// fitIntoReservation lets a job without a time limit of its own have what is left of its reservation when it starts.
 func fitIntoReservation(view *fsm.View, owner *apiv1.Principal, spec *apiv1.JobSpec) {
-	r := view.Entry(state.EntryReservation.Key(spec.Reservation)).GetReservation()
-	if r == nil || r.Flex || spec.TimeLimitS != 0 || spec.TimeMinS != 0 || view.Level() < level.NodeRequests {
+	if spec.GetReservation() == "" || view.Level() < level.NodeRequests {
 		return
 	}
-	leftS := r.EndTime.Seconds - max(r.StartTime.Seconds, view.Now().Seconds)
-	if r.Recurrence != apiv1.Recurrence_RECURRENCE_UNSPECIFIED {
-		leftS = r.EndTime.Seconds - r.StartTime.Seconds
-	}
-	if draft := fsm.Draft(view, spec, owner); draft != nil && int64(draft.Status.TimeLimitS) > leftS {
-		spec.TimeMinS = uint32(min(max(leftS/10, 1), 3600))
+	if draft := fsm.Draft(view, spec, owner); draft != nil {
+		spec.TimeMinS = fsm.TimeMinInReservation(view, spec, draft.Status.TimeLimitS)
 	}
 }
 
