@@ -40,10 +40,10 @@ func TestSubmitRefusesEarlyAndRunsAScriptWithTheSitesNames(t *testing.T) {
 	s.expectRefusal("muster start -p short -t 60 --submit site.sbatch", "time limit")
 	s.expectRefusal("muster start --submit -p short --spares=1 site.sbatch", "Slurm refuses")
 	s.expectRefusal("muster start --submit --dir . site.sbatch", "has other files")
-	s.expect(s.run("muster start --submit --dry-run --spares=1 site.sbatch"), `^sbatch .*--nodes=2 `)
+	s.expect(s.run("muster start --submit --dry-run --spares=1 site.sbatch"), `^sbatch .*--nodes=2 `, "warning: the script calls sbatch")
 	s.run(`[ ! -e site.muster ]; [ -z "$(squeue -h)" ]`)
 
-	job := s.run(`muster start --submit --parsable --spares=1 site.sbatch 'two $words'`)
+	job := s.run(`muster start --submit --parsable --spares=1 site.sbatch 'two $words' 2>/dev/null`)
 	s.expectRefusal("muster start --submit site.sbatch", "job "+job+" already has")
 	s.run("scontrol release " + job)
 	s.await("cat muster-*.out; scontrol -o show job "+job, "JobState=COMPLETED")
@@ -126,5 +126,24 @@ func TestHeavyASubmittedTrainerLosesANodeCrossesATimeLimitAndEndsWithTheRightWei
 	// Only the steps between the last save and the node's death are repeated.
 	if strings.Count(record, "start") != 3 || strings.Count(record, "step") != 85 {
 		t.Errorf("want 3 starts and 85 steps:\n%s", record)
+	}
+}
+
+func TestHeavySparesLeaveTheScriptItsOwnSize(t *testing.T) {
+	t.Parallel()
+	if !cluster.OwnNetwork(t) {
+		return
+	}
+	s := startSite(t, slurmpeer.Config{Nodes: 3})
+	s.copyPrograms()
+	s.write("size.sbatch", "#!/bin/sh\necho nodes $SLURM_JOB_NUM_NODES tasks $(srun hostname | wc -l) gpus $SLURM_GPUS_ON_NODE\n")
+	for i, c := range []struct{ command, want string }{
+		{"muster start --submit --parsable --dir $DIR --spares=1 -N2 -n6 -G4 size.sbatch", "nodes 2 tasks 6 gpus 2"},
+		{"muster start --submit --parsable --dir $DIR --spares=1 -N2 -n4 -G4 --gpus-per-task=1 size.sbatch", "nodes 2 tasks 4 gpus 2"},
+		{"muster start --submit --parsable --dir $DIR --spares=1 -N2 -G4 --ntasks-per-gpu=2 size.sbatch", "nodes 2 tasks 8 gpus 2"},
+		{"muster start --submit --parsable --dir $DIR -n10 --gres=gpu:1 size.sbatch", "nodes 2 tasks 10 gpus 1"},
+		{`sbatch --parsable -N3 --gres=gpu:3 --wrap "muster start --spares=1 size.sbatch"`, "nodes 2 tasks 2 gpus 3"},
+	} {
+		s.expect(s.awaitExit(s.run(fmt.Sprintf("DIR=run%d; %s", i, c.command)), "0"), "^"+c.want+"$")
 	}
 }

@@ -89,6 +89,8 @@ func checkSubmitOptions(o Options, so SubmitOptions) error {
 	return err
 }
 
+var callsSbatch = regexp.MustCompile(`(?m)^([^#\n]*[^\w.#\n-])?sbatch[ \t]`)
+
 func planOuterJob(o Options, so SubmitOptions) (*outerJob, error) {
 	call, err := readSiteCall(o.Sbatch, os.Environ())
 	if err != nil {
@@ -104,6 +106,9 @@ func planOuterJob(o Options, so SubmitOptions) (*outerJob, error) {
 	}
 	if startcheck.UsesContainers(spec, call.Script()) && !squashfs.CanUnpackSafely() {
 		say("warning: nodes that are set up like this host cannot unpack .sqsh and .sif images safely; %s", squashfs.Remedy)
+	}
+	if callsSbatch.MatchString(call.Script()) {
+		say("warning: the script calls sbatch; such jobs run inside this allocation and must fit it. Submit larger ones from the login host")
 	}
 	dir, dirErr := filepath.Abs(cmp.Or(o.Dir, nameDir(spec)))
 	workDir, workErr := os.Getwd()
