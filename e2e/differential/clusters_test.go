@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,7 +25,7 @@ import (
 
 // The declared hardware of both clusters. testdata/slurm.conf and testdata/muster.json divide the nodes into partitions.
 const (
-	nodeCount   = 5
+	nodeCount   = 7
 	cpusPerNode = 64
 	gpusPerNode = 8
 	memoryMB    = 64000
@@ -76,6 +78,17 @@ func startSlurm(t *testing.T, programs slurmpeer.Programs, env []string) (_ []st
 	})
 	t.Cleanup(stop)
 	return peer.Env, stop
+}
+
+// askRelease returns Slurm's release, such as "24.11". Even for that, its commands need a configuration.
+func askRelease(t *testing.T, programs slurmpeer.Programs, env []string) string {
+	sinfo := exec.Command(programs["sinfo"], "--version")
+	sinfo.Env = env
+	output, err := sinfo.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return regexp.MustCompile(`\d+\.\d+`).FindString(string(output))
 }
 
 // startMuster returns the environment of Muster's commands.

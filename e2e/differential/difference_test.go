@@ -3,11 +3,16 @@
 package differential
 
 import (
+	"maps"
 	"strings"
 	"testing"
 )
 
-const knownFile = "testdata/known.txt"
+const (
+	// knownFile has the differences from followedRelease.
+	knownFile       = "testdata/known.txt"
+	followedRelease = "24.11"
+)
 
 // commandKey names a compared line.
 type commandKey struct{ scenario, command string }
@@ -68,19 +73,29 @@ func diffLines(a, b []string) string {
 	return text.String()
 }
 
-// readKnownDifferences returns the accepted result of describeDifference for each line that differs.
-func readKnownDifferences(t *testing.T) map[commandKey]string {
+// readKnownDifferences returns the accepted result of describeDifference for each line that differs from a release of Slurm.
+func readKnownDifferences(t *testing.T, release string) map[commandKey]string {
+	known := readEntries(t, knownFile)
+	if release != followedRelease {
+		file := "testdata/known-" + release + ".txt"
+		t.Logf("the entries of %s replace those of %s", file, knownFile)
+		maps.Copy(known, readEntries(t, file))
+	}
+	return known
+}
+
+func readEntries(t *testing.T, file string) map[commandKey]string {
 	known := map[commandKey]string{}
 	var key commandKey
 	hasReason := false
-	for number, line := range splitLines(readFile(t, knownFile)) {
+	for number, line := range splitLines(readFile(t, file)) {
 		switch {
 		case line == "":
 			hasReason = false
 		case strings.HasPrefix(line, "# "):
 			hasReason = true
 		case !hasReason:
-			t.Fatalf("%s:%d: a paragraph must begin with its reason", knownFile, number+1)
+			t.Fatalf("%s:%d: a paragraph must begin with its reason", file, number+1)
 		case strings.HasPrefix(line, "["):
 			key.scenario, key.command, _ = strings.Cut(line[1:], "] ")
 			known[key] = ""

@@ -30,14 +30,14 @@ func TestMusterAnswersAsSlurmExceptForTheKnownDifferences(t *testing.T) {
 	// Slurm resolves names with AI_ADDRCONFIG, which finds nothing on a host whose only address is 127.0.0.1.
 	cluster.IP(t, "address add 127.0.0.2/8 dev lo")
 
-	known := readKnownDifferences(t)
+	env := commonEnvironment()
+	slurmEnv, stopSlurm := startSlurm(t, programs, env)
+	known := readKnownDifferences(t, askRelease(t, programs, slurmEnv))
 	scenarios := readScenarios(t)
 	checkEntriesNameComparedLines(t, known, scenarios)
 	selected := regexp.MustCompile(os.Getenv("MUSTER_TEST_SCENARIOS"))
 	scenarios = slices.DeleteFunc(scenarios, func(s *scenario) bool { return !selected.MatchString(s.name) })
 
-	env := commonEnvironment()
-	slurmEnv, stopSlurm := startSlurm(t, programs, env)
 	musterEnv := startMuster(t, env)
 	prelude := readFile(t, "testdata/prelude.sh")
 	var slurm, muster []result

@@ -7,6 +7,8 @@
 //
 // testdata/known.txt lists the differences that are accepted, each under its reason. A difference that is not listed fails the test,
 // and so does an entry that no longer differs in that way. A failure prints the entry in the form that the file takes.
+// The list is for Slurm 24.11, which `make test-slurm` runs. For CI's 22.05, the entries of testdata/known-22.05.txt take precedence,
+// and one without lines says that the answers agree.
 // Slurm, which has races of its own, repeats a scenario with unexpected answers up to twice. Muster never does.
 //
 // MUSTER_TEST_SCENARIOS, a regular expression, selects scenarios by name.

@@ -110,7 +110,7 @@ func TestCPUsAreCoresForWhoUsesOneThreadOfEach(t *testing.T) {
 		{"-n2 -c2 --hint=nomultithread", "", "2 8 0x5,0x50"},
 		{"-n2 -c2 --threads-per-core=1 --export=NONE", "--exact -n1", "2 4 0x5"},
 		{"-n2 -c2 --hint=nomultithread", "--hint=multithread -c4", "4 8 0xf,0xf0"},
-		{"-n2 -c2 --hint=nomultithread --exclusive", "", "2 16 0x5555,0x5555"},
+		{"-n2 -c2 --hint=nomultithread --exclusive", "", "2 8 0x5,0x50"},
 		{"-c1", "--hint=nomultithread", "1 1 0x1"},
 		{"-c2 : -c2 --hint=nomultithread", "--het-group=1", "2 4 0x5"},
 		{"-c2 --hint=nomultithread : -c2", "--het-group=1", "2 2 0x3"},

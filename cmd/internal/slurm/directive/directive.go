@@ -113,7 +113,7 @@ func Parse(name string, script []byte, ignorePBS bool) (Options, error) {
 }
 
 // Words cuts a directive, or a line like one, into words: quotes keep blanks and "#", "#" outside quotes begins a comment, and a backslash
-// is an ordinary character except before such a "#".
+// makes the next character an ordinary one, also within quotes.
 func Words(name string, number int, text string) ([]string, error) {
 	var words []string
 	for {
@@ -128,13 +128,15 @@ func Words(name string, number int, text string) ([]string, error) {
 		for ; i < len(text); i++ {
 			c := text[i]
 			switch {
+			case c == '\\':
+				if i+1 < len(text) {
+					i++
+					word.WriteByte(text[i])
+				}
 			case quote != 0 && c == quote:
 				quote = 0
 			case quote != 0:
 				word.WriteByte(c)
-			case strings.HasPrefix(text[i:], `\#`):
-				word.WriteByte('#')
-				i++
 			case c == '"' || c == '\'':
 				quote = c
 			case c == '#' || c == ' ' || c == '\t' || c == '\v' || c == '\f':

@@ -18,7 +18,7 @@ func TestWordsOfDirectives(t *testing.T) {
 		{"#!/bin/sh\n\n# text\n#SBATCH -J a\n", []string{"-J", "a"}},
 		{"#!/bin/sh\necho\n#SBATCH -J a\n", nil},
 		{"#!/bin/sh\nSTAGE=$1\n#SBATCH -J a\n", nil},
-		{`#!/bin/sh` + "\n" + `#SBATCH -J "a b" '--x=c "d' e\ f # -z`, []string{"-J", "a b", `--x=c "d`, `e\`, "f"}},
+		{`#!/bin/sh` + "\n" + `#SBATCH -J "a b" '--x=c "d' e\ f # -z`, []string{"-J", "a b", `--x=c "d`, "e f"}},
 		{"#!/bin/sh\n#SBATCH --name=a1#b\n", []string{"--name=a1"}},
 		{"#!/bin/sh\n#SBATCH --name=\"a #b\"   \t\n", []string{"--name=a #b"}},
 		{"#!/bin/sh\n#SBATCH  --x=\n#SBATCH\n", []string{"--x="}},

@@ -417,6 +417,9 @@ func (r *Row) TresPerJob() string {
 func (r *Row) TresPerTask() string {
 	ask := r.Job.GetSpec().GetResources()
 	text := gpu(ask.GetGpuType(), ask.GetGpusPerTask())
+	if i := strings.LastIndexByte(text, ':'); i >= 0 { // Only in this field does Slurm write the count after "=".
+		text = text[:i] + "=" + text[i+1:]
+	}
 	if ask.GetCpusPerTask() > 0 {
 		text = strings.TrimSuffix("cpu="+strconv.FormatUint(uint64(ask.GetCpusPerTask()), 10)+","+text, ",")
 	}

@@ -77,7 +77,7 @@ func (l *line) exit() (code, signal uint32) {
 		return code, signal
 	}
 	switch status.GetState() {
-	case apiv1.JobState_JOB_STATE_DEADLINE:
+	case apiv1.JobState_JOB_STATE_DEADLINE, apiv1.JobState_JOB_STATE_NODE_FAIL:
 		return 1, 0
 	case apiv1.JobState_JOB_STATE_CANCELLED, apiv1.JobState_JOB_STATE_TIMEOUT, apiv1.JobState_JOB_STATE_PREEMPTED:
 		return 0, 0 // Slurm records such a job before its processes end; only its steps show the signal.

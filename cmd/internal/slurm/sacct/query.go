@@ -17,7 +17,6 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // query is what a command line asks for.
@@ -153,7 +152,7 @@ func (q *query) readWho(s *session.Session) error {
 	}
 	q.filter.Accounts = value.WithLowerCase(q.filter.Accounts)
 	if v, ok := o.Get("nodelist"); ok {
-		hosts, err := notation.Expand(v.Text)
+		hosts, err := value.Hosts(v.Text)
 		if err != nil {
 			return err
 		}
@@ -278,8 +277,7 @@ func (q *query) inState(r *record.Row) bool {
 		start = time.Time{} // That of an earlier attempt.
 	}
 	isEligibleLater := status.GetRestarts() == 0 && (eligible.Truncate(time.Second).After(q.to) || r.Pending() && eligible.IsZero())
-	// A job that ends with the window's first second belongs to the window before.
-	hasEndedBefore := q.options.Has("starttime") && !end.IsZero() && !end.Truncate(time.Second).After(q.from)
+	hasEndedBefore := q.options.Has("starttime") && !end.IsZero() && end.Before(q.from)
 	if !q.filtersStates() {
 		return !hasEndedBefore && (q.named || !isEligibleLater)
 	}
@@ -293,7 +291,8 @@ func (q *query) inState(r *record.Row) bool {
 	for state := range q.states.States {
 		switch state {
 		case apiv1.JobState_JOB_STATE_PENDING:
-			if (q.named || !isEligibleLater) && overlaps(record.At(status.GetSubmitTime()), cmp.Or(start, end)) {
+			wasNeverEligible := status.GetRestarts() == 0 && eligible.IsZero() && start.IsZero()
+			if !isEligibleLater && !wasNeverEligible && overlaps(record.At(status.GetSubmitTime()), cmp.Or(start, end)) {
 				return true
 			}
 		case apiv1.JobState_JOB_STATE_RUNNING:

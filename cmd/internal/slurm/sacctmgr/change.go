@@ -184,11 +184,16 @@ func (c *call) addAccounts(names []string, settings []assignment) error {
 	first := c.request.Accounts[0]
 	c.say(" Adding Account(s)\n  %s\n Settings", strings.Join(added, "\n  "))
 	c.settings(first.Description, first.Organization, settings)
-	c.say(" Associations")
+	c.say(" Associations =")
 	for _, name := range added {
-		c.say("  A = %-10.10s C = %-10.10s", name, c.cluster.ClusterName())
+		c.say("  C = %-10s A = %-20s", c.cluster.ClusterName(), name)
 	}
-	c.say(" Settings\n  Parent        = %s", first.Parent)
+	if len(settings) > 0 {
+		c.say(" Settings")
+	}
+	if first.Parent != root {
+		c.say("  Parent        = %s", first.Parent)
+	}
 	return nil
 }
 
@@ -219,7 +224,7 @@ func (c *call) addUsers(names []string, settings []assignment) error {
 			}
 			a := c.edit(account)
 			a.Users = append(a.Users, m)
-			lines = append(lines, fmt.Sprintf("  U = %-9.9s A = %-10.10s C = %-10.10s", name, account, c.cluster.ClusterName()))
+			lines = append(lines, fmt.Sprintf("  C = %-10s A = %-20s U = %-9s", c.cluster.ClusterName(), account, name))
 		}
 		if c.user(name) == nil || given || leveled {
 			u := &apiv1.User{Name: name, DefaultAccount: split(accounts)[0], AdminLevel: admin}
@@ -241,9 +246,12 @@ func (c *call) addUsers(names []string, settings []assignment) error {
 		return errNothingAdded
 	}
 	if len(users) > 0 {
-		c.say(" Adding User(s)\n  %s", strings.Join(users, "\n  "))
+		c.say(" Adding User(s)\n  %s\n Settings", strings.Join(users, "\n  "))
 	}
-	c.say(" Associations =\n%s\n Non Default Settings", strings.Join(lines, "\n"))
+	c.say(" Associations =\n%s", strings.Join(lines, "\n"))
+	if len(settings) > 0 {
+		c.say(" Non Default Settings")
+	}
 	c.settings("", "", settings)
 	return nil
 }

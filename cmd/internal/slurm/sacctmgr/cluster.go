@@ -31,11 +31,11 @@ func unsetColumns() []column {
 	var columns []column
 	for _, name := range []string{
 		"Comment", "Flags", "Def WCKey", "GrpJobsAccrue", "MaxJobsAccrue", "MaxJobsAccruePA", "MaxJobsAccruePU", "MinPrioThres",
-		"MaxTRESRunMins", "MaxTRESRunMinsPA", "MaxTRESRunMinsPU", "MinCPUs", "GrpCPURunMins", "LimitFactor", "Federation", "Features",
+		"MaxTRESRunMins", "MinCPUs", "GrpCPURunMins", "LimitFactor", "Federation", "Features",
 	} {
 		columns = append(columns, blank(name, max(10, len(name))))
 	}
-	return columns
+	return append(columns, blank("MaxTRESRunMinsPA", 22), blank("MaxTRESRunMinsPU", 22))
 }
 
 // trackedResource is a TRES with the id that it has in Slurm, and in sacct --json.

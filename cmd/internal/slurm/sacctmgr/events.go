@@ -16,7 +16,6 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // eventKeywords are the conditions of "show event". They are tried in order.
@@ -74,7 +73,7 @@ func (q *eventQuery) setCondition(key, text string, now time.Time) (err error) {
 	case "clusters":
 		q.clusters = text
 	case "nodes":
-		q.nodes, err = notation.Expand(text)
+		q.nodes, err = value.Hosts(text)
 	case "reason":
 		q.reasons = strings.Split(strings.ToLower(text), ",")
 	case "users":

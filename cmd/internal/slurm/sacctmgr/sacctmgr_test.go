@@ -16,13 +16,13 @@ func TestVerbsInTheWordsOfSlurm(t *testing.T) {
 		want  string
 	}{
 		{"-i add account physics Organization=uni", 0, " Adding Account(s)\n  physics\n Settings\n  Description     = physics\n  Organization    = uni\n" +
-			" Associations\n  A = physics    C = base      \n Settings\n  Parent        = root\n"},
+			" Associations =\n  C = base       A = physics             \n Settings\n"},
 		{"-i add account laser parent=physics", 0, "  Parent        = physics\n"},
 		{"-i add account chem,bio set fairshare=5", 0, "  chem\n  bio\n"},
 		{"-i add account physics", 1, " Nothing new added.\n"},
 		{"-i add account x parent=nosuch", 1, "Parent account 'nosuch' doesn't exist"},
-		{"-i add user alice account=physics", 0, " Adding User(s)\n  alice\n Associations =\n  U = alice     A = physics    C = base      \n Non Default Settings\n"},
-		{"-i add user bob,carol account=physics,chem fairshare=3", 0, "  U = carol     A = chem       C = base      \n"},
+		{"-i add user alice account=physics", 0, " Adding User(s)\n  alice\n Settings\n Associations =\n  C = base       A = physics              U = alice    \n"},
+		{"-i add user bob,carol account=physics,chem fairshare=3", 0, "  C = base       A = chem                 U = carol    \n"},
 		{"-i add user alice account=physics", 1, " Nothing new added.\n"},
 		{"-i add user dave account=nosuch", 1, " This account 'nosuch' doesn't exist.\n        Contact your admin to add this account.\n"},
 		{"-i add user dave account=physics partition=main", 1, "Associations are not per partition"},
@@ -41,7 +41,7 @@ func TestVerbsInTheWordsOfSlurm(t *testing.T) {
 		{"-i modify account nosuch set fairshare=3", 1, " Nothing modified\n"},
 		{"-P show account", 0, "Account|Descr|Org\nbio|bio|bio\nchem|chem|chem\nlaser|laser|physics\nphysics|physics|uni\nroot|default root account|root\n"},
 		{"list user", 0, "      User   Def Acct     Admin \n---------- ---------- --------- \n     alice    physics      None \n       bob    physics      None \n"},
-		{"-P -n show qos", 0, "high|100|00:00:00|||cluster|||1.000000|cpu=4,gres/gpu=8|cpu=1000||||||||1-00:00:00|cpu=2|3|5||||\n"},
+		{"-P -n show qos", 0, "high|100|00:00:00|||cluster|||1.000000|cpu=4,gres/gpu=8|cpu=1000||||||||1-00:00:00|cpu=2|3|5||||||\n"},
 		{"-n show assoc tree format=account,user,share,grptres,maxjobs", 0, "" +
 			"root                                    1                       \n root                      root         1                       \n bio                                    5                       \n" +
 			" chem                                   5                       \n  chem                      bob         3                       \n" +

@@ -26,7 +26,7 @@ func TestHowAJobSurvivesFailuresIsInItsSpecification(t *testing.T) {
 		t.Errorf("checkpoints %v", o)
 	}
 	for words, want := range map[string]string{
-		"--spares=none":               "--spares=none: use a positive number of nodes",
+		"--spares=none":               "--spares=none: use a number of nodes",
 		"--no-requeue --spares=1":     "--no-requeue forbids it",
 		"--on-failure=hardware:again": "use one of in-place, requeue",
 	} {

@@ -4,13 +4,13 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
-	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 )
 
-// expandInSlurmOrder is notation.Expand in the order that scontrol prints. That differs from three brackets on: the last bracket
+// expandInSlurmOrder is value.Hosts in the order that scontrol prints. That differs from three brackets on: the last bracket
 // varies fastest, then the first, the second, and so on.
 func expandInSlurmOrder(list string) ([]string, error) {
-	names, err := notation.Expand(list) // checks the syntax and the size
+	names, err := value.Hosts(list) // checks the syntax and the size
 	if err != nil || strings.Count(list, "[") < 3 {
 		return names, err
 	}
@@ -18,7 +18,7 @@ func expandInSlurmOrder(list string) ([]string, error) {
 	for _, item := range fetch.Split(list) {
 		item = strings.TrimSpace(item)
 		if strings.Count(item, "[") < 3 {
-			plain, err := notation.Expand(item)
+			plain, err := value.Hosts(item)
 			if err != nil {
 				return nil, err
 			}
@@ -32,12 +32,12 @@ func expandInSlurmOrder(list string) ([]string, error) {
 	return names, nil
 }
 
-// appendProduct appends the names of a valid item that ends with a bracket.
+// appendProduct appends the names of a valid item that has brackets.
 func appendProduct(names []string, item string) ([]string, error) {
-	segments := strings.Split(strings.TrimSuffix(item, "]"), "]")
+	segments := strings.SplitAfterN(item, "]", strings.Count(item, "]"))
 	prefixes := []string{""}
 	for i, segment := range segments {
-		suffixes, err := notation.Expand(segment + "]")
+		suffixes, err := value.Hosts(segment)
 		if err != nil {
 			return nil, err
 		}

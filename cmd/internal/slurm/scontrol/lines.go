@@ -53,6 +53,9 @@ func jobLines(r *record.Row, shares []*apiv1.NodeShare, details bool) []string {
 	if perCPU := r.MemoryPerCPU(); perCPU > 0 {
 		memory = "MinMemoryCPU=" + r.Size(perCPU)
 	}
+	if perGPU := ask.GetMemoryPerGpuMb(); perGPU > 0 {
+		memory = "MinMemoryTRES=" + r.Size(perGPU)
+	}
 	lines = append(lines,
 		fmt.Sprintf("   MinCPUsNode=%d %s MinTmpDiskNode=%s", r.MinCPUs(), memory, r.MinTmpDisk()),
 		"   Features="+value.Null(r.Features())+" DelayBoot=00:00:00",
@@ -81,7 +84,7 @@ func jobLines(r *record.Row, shares []*apiv1.NodeShare, details bool) []string {
 	lines = append(lines, "   StdErr="+r.Stderr(), "   StdIn="+r.Stdin(), "   StdOut="+r.Stdout())
 	for _, t := range []struct{ name, text string }{
 		{"CpusPerTres", r.CPUsPerTres()}, {"MemPerTres", r.MemoryPerTres()},
-		{"TresPerJob", r.TresPerJob()}, {"TresPerNode", r.TresPerNode()}, {"TresPerTask", taskGPUs(r)},
+		{"TresPerJob", r.TresPerJob()}, {"TresPerNode", r.TresPerNode()}, {"TresPerTask", r.TresPerTask()},
 	} {
 		if t.text != "" {
 			lines = append(lines, "   "+t.name+"="+t.text)
@@ -121,14 +124,6 @@ func hetFields(r *record.Row) string {
 		return ""
 	}
 	return fmt.Sprintf("HetJobId=%d HetJobOffset=%d ", r.HetID(), r.Offset)
-}
-
-// taskGPUs is what each task asks for, where it asks for GPUs.
-func taskGPUs(r *record.Row) string {
-	if r.Job.GetSpec().GetResources().GetGpusPerTask() == 0 {
-		return ""
-	}
-	return r.TresPerTask()
 }
 
 func timeLines(r *record.Row) []string {

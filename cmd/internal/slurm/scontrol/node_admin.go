@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/notation"
 )
 
 var errNoNodeList = errors.New("name the nodes: ALL or a node list")
@@ -68,7 +68,7 @@ func parseNodeList(words []string) (names []string, all bool, err error) {
 	case strings.EqualFold(words[0], "all"):
 		return nil, true, nil
 	}
-	names, err = notation.Expand(words[0])
+	names, err = value.Hosts(words[0])
 	return names, false, err
 }
 

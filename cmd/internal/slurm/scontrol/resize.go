@@ -26,7 +26,7 @@ func resizeRequest(job *apiv1.Job, keys []assignment) (*apiv1.UpdateJobRequest, 
 	resize := &apiv1.JobResize{}
 	var err error
 	if keys[0].key == "nodelist" {
-		resize.NodeList, err = notation.Expand(keys[0].text)
+		resize.NodeList, err = value.Hosts(keys[0].text)
 	} else if resize.NodesMin, resize.Nodes, err = value.NodeCount(keys[0].text); !strings.Contains(keys[0].text, "-") {
 		resize.NodesMin = 0
 	}

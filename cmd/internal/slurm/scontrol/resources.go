@@ -11,7 +11,6 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // resourceSetters are the keys that change what a pending job requests.
@@ -69,7 +68,7 @@ var resourceSetters = map[string]func(*apiv1.ResourceRequest, string) error{
 		return nil
 	},
 	"excnodelist": func(r *apiv1.ResourceRequest, text string) (err error) {
-		r.Exclude, err = notation.Expand(text)
+		r.Exclude, err = value.Hosts(text)
 		return err
 	},
 }
@@ -177,7 +176,7 @@ func setSwitches(r *apiv1.ResourceRequest, text string) (err error) {
 }
 
 func setRequiredNodes(r *apiv1.ResourceRequest, text string) (err error) {
-	r.NodeList, err = notation.Expand(text)
+	r.NodeList, err = value.Hosts(text)
 	return err
 }
 

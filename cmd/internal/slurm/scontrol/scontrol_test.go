@@ -31,6 +31,7 @@ func newer(t *testing.T, name string) string {
 var hidden = []struct{ pattern, with string }{
 	{`(?m)^   Power=\n`, ""},
 	{` Power= `, " "},
+	{`(?m)^   TresPerTask=cpu=\d+\n| TresPerTask=cpu=\d+`, ""},
 	{`gres:gpu`, "gres/gpu"},
 	{`(?m)^   (ReqTRES|TRES)=cpu=.*\n`, ""},
 	{`(?m)^   AllocTRES=.*\n`, ""},
@@ -155,6 +156,8 @@ func TestHostListsEqualTheRecordedOnes(t *testing.T) {
 			switch list {
 			case "n[1": // Slurm answers "n]"; a list that is not closed is an error here
 				want = "Invalid hostlist: n[1"
+			case "gpu-a100-[01-02].cluster.local": // 24.11 accepts text after a bracket
+				want = "gpu-a100-01.cluster.local gpu-a100-02.cluster.local"
 			case "n[1-2,a]": // the line on stderr has words of its own
 				want = "Invalid hostlist: n[1-2,a]"
 			}

@@ -291,7 +291,7 @@ func showSteps(ctx context.Context, c *call, word string) error {
 		return c.fail(fetch.Error("slurm_get_job_steps", err))
 	}
 	if word != "" && len(listing.Jobs) == 0 {
-		return c.fail("slurm_get_job_steps error: Invalid job id specified")
+		return c.fail("scontrol: error: scontrol_print_step: slurm_get_job_steps(" + word + ") failed: Invalid job id specified")
 	}
 	times := c.s.TimeFormat()
 	jobs := map[uint32]*apiv1.Job{}
@@ -329,7 +329,7 @@ func showNodes(ctx context.Context, c *call, word string) error {
 	}
 	var names []string
 	if word != "" && !strings.EqualFold(word, "ALL") {
-		if names, err = notation.Expand(word); err != nil {
+		if names, err = value.Hosts(word); err != nil {
 			return err
 		}
 	}

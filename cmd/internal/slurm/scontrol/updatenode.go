@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
@@ -23,7 +24,7 @@ func (c *call) updateNode(ctx context.Context, hosts string, list []assignment) 
 	if err != nil {
 		return err
 	}
-	names, err := notation.Expand(hosts)
+	names, err := value.Hosts(hosts)
 	if err != nil {
 		return err
 	}

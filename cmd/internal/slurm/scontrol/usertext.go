@@ -15,7 +15,8 @@ import (
 const fieldNames = `Account AccrueTime AdminComment AllocNode:Sid AllocTRES ArrayJobId ArrayTaskId ArrayTaskThrottle BatchFlag BatchHost CPUFreqReq
 CPU_IDs CPUs CPUs/Task Command Comment Contiguous CoreSpec CpusPerTres Deadline DelayBoot Dependency DerivedExitCode Dist EligibleTime EndTime
 ExcNodeList ExitCode Extra Features GRES GroupId HetJobId HetJobOffset JOB_GRES JobId JobName JobState LastSchedEval Licenses MCS_label Mem
-MailType MailUser Prefer MemPerTres MinCPUsNode MinMemoryCPU MinMemoryNode MinTmpDiskNode Name Network Nice NodeList Nodes NtasksPerN:B:S:C NtasksPerTRES NumCPUs
+MailType MailUser Prefer MemPerTres MinCPUsNode MinMemoryCPU MinMemoryNode MinMemoryTRES
+MinTmpDiskNode Name Network Nice NodeList Nodes NtasksPerN:B:S:C NtasksPerTRES NumCPUs
 NumNodes NumTasks OverSubscribe Partition PreemptEligibleTime PreemptTime Priority QOS Reason Reboot ReqB:S:C:T ReqNodeList ReqTRES Requeue
 Reservation Restarts ResvPorts RunTime SchedNodeList Scheduler SecsPreSuspend SegmentSize SiteOptions Socks/Node SrunHost:Pid StartTime State StdErr
 StdIn StdOut StepId SubmitTime SuspendTime Switches TRES Tasks TimeLimit TimeMin TresPerJob TresPerNode TresPerTask UserId WCKey WorkDir`

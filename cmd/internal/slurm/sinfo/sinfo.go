@@ -15,8 +15,8 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // Table is the option table of sinfo.
@@ -118,7 +118,7 @@ func Run(ctx context.Context, s *session.Session) int {
 func (q *query) parse(s *session.Session) (err error) {
 	o := q.options
 	if v, ok := o.Get("nodes"); ok {
-		hosts, err := notation.Expand(v.Text)
+		hosts, err := value.Hosts(v.Text)
 		if err != nil {
 			return err
 		}

@@ -19,7 +19,6 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
@@ -189,7 +188,7 @@ func (q *query) readWho(s *session.Session) error {
 	}
 	q.filter.Accounts = value.WithLowerCase(q.filter.Accounts)
 	if v, ok := o.Get("nodelist"); ok {
-		hosts, err := notation.Expand(v.Text)
+		hosts, err := value.Hosts(v.Text)
 		if err != nil {
 			return fmt.Errorf("Invalid node name specified: %w", err)
 		}

@@ -145,7 +145,17 @@ func listSizeColumns(q *query, u *usage) []column {
 			return q.unit.format(r.bySize[class].used[r.resource], r.used[r.resource])
 		}})
 	}
-	return append(columns, column{Name: "% of cluster", Width: 12, Value: func(r row) string {
+	total := column{Name: "Total Count", Width: 11, Value: func(r row) string {
+		if !q.jobCount {
+			return q.unit.format(r.used[r.resource], r.used[r.resource])
+		}
+		jobs := 0
+		for _, class := range r.bySize {
+			jobs += class.jobs
+		}
+		return strconv.Itoa(jobs)
+	}}
+	return append(columns, total, column{Name: "% of cluster", Width: 12, Value: func(r row) string {
 		return formatPercent(r.used[r.resource], u.allocated[r.resource])
 	}})
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
-	"github.com/muster-hpc/muster/proto/notation"
 )
 
 type report int
@@ -131,7 +130,7 @@ func (q *query) setCondition(key, text string, now time.Time) (err error) {
 	case "partitions":
 		q.partitions = append(q.partitions, splitList(text)...)
 	case "nodes":
-		q.nodes, err = notation.Expand(text)
+		q.nodes, err = value.Hosts(text)
 	case "jobs":
 		q.jobs, err = parseIDs(text)
 	case "gid":

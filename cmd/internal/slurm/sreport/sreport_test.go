@@ -50,8 +50,8 @@ func TestReportsCountEveryAttemptWithinThePeriod(t *testing.T) {
 		"cluster UserUtilizationByAccount user=ann":    "base|ann||lasers|40|0\nbase|ann||root|8|0\n",
 		"user top topcount=1":                          "base|bob||physics|200|0\n",
 		"user top group format=login,account,used":     "bob|physics|200\nann|lasers, root|48\n",
-		"job sizesbyaccount":                           "base|physics|40|200|0|0|0|96.77%\nbase|root|8|0|0|0|0|3.23%\n",
-		"job sizes grouping=10 flatview printjobcount": "base|lasers|0|1|16.13%\nbase|physics|0|1|80.65%\nbase|root|1|0|3.23%\n",
+		"job sizesbyaccount":                           "base|physics|40|200|0|0|0|240|96.77%\nbase|root|8|0|0|0|0|8|3.23%\n",
+		"job sizes grouping=10 flatview printjobcount": "base|lasers|0|1|1|16.13%\nbase|physics|0|1|1|80.65%\nbase|root|1|0|1|3.23%\n",
 	} {
 		got := newSite().Run(t, Run, strings.Fields("sreport -nP -t hours "+words)...)
 		if got.Code != 0 || got.Stdout != want {

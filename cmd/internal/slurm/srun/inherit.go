@@ -11,8 +11,8 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // Names of options of which a step has its own or the job's, not both.
@@ -23,7 +23,7 @@ var (
 
 // within adjusts options to a step of the enclosing job, and what the job's variables say of its shape to what the command line says of
 // the step's: a step that names its nodes or tasks does not get the job's other numbers on top.
-func (r *run) within(line, env *option.Set) error {
+func (r *run) within(line, env *option.Set, program string) error {
 	if line.Has("auto-resume") {
 		var err error
 		if r.expectsAutoResume, err = recovery.ParseAutoResume(line.Text("auto-resume")); err != nil {
@@ -68,7 +68,8 @@ func (r *run) within(line, env *option.Set) error {
 		}
 	}
 	onLine := func(name string) bool { return line.Has(name) || submit.TRESPerTaskSets(line, name) }
-	if slices.ContainsFunc(cpuNames, onLine) { // The job's CPUs per task, which every step inherits, do not imply it.
+	inheritsCPUsPerTask := env.Has("cpus-per-task") || submit.TRESPerTaskSets(env, "cpus-per-task")
+	if inheritsCPUsPerTask && !isLauncherDaemon(program) || slices.ContainsFunc(cpuNames, onLine) {
 		if err := line.Add(r.table, "exact", ""); err != nil {
 			return err
 		}
@@ -178,8 +179,8 @@ func (r *run) fitToRemainingNodes(ctx context.Context, cluster session.Cluster, 
 // nodesLeft is how many of the job's nodes --relative and --exclude leave, at least 1.
 func (r *run) nodesLeft(nodes int, line *option.Set) int {
 	left := nodes - count(line.Text("relative"))
-	if out, err := notation.Expand(line.Text("exclude")); err == nil && line.Has("exclude") {
-		list, err := notation.Expand(r.s.Get("SLURM_JOB_NODELIST"))
+	if out, err := value.Hosts(line.Text("exclude")); err == nil && line.Has("exclude") {
+		list, err := value.Hosts(r.s.Get("SLURM_JOB_NODELIST"))
 		if err == nil {
 			gone := map[string]bool{}
 			for _, name := range out {

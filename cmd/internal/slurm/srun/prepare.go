@@ -150,7 +150,7 @@ func (r *run) part(line *option.Set, words []string) (*option.Set, *apiv1.JobSpe
 		return nil, nil, err
 	}
 	if r.job != 0 {
-		if err := r.within(line, env); err != nil {
+		if err := r.within(line, env, words[0]); err != nil {
 			return nil, nil, err
 		}
 	}

@@ -218,11 +218,23 @@ func TestAJobThatEndsWhileAStepWaitsIsSaid(t *testing.T) {
 	})
 }
 
+func TestTheJobsCPUsPerTaskImplyExactExceptForLaunchers(t *testing.T) {
+	for words, want := range map[string]bool{"x": true, "--overlap x": true, "/usr/bin/orted": false, "--external-launcher x": false} {
+		synctest.Test(t, func(t *testing.T) {
+			c := quick(t)
+			got := try(t, c, inside, strings.Fields(words)...)
+			if len(c.Created) != 1 || c.Created[0].GetSpec().GetResources().GetExact() != want {
+				t.Errorf("srun %s: %v, with the steps %v", words, got, c.Created)
+			}
+		})
+	}
+}
+
 func TestOptionsReachTheStep(t *testing.T) {
 	environ := append([]string{"SLURM_GPUS_ON_NODE=8", "SLURM_GPUS_PER_NODE=8", "SLURM_MEM_PER_NODE=300", "SLURM_EXACT=0"}, inside...)
 	for words, holds := range map[string]func(*apiv1.StepSpec) bool{
 		"--exclusive x": func(s *apiv1.StepSpec) bool { return s.Resources.Exact && !s.Resources.Exclusive },
-		"--overlap x":   func(s *apiv1.StepSpec) bool { return s.Resources.Overlap && !s.Resources.Exact },
+		"--overlap x":   func(s *apiv1.StepSpec) bool { return s.Resources.Overlap },
 		"-r1 x":         func(s *apiv1.StepSpec) bool { return s.Resources.GetRelative() == 1 && s.Resources.Relative != nil },
 		"-O -n9 x":      func(s *apiv1.StepSpec) bool { return s.Resources.Overcommit && s.Resources.Ntasks == 9 },
 		"x":             func(s *apiv1.StepSpec) bool { return s.Resources.MemoryPerNodeMb == 0 && s.Resources.GpusPerNode == 8 },

@@ -10,6 +10,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
@@ -24,7 +25,7 @@ func hostList(a argument) ([]string, error) {
 // HostList reads the value of --nodelist for a command that submits nothing: a host list, or a file of them.
 func HostList(text string, caller Caller) ([]string, error) {
 	if !strings.Contains(text, "/") {
-		return notation.Expand(text)
+		return value.Hosts(text)
 	}
 	return hostFile(argument{name: "nodelist", text: text, job: &job{caller: caller}})
 }
@@ -108,7 +109,7 @@ func appendHosts(hosts []string, optionName, item string) ([]string, error) {
 }
 
 func expandHosts(optionName, list string) ([]string, error) {
-	hosts, err := notation.Expand(list)
+	hosts, err := value.Hosts(list)
 	if err != nil {
 		text := fmt.Sprintf("Batch job submission failed: Invalid node name specified\n--%s: %v", optionName, err)
 		return nil, &Error{Text: text, Code: CodeRefused, cause: err}
