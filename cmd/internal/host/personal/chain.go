@@ -16,8 +16,7 @@ func isSuccessor(script, job *apiv1.Job) bool {
 	if script == nil || job.Id <= script.Id || job.Spec.Array != "" {
 		return false
 	}
-	isSameCommand := job.Spec.ScriptBlob == script.Spec.ScriptBlob && slices.Equal(job.Spec.Args, script.Spec.Args)
-	return isSameCommand || job.Spec.Name == script.Spec.Name
+	return job.Spec.ScriptBlob == script.Spec.ScriptBlob || job.Spec.Name == script.Spec.Name
 }
 
 // findChain returns the script's job, which may be nil, its successors, and the jobs that wait for one of them.

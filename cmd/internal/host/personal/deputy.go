@@ -9,8 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -56,15 +54,17 @@ func (m *member) deputize(ctx context.Context) error {
 		return nil
 	}
 	c := &coordinator{
-		host: m.host, options: m.plan.Options, api: api, step: &step{},
+		host: m.host, options: m.plan.Options, api: api, step: &step{ending: make(chan struct{})},
 		allocation: allocation{job: m.plan.SlurmJob, nodes: m.plan.Nodes}, usable: m.plan.Nodes,
 	}
+	defer context.AfterFunc(ctx, func() { close(c.step.ending) })()
 	if c.record, err = m.dir.readRecord(); err != nil {
 		return err
 	}
-	takeOverOutput(c.record.Output, unix.Stdout, unix.Stderr)
+	takeOverOutput(c.record.Output)
 	say("Slurm has removed %s, which ran the outer script; %s takes over", m.plan.BatchHost, m.name)
 	exitCode, err := c.oversee(ctx, func(ctx context.Context, w *watcher) error {
+		w.output.stdout = os.Stderr // A member's standard output is for its reports.
 		w.removed = []string{m.plan.BatchHost}
 		if !c.hasScript() || w.hasLostMajority() {
 			return nil
@@ -122,7 +122,7 @@ func (m *member) awaitLossOfBatchHost(ctx context.Context, api *client.Client) (
 		}
 		if isNode {
 			run, _ := m.dir.readRecord()
-			takeOverOutput(run.Output, unix.Stderr)
+			takeOverOutput(run.Output)
 			reporter.set(time.Now(), fmt.Sprintf("%s has no word of %s, which copies the output, and takes over if Slurm removes "+
 				"that node; see: muster attach %s squeue", m.name, m.plan.BatchHost, m.dir))
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -29,6 +30,7 @@ const outputTimeout = 5 * time.Second
 // outputCopier copies the output of the script's jobs to that of the allocation.
 type outputCopier struct {
 	api         *client.Client
+	stdout      io.Writer
 	isFinishing atomic.Bool
 	running     sync.WaitGroup
 }
@@ -36,7 +38,7 @@ type outputCopier struct {
 // follow copies from an attempt on, until ctx ends. With onlyNew it leaves out what the job's files have already.
 func (o *outputCopier) follow(ctx context.Context, job *apiv1.Job, attempt uint32, onlyNew bool) {
 	printer := &joblogs.Printer{
-		Logs: o.api.Logs(), Job: job.Id, Step: record.BatchStep, Truncates: job.Spec.OpenTruncate, Stdout: os.Stdout, Stderr: os.Stderr,
+		Logs: o.api.Logs(), Job: job.Id, Step: record.BatchStep, Truncates: job.Spec.OpenTruncate, Stdout: o.stdout, Stderr: os.Stderr,
 	}
 	for _, path := range outputFiles(job) {
 		if file, err := os.Stat(path); err == nil && onlyNew {
@@ -97,13 +99,11 @@ func findOwnOutput() string {
 
 // takeOverOutput sends a member's messages straight to the allocation's output file. They usually pass through srun,
 // which dies with the coordinator.
-func takeOverOutput(path string, streams ...int) {
+func takeOverOutput(path string) {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {
 		return // There is no place to say so.
 	}
 	defer file.Close()
-	for _, stream := range streams {
-		_ = unix.Dup3(int(file.Fd()), stream, 0)
-	}
+	_ = unix.Dup3(int(file.Fd()), unix.Stderr, 0)
 }

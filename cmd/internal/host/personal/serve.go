@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"os"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -46,8 +47,9 @@ func (c *coordinator) oversee(interrupted context.Context, begin func(context.Co
 	ctx, cancel := context.WithCancel(c.alive)
 	defer cancel()
 	w := &watcher{
-		coordinator: c, reporter: startReporter(ctx), output: outputCopier{api: c.api}, began: time.Now(), lastRan: time.Now(),
-		limit: timeLimit{slurmJob: c.allocation.job, notice: c.options.Notice},
+		coordinator: c, reporter: startReporter(ctx), began: time.Now(), lastRan: time.Now(),
+		output: outputCopier{api: c.api, stdout: os.Stdout},
+		limit:  timeLimit{slurmJob: c.allocation.job, notice: c.options.Notice},
 	}
 	go c.dir.watchStorage(ctx) // Nothing waits for it, because it may hang.
 	w.limit.refresh(ctx)
@@ -147,11 +149,20 @@ func (w *watcher) vacate(ctx context.Context, left time.Duration) {
 		w.alignTimeLimit(ctx, job, w.limit.signalLead)
 	}
 	awaitEmptyNodes(ctx, w.api, nil)
+	if queue, err := w.listJobs(ctx); err == nil { // Scripts may have submitted jobs on their notice.
+		w.queue = queue
+	}
+}
+
+// isCancelled is false during a preemption's grace time, and after the time limit.
+func isCancelled(ctx context.Context, slurmJob string) bool {
+	state, err := describeJob(ctx, slurmJob, "%T %r")
+	return err == nil && !strings.HasPrefix(state, "RUNNING ") && !strings.HasSuffix(state, " TimeLimit")
 }
 
 // decideContinuation returns ExitUnfinished unless another allocation is unwanted or would be wasted.
 func (w *watcher) decideContinuation(ctx context.Context) (exitCode int) {
-	if isLive, err := hasProcesses(context.WithoutCancel(ctx), w.allocation.job); err == nil && !isLive && w.isEnding() {
+	if w.isEnding() && isCancelled(context.WithoutCancel(ctx), w.allocation.job) {
 		say("Slurm has ended the allocation; the same command in another continues the run")
 		return exitCancelled
 	}

@@ -93,7 +93,7 @@ func (m *member) tidyAfterCoordinator(outputs []string) {
 	if err != nil || m.name != m.plan.BatchHost || run.SlurmJob != m.plan.SlurmJob || !m.dir.isAbandoned() {
 		return
 	}
-	takeOverOutput(run.Output, unix.Stderr)
+	takeOverOutput(run.Output)
 	for _, path := range outputs {
 		say("Slurm has ended the allocation; %s ends with:\n%s", path, strings.TrimSpace(subprocess.ReadFileTail(path, tailBytes)))
 	}

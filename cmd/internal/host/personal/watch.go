@@ -3,6 +3,7 @@ package personal
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -58,7 +59,7 @@ func (w *watcher) watch(ctx context.Context, follow func(*apiv1.Job)) (exitCode 
 		if err != nil || w.missesNodes() {
 			w.findRemovedNodes(ctx)
 		}
-		obstacle := describeObstacle(w.queue, w.nodes, err)
+		obstacle := describeObstacle(w.queue, w.nodes, err) + w.adviseOnHold()
 		w.reporter.set(time.Now(), obstacle)
 		if exitCode, isOver := w.judge(err == nil, obstacle); isOver {
 			return exitCode, nil
@@ -153,6 +154,16 @@ func (w *watcher) noteEnd(ctx context.Context, script *apiv1.WaitJobResponse, fo
 		say("job %d has ended with exit code %d; waiting for the other jobs", w.record.Job, *w.record.ExitCode)
 	}
 	return w.dir.writeRecord(w.record)
+}
+
+// adviseOnHold adds to a held job's own message, whose commands work only inside the cluster.
+func (w *watcher) adviseOnHold() string {
+	isHeld := func(job *apiv1.Job) bool { return job.Id == w.record.Job && job.Status.Held != 0 }
+	if !slices.ContainsFunc(w.queue, isHeld) || w.hasWork() {
+		return ""
+	}
+	return fmt.Sprintf(". From a login host, load a mended script with: muster attach %q muster restart %d --script FILE; "+
+		"or give the nodes back with: scancel %s", w.dir, w.record.Job, w.allocation.job)
 }
 
 func (w *watcher) hasWork() bool {

@@ -44,6 +44,7 @@ func TestOnlyFollowUpsThatARestartHasRepeatedAreCancelled(t *testing.T) {
 func TestOnlyASuccessorThatAnswersTheNoticeReplacesAJob(t *testing.T) {
 	notice := &apiv1.Notice{Time: &timestamppb.Timestamp{Seconds: 20}}
 	queue := []*apiv1.Job{queuedJob(2, "train"), queuedJob(21, "evaluate"), queuedJob(22, "train", 1), queuedJob(23, "train")}
+	queue[3].Spec.Name, queue[3].Spec.Args = "slurm_script", []string{"2"} // As after `sbatch $0 2`.
 	if got := findHeir(restartedJob(), notice, queue); got.GetId() != 23 {
 		t.Errorf("the heir is %v", got)
 	}
