@@ -41,9 +41,6 @@ type survey struct {
 
 // checkNodes leaves out the nodes that fail a check, and returns the API addresses that the controllers will have.
 func (s *survey) checkNodes(ctx context.Context) (controllers []string, err error) {
-	if s.greetings, err = s.collectAnswers(ctx); err != nil {
-		return nil, err
-	}
 	s.results.RequireRuntime()
 	if err := s.announce(); err != nil {
 		return nil, err
@@ -190,6 +187,8 @@ func awaitAll[T answer | *apiv1.Node](ctx context.Context, s *survey, goal strin
 		switch {
 		case len(missing) == 0:
 			return nil
+		case s.step.hasExited():
+			return errStepEnded
 		case canGoOn || time.Since(began) > readyTimeout:
 			late := startcheck.NotStarted(fmt.Sprintf("did not %s within %v", goal, time.Since(began).Round(time.Second)))
 			for _, node := range missing {

@@ -25,7 +25,7 @@ func TestAStartWaitsForABusyNodeButNotForAHungOne(t *testing.T) {
 		"dead":            {needed: 1, delay: time.Hour, longest: time.Second, srunSays: "srun: error: Node failure on n2"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := &survey{step: &step{}, results: startcheck.NewResults([]string{"n1", "n2"}), needed: c.needed}
+			s := &survey{step: &step{hasReported: map[string]bool{}}, results: startcheck.NewResults([]string{"n1", "n2"}), needed: c.needed}
 			s.step.addReport(report{Node: "n1", Answer: &answer{}})
 			s.step.readMessages(strings.NewReader(c.srunSays))
 			defer time.AfterFunc(c.delay, func() { s.step.addReport(report{Node: "n2", Answer: &answer{}}) }).Stop()

@@ -116,7 +116,16 @@ func (c *coordinator) boot(ctx context.Context, spec *apiv1.JobSpec, configurati
 	if err := c.writePlan(ctx, spec, configuration); err != nil {
 		return err
 	}
-	if c.step, err = launchStep(c.allocation, c.binDir, c.planDir); err != nil {
+	s := &survey{
+		planDir: c.planDir, results: startcheck.NewResults(c.allocation.nodes), needed: max(1, int(spec.GetResources().GetNodesMin())),
+	}
+	defer func() {
+		if s.step != nil { // A member's last report may explain an error.
+			s.receive()
+			s.printNews()
+		}
+	}()
+	if err := c.launchMembers(ctx, s); err != nil {
 		return err
 	}
 	c.running.Go(func() {
@@ -129,14 +138,6 @@ func (c *coordinator) boot(ctx context.Context, spec *apiv1.JobSpec, configurati
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(c.alive, func() { cancel(context.Cause(c.alive)) })()
-	s := &survey{
-		step: c.step, planDir: c.planDir, results: startcheck.NewResults(c.allocation.nodes),
-		needed: max(1, int(spec.GetResources().GetNodesMin())),
-	}
-	defer func() { // A member's last report may explain an error.
-		s.receive()
-		s.printNews()
-	}()
 	if c.record.Controllers, err = s.checkNodes(ctx); err != nil {
 		return err
 	}

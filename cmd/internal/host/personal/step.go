@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -33,11 +34,14 @@ type step struct {
 
 	mu sync.Mutex
 	// reports are those of the start checks that have not been taken. A node sends a few.
-	reports []report
+	reports     []report
+	hasReported map[string]bool
+	// unlaunched are the nodes on which srun could not launch its task.
+	unlaunched []string
 }
 
 // launchStep gives one task on each node everything that the allocation has there. Neither a dead node nor a member's exit ends the others.
-func launchStep(a allocation, binDir, planDir string) (*step, error) {
+func launchStep(a allocation, excluded []string, binDir, planDir string) (*step, error) {
 	count := strconv.Itoa(len(a.nodes))
 	srun, err := slurmCommand(context.Background(), "srun", "--jobid="+a.job, "--job-name=muster", "--nodes="+count, "--ntasks="+count,
 		"--ntasks-per-node=1", "--overlap", "--whole", "--mem=0", "--cpu-bind=none", "--mpi=none", "--export=ALL", "--input=all",
@@ -45,8 +49,11 @@ func launchStep(a allocation, binDir, planDir string) (*step, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(excluded) > 0 {
+		srun.Args = slices.Insert(srun.Args, 1, "--exclude="+notation.Fold(excluded))
+	}
 	a.equipStep(srun)
-	s := &step{srun: srun, ending: make(chan struct{}), exited: make(chan struct{})}
+	s := &step{srun: srun, hasReported: map[string]bool{}, ending: make(chan struct{}), exited: make(chan struct{})}
 	srun.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for the coordinator.
 	if s.orders, err = srun.StdinPipe(); err != nil {
 		return nil, err
@@ -91,10 +98,16 @@ var errStepEnded = errors.New("the Slurm step with Muster's daemons has ended; i
 
 // readMessages passes on srun's standard error. Only that tells of a member that could not start or was killed.
 func (s *step) readMessages(from io.Reader) {
+	unlaunched := regexp.MustCompile(`^srun: error: Task launch for \S+ failed on node ([^\s:]+)`)
 	ended := regexp.MustCompile(`^srun: error: (?:(\S+): tasks? [\d,-]+: (.*)|Node failure on (\S+))`)
 	for lines := bufio.NewScanner(from); lines.Scan(); {
 		fmt.Fprintln(os.Stderr, lines.Text())
 		transcribe(lines.Text())
+		if match := unlaunched.FindStringSubmatch(lines.Text()); match != nil {
+			s.mu.Lock()
+			s.unlaunched = append(s.unlaunched, match[1])
+			s.mu.Unlock()
+		}
 		if match := ended.FindStringSubmatch(lines.Text()); match != nil {
 			finding := startcheck.NotStarted("Muster's task has ended: " + cmp.Or(match[2], "node failure"))
 			nodes, _ := notation.Expand(cmp.Or(match[1], match[3]))
@@ -110,6 +123,7 @@ func (s *step) addReport(r report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reports = append(s.reports, r)
+	s.hasReported[r.Node] = true
 }
 
 func (s *step) takeReports() (taken []report) {

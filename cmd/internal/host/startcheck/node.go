@@ -76,6 +76,11 @@ func (r *Results) AddJoined(n *apiv1.Node, granted int) {
 	name, offered := n.Spec.GetName(), len(n.Spec.GetGpus())
 	if offered < granted {
 		message := fmt.Sprintf("Slurm has granted %d GPUs, but the driver shows %d", granted, offered)
+		for _, limitation := range n.Spec.GetLimitations() {
+			if cause, isAboutGPUs := strings.CutPrefix(limitation, "no GPUs were found: unknown"); isAboutGPUs {
+				message += cause
+			}
+		}
 		r.Add(name, warn(gpus, message, "see `nvidia-smi` there; "+remedy))
 	} else {
 		r.Add(name, pass(gpus, strings.TrimSpace(fmt.Sprintf("%d GPUs %s", offered, strings.Join(n.Spec.GetProfile(), " ")))))

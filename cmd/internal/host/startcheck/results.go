@@ -41,6 +41,11 @@ func NotStarted(cause string) doctor.Finding {
 	return fail(launch, cause, "check that the node can read Muster's programs and the run directory, or submit with --exclude")
 }
 
+// NotLaunched is the finding for a node from which nothing has come.
+func NotLaunched() doctor.Finding {
+	return fail(launch, "Slurm cannot launch a task there, or shared storage hangs", "submit with --exclude, and report the node to the site")
+}
+
 // Results are the findings of an allocation. Nodes with the same finding share one entry.
 type Results struct {
 	Findings doctor.Report

@@ -98,7 +98,12 @@ func diagnose(ctx context.Context, a *cli.App, scope string) (found diagnosis, _
 		defer api.Close()
 	}
 	if dir := os.Getenv(personal.DirVariable); dir != "" && scope != "host" {
-		return diagnoseInsideSlurm(ctx, api, unreachable, dir), nil
+		found = diagnoseInsideSlurm(ctx, api, unreachable, dir)
+		if scope == "" {
+			needsInstallation := func(f doctor.Finding) bool { return f.Check != "containers" && f.Check != "pmix" }
+			found.Host = slices.DeleteFunc(doctor.ExamineHost(ctx, host, doctor.Members{}), needsInstallation)
+		}
+		return found, nil
 	}
 	if scope != "cluster" {
 		found.Host = doctor.ExamineHost(ctx, host, knownMembers(ctx, api))
