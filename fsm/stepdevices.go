@@ -38,6 +38,9 @@ func (m *Machine) layStep(spec *apiv1.StepSpec, a *apiv1.Attempt) (*shape.Layout
 	for _, p := range spec.Parts {
 		parts = append(parts, shape.Part{Resources: p.Resources, Options: p.TaskOptions})
 	}
+	if len(parts) == 1 && m.s.Level() >= level.InheritedGres {
+		parts[0].Resources = inheritGPUs(spec.Resources, m.s.Job(a.JobId).Spec.Resources, shares)
+	}
 	for i := range parts {
 		parts[i].ByTasks = m.s.Level() >= level.UnevenLayouts
 	}
@@ -163,4 +166,20 @@ func (m *Machine) shareSteps() {
 			m.s.PutStep(next)
 		}
 	}
+}
+
+// inheritGPUs gives a step that asks for no device the devices per node that its job asked for, as Slurm does. That matters only in
+// an exclusive job, which holds the other GPUs of its nodes too.
+func inheritGPUs(step, job *apiv1.ResourceRequest, shares []shape.Share) *apiv1.ResourceRequest {
+	if step == nil || job.GetGpusPerNode() == 0 || len(job.Components) > 0 {
+		return step
+	}
+	asksForDevices := max(step.GpusPerNode, step.GpusTotal, step.GpusPerTask, step.NtasksPerGpu) > 0 || len(step.Gres) > 0
+	holdsMore := func(share shape.Share) bool { return shape.Count(share.GPUMask) > uint64(job.GpusPerNode) }
+	if asksForDevices || !slices.ContainsFunc(shares, holdsMore) {
+		return step
+	}
+	step = proto.CloneOf(step)
+	step.GpusPerNode, step.GpuType, step.Gres = job.GpusPerNode, job.GpuType, job.Gres
+	return step
 }

@@ -319,6 +319,8 @@ const (
 	GroupMemory = 11
 	// FittedMoves lets a job without a time limit be moved into a reservation, where it gets the time that is left.
 	FittedMoves = 11
+	// InheritedGres gives the steps of an exclusive job the GPUs that the job asked for, instead of all that it holds.
+	InheritedGres = 11
 	// UnreadyGPUs requeues a job that is about to start on GPUs without a driver or a fabric.
 	UnreadyGPUs = 11
 )
