@@ -167,6 +167,12 @@ func (s *survey) awaitNodes(ctx context.Context, api *client.Client) error {
 	return s.announce()
 }
 
+// isIntact reports whether a node takes jobs and can use every GPU that Slurm has granted. Another node is no spare.
+func (c *coordinator) isIntact(n *apiv1.Node) bool {
+	hasFailedGPUs := slices.ContainsFunc(n.GpusUnusableMask, func(word uint64) bool { return word != 0 })
+	return takesJobs(n) && !hasFailedGPUs && len(n.Spec.GetGpus()) >= c.greetings[n.Spec.GetName()].GPUs
+}
+
 // awaitAll calls update until each node is in done or has failed. A node that takes too long fails.
 func awaitAll[T answer | *apiv1.Node](ctx context.Context, s *survey, goal string, done map[string]T, update func() error) error {
 	began := time.Now()

@@ -40,6 +40,8 @@ type coordinator struct {
 	planDir string
 	// usable are the nodes that have passed the start checks and joined.
 	usable []string
+	// greetings has what each node has answered at the start.
+	greetings map[string]answer
 }
 
 func say(format string, args ...any) {
@@ -157,7 +159,7 @@ func (c *coordinator) boot(ctx context.Context, spec *apiv1.JobSpec, configurati
 	if err := s.awaitNodes(ctx, c.api); err != nil {
 		return err
 	}
-	c.usable = s.results.Usable()
+	c.usable, c.greetings = s.results.Usable(), s.greetings
 	if failed := s.results.Failed(); len(failed) > 0 {
 		say("going on without %s", notation.Fold(failed))
 	}
