@@ -16,6 +16,7 @@ import (
 const siteScript = `#!/bin/bash
 #SBATCH -p gpu -N1 --gres=gpu:2 --export=NONE --hold --array=7 -o element-%3a.log
 srun -p gpu -C h100 -x n99 --gres=gpu:h100_80gb:1,nvme:100 --mpi=cray_shasta --image=x echo "element $SLURM_ARRAY_TASK_ID got $1"
+sbatch -N9 --wrap true
 sbatch --test-only -p gpu -A physics -q long --reservation=ours -L scratch -C h100 --wrap true && echo accepted
 `
 
@@ -47,7 +48,7 @@ func TestSubmitRefusesEarlyAndRunsAScriptWithTheSitesNames(t *testing.T) {
 	s.expectRefusal("muster start --submit site.sbatch", "job "+job+" already has")
 	s.run("scontrol release " + job)
 	s.await("cat muster-*.out; scontrol -o show job "+job, "JobState=COMPLETED")
-	s.expect(s.run("cat element-007.log; ls site.muster/7"), `^element 7 got two \$words$`, "^accepted$", "^run.json$")
+	s.expect(s.run("cat element-007.log; ls site.muster/7"), `^element 7 got two \$words$`, "must fit the present", "^accepted$", "^run.json$")
 }
 
 func TestHeavyASubmittedRunContinuesWithoutRequeueingUntilItIsCancelledOrAtItsBound(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/job/submission"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/directive"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/outer"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
@@ -148,6 +149,10 @@ func (f Failure) ask(ctx context.Context, s *session.Session, cluster session.Cl
 
 // explain prints a refusal. That of --test-only has one error line, because wrappers count them.
 func (f Failure) explain(s *session.Session, refusal *apiv1.ErrorDetail, spec *apiv1.JobSpec) {
+	if _, isInside := s.Lookup(outer.Variable); isInside { // The site's partitions are out of reach.
+		refusal.Sentence = strings.Replace(refusal.Sentence, "choose another partition",
+			"submit it from the login host, because under muster start a job must fit the present allocation", 1)
+	}
 	if f != Test || submit.Wording(refusal.GetReason()) == "" || refusal.GetSentence() == "" {
 		submit.ExplainDetail(s, string(f), refusal, spec)
 		return
