@@ -94,7 +94,7 @@ func (q *inquiry) retry() {
 
 func (q *inquiry) stopStalled() {
 	s, tried := q.streak(), ""
-	if s.ReplacedSuspects > 0 {
+	if s.ReplacedSuspects > 0 && !q.NeverMoved {
 		tried += ", also on other nodes"
 	}
 	if s.SkippedStep > 0 {

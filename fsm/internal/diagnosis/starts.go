@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
@@ -52,6 +53,8 @@ func (c *Case) describeStart(v *state.View, job *apiv1.Job, a *apiv1.Attempt) {
 	earlier := slices.DeleteFunc(slices.Collect(v.Attempts(job.Id)), func(other *apiv1.Attempt) bool {
 		return other.Number <= job.Status.OldCodeAttempt || other.Number >= a.Number
 	})
+	nodesOf := func(a *apiv1.Attempt) []uint32 { return slices.Sorted(slices.Values(records.NodesOf(a.Placement))) }
+	c.NeverMoved = !slices.ContainsFunc(earlier, func(other *apiv1.Attempt) bool { return !slices.Equal(nodesOf(other), nodesOf(a)) })
 	reportsSteps := slices.ContainsFunc(earlier, hasReportedNewStep)
 	c.HasTrained = reportsSteps || slices.ContainsFunc(earlier, func(other *apiv1.Attempt) bool {
 		return other.HasSaved || hasSavedNewStep(v, other) || progressOfAttempt(v, job, other) != NoProgress
