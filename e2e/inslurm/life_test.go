@@ -50,6 +50,33 @@ func TestHeavyAJobKeepsItsIDAndItsFollowUpsAcrossATimeLimit(t *testing.T) {
 	s.expectCount(s.run("cat evaluations"), "evaluated", 1)
 }
 
+func TestHeavyANoticeContinuesOnlyTheWorkThatItHasInterrupted(t *testing.T) {
+	t.Parallel()
+	if !cluster.OwnNetwork(t) {
+		return
+	}
+	s := startSite(t, slurmpeer.Config{Nodes: 2})
+	s.copyPrograms()
+	const handler = `python3 -c 'import signal, sys; signal.signal(signal.SIGTERM, lambda *_: sys.exit()); signal.pause()'`
+	start := func(name, script string) string {
+		s.write(name, "#!/bin/bash\n"+script+"\n")
+		return s.run("sbatch --parsable -t1 --wrap 'muster start " + name + "'")
+	}
+	const chain = `#SBATCH --signal=B:USR1@15
+echo "link ${1:-1}" >>links
+trap 'sbatch $0 2; exit' USR1
+[ "$1" ] || { sleep 600 & wait; }`
+	finishes := start("finishes", "until grep -qs 'get their notice' slurm-5001.out; do sleep 1; done; sleep 2")
+	waits := start("waits", "sbatch --wait --wrap true")
+	for _, job := range []string{start("step", "srun "+handler), start("bare", handler), start("chain", chain)} {
+		s.awaitExit(job, "75")
+	}
+	s.awaitExit(finishes, "0")
+	s.awaitOutput(waits, "as sbatch --wait does")
+	s.awaitExit(start("chain", chain), "0")
+	s.expect(s.run("cat links"), `\Alink 1\nlink 2\z`)
+}
+
 func TestHeavyAnAllocationWithTooFewNodesSaysSoAndEnds(t *testing.T) {
 	t.Parallel()
 	if !cluster.OwnNetwork(t) {
@@ -94,8 +121,8 @@ func TestHeavyScancelSignalsTheTasksAndEndsARunWithoutLitter(t *testing.T) {
 		output := s.run("cat slurm-" + job + ".out")
 		s.expect(output, "^saved$")
 		s.expectCount(output, "exit 75", 0)
-		s.expectCount(s.run("ls $TMPDIR"), "muster-", 0)
-		s.expectCount(s.run("ls trap.muster/logs/"+job+"-*"), ".agent.log", 2)
+		s.expectCount(s.run("find $TMPDIR -mindepth 1 -type d"), "muster-", 0)
+		s.expectCount(s.run("ls trap.muster/logs/"+job+"-*/n*"), ".agent.log", 2)
 	}
 	s.expectCount(s.run("cat trap.muster/job-5001001.out"), "got USR1", 4)
 }

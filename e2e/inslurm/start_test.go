@@ -109,7 +109,7 @@ func TestOnlyItsOwnerReachesAClusterAndAPreemptedRunContinues(t *testing.T) {
 		"PartitionName=urgent Nodes=ALL PriorityTier=9\n"})
 	s.copyPrograms()
 	s.write("save.sbatch", saver)
-	const submit = "sbatch --parsable -N3 --exclusive --time=30 --no-kill --wrap 'muster start save.sbatch'"
+	const submit = "sbatch --parsable -N3 --exclusive --time=30 --no-kill --wrap 'muster start save.sbatch; echo exit $?'"
 	first := s.run(submit)
 	s.awaitOutput(first, "version 1 from step 0")
 	s.expect(s.awaitExit(s.run("sbatch --parsable --wrap 'muster start save.sbatch'"), "1"), "give (each|this) run its own --dir")
@@ -126,7 +126,7 @@ func TestOnlyItsOwnerReachesAClusterAndAPreemptedRunContinues(t *testing.T) {
 	s.awaitOutput(first, "version 2 from step 100")
 
 	s.runAs(stranger, "sbatch -p urgent -N4 --exclusive -o /dev/null --wrap true")
-	s.expect(s.awaitExit(first, "75"), `will be stopped in [34]\d s`)
+	s.awaitOutput(first, `(?s)will be stopped in [34]\d s.*^exit 75$`) // Slurm 24.11 records no code for a preempted job.
 	if output, err := s.try(researcher, "muster attach save.muster sbatch --wrap true"); err == nil {
 		t.Errorf("the copy took a job: %s", output)
 	}

@@ -74,6 +74,9 @@ func (c *coordinator) readProgress(ctx context.Context) progress {
 
 // closeLastAllocation runs before nodes join. It keeps the script's job from starting with its old script and limit.
 func (c *coordinator) closeLastAllocation(ctx context.Context) error {
+	if job, _, _ := c.findJob(ctx, c.record.Job); isRunning(job) && job.Spec.Array == "" {
+		_ = c.requeueHeld(ctx) // Otherwise the fence requeues the job, but blames all its nodes.
+	}
 	if err := forgetNodes(ctx, c.api); err != nil {
 		return err
 	}
@@ -117,9 +120,8 @@ func (c *coordinator) continueJob(ctx context.Context, last *apiv1.Job, spec *ap
 	case last.Spec.Array != "":
 		say("continuing the unfinished elements of job %d", last.Id)
 		return changes, nil
-	case !isPending(last): // Slurm's SIGTERM has ended the script before its notice.
-		requeue := &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Requeue{Requeue: true}, RequeueHold: true}
-		if err := c.updateJob(ctx, requeue); err != nil {
+	case !isPending(last): // The script has left on its notice, or on Slurm's SIGTERM.
+		if err := c.requeueHeld(ctx); err != nil {
 			say("job %d cannot be continued: %s", last.Id, rpc.Sentence(err))
 			return nil, nil
 		}
@@ -131,7 +133,7 @@ func (c *coordinator) continueJob(ctx context.Context, last *apiv1.Job, spec *ap
 		}
 	}
 	if c.hasNeverSaved(ctx, last.Id) {
-		say("job %d has no recorded checkpoint, so the script starts from the beginning unless it finds its own", last.Id)
+		say(noCheckpoint, last.Id)
 	}
 	say("the script is job %d again; to start afresh, use another --dir", last.Id)
 	return changes, nil

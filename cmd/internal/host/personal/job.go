@@ -16,6 +16,8 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
+const noCheckpoint = "job %d has no recorded checkpoint, so the script starts from the beginning unless it finds its own"
+
 // startScript continues the last run if the script has the same arguments. Other arguments may mean another experiment.
 // The job is held until it has its time limit.
 func (w *watcher) startScript(ctx context.Context, spec *apiv1.JobSpec) error {
@@ -56,7 +58,9 @@ func (c *coordinator) replaceJob(ctx context.Context, last *apiv1.Job, spec *api
 	switch id := c.record.Job; {
 	case id == 0 || spec.Array != "":
 	case c.hasNeverSaved(ctx, id): // With --from-job the script would be held.
-		say("job %d has no recorded checkpoint, so the script starts from the beginning unless it finds its own", id)
+		if wasCutShort := c.record.ExitCode == nil; wasCutShort && slices.Equal(spec.Args, c.record.Args) {
+			say(noCheckpoint, id)
+		}
 	case slices.Equal(spec.Args, c.record.Args):
 		say("continuing from the checkpoints of job %d; to start afresh, use another --dir", id)
 		options = append(options, fmt.Sprintf("--from-job=%d", id))

@@ -69,6 +69,10 @@ func (c *coordinator) holdJob(ctx context.Context, isHeld bool) error {
 	return c.updateJob(ctx, &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Hold{Hold: isHeld}})
 }
 
+func (c *coordinator) requeueHeld(ctx context.Context) error {
+	return c.updateJob(ctx, &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Requeue{Requeue: true}, RequeueHold: true})
+}
+
 func (c *coordinator) restartJob(ctx context.Context, r *apiv1.RestartRequest) error {
 	return c.updateJob(ctx, &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Restart{Restart: r}})
 }

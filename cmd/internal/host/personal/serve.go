@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc"
@@ -62,21 +64,44 @@ func (c *coordinator) oversee(interrupted context.Context, begin func(context.Co
 
 	o, left := w.awaitWork(ctx, interrupted)
 	w.reporter.set(time.Now(), "")
-	isFinished := !c.record.IsUnfinished && c.hasScript()
-	switch {
-	case o.err != nil:
+	if o.err != nil {
 		return 0, o.err
-	case isFinished && o.exitCode == ExitUnfinished:
+	}
+	if isFinished := c.hasScript() && !c.record.IsUnfinished; !isFinished {
+		noticed := time.Now()
+		w.vacate(ctx, left)
+		if o.exitCode != ExitUnfinished {
+			return o.exitCode, nil
+		}
+		if !w.hasFinishedSince(ctx, noticed) {
+			return w.decideContinuation(ctx), nil
+		}
+	}
+	if *c.record.ExitCode == ExitUnfinished {
 		say("the script has exited with %d, which would ask for another allocation; passing on 1", ExitUnfinished)
 		return 1, nil
-	case isFinished:
-		return o.exitCode, nil
 	}
-	w.vacate(ctx, left)
-	if o.exitCode != ExitUnfinished {
-		return o.exitCode, nil
+	return *c.record.ExitCode, nil
+}
+
+// hasFinishedSince reports whether the work was completed in spite of the notice. The controllers requeue a job that a
+// signal has interrupted. One that has read the notice itself shows that only by saving.
+func (w *watcher) hasFinishedSince(ctx context.Context, noticed time.Time) bool {
+	if !w.hasScript() || w.isEnding() || w.hasLostMajority() {
+		return false
 	}
-	return w.decideContinuation(ctx), nil
+	ctx, cancel := context.WithTimeout(ctx, shutdownTime/4)
+	defer cancel()
+	if w.record.ExitCode == nil {
+		job, _, _ := w.findJob(ctx, w.record.Job)
+		ledger, err := w.api.Checkpoints().ListCheckpoints(ctx, &apiv1.ListCheckpointsRequest{JobId: w.record.Job})
+		isNew := func(entry *apiv1.Checkpoint) bool { return entry.CommitTime.AsTime().After(noticed) }
+		isCompleted := job.GetStatus().GetState() == apiv1.JobState_JOB_STATE_COMPLETED
+		if err != nil || !isCompleted || slices.ContainsFunc(ledger.Checkpoints, isNew) {
+			return false
+		}
+	}
+	return w.look(ctx, func(*apiv1.Job) {}) == nil && w.finishRun()
 }
 
 // awaitWork returns with the time that the jobs get to leave.
@@ -111,6 +136,10 @@ func (w *watcher) awaitWork(ctx, interrupted context.Context) (_ outcome, left t
 	case <-nearLimit:
 		left = w.limit.left()
 	case <-interrupted.Done():
+		select { // If the signal is Slurm's, the members are about to say so, and give the notice themselves.
+		case <-w.step.ending:
+		case <-time.After(time.Second):
+		}
 	case <-w.step.ending:
 	}
 	say("the allocation ends, so the jobs get their notice")
@@ -168,7 +197,7 @@ func (w *watcher) decideContinuation(ctx context.Context) (exitCode int) {
 	}
 	isPreempted := w.isEnding() // That says nothing about the run.
 	if w.hasScript() && !isPreempted {
-		if len(w.queue) > 0 && !w.hasWork() {
+		if w.isScriptHeld() {
 			say("another allocation would not help %s", describeWait(w.queue[0]))
 			return 1
 		}
@@ -179,10 +208,9 @@ func (w *watcher) decideContinuation(ctx context.Context) (exitCode int) {
 			return 1
 		}
 	}
-	var ids []uint32
-	for _, job := range w.queue {
-		ids = append(ids, job.Id)
+	say("the same command in another allocation continues the run")
+	for _, job := range w.queue[:min(len(w.queue), maxNamed)] {
+		say("job %d (%s) is carried over", job.Id, value.Safe(job.Spec.Name))
 	}
-	say("the same command in another allocation continues the unfinished jobs %v", ids)
 	return ExitUnfinished
 }

@@ -3,6 +3,7 @@ package personal
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -44,6 +45,8 @@ type watcher struct {
 	longestRun     time.Duration
 	// hasEndedJob is the sign of progress for arrays and chains of short jobs.
 	hasEndedJob bool
+	// lastCrowded is the last job that warnOfCrowding has named.
+	lastCrowded uint32
 }
 
 // watch returns when the script and the jobs that follow it have ended, or cannot run here. Without a script it only
@@ -69,6 +72,9 @@ func (w *watcher) watch(ctx context.Context, follow func(*apiv1.Job)) (exitCode 
 }
 
 func (w *watcher) look(ctx context.Context, follow func(*apiv1.Job)) error {
+	if w.hasLostMajority() {
+		return errors.New("their nodes are gone")
+	}
 	var script *apiv1.WaitJobResponse
 	if w.hasScript() { // It is read before the queue, which therefore has all jobs that an ended script has submitted.
 		var err error
@@ -120,6 +126,7 @@ func (w *watcher) tendJob(ctx context.Context, job *apiv1.Job) error {
 			return w.restartJob(ctx, &apiv1.RestartRequest{Recovery: policy, Reason: "fewer spares"})
 		}
 	}
+	w.warnOfCrowding(job)
 	w.alignTimeLimit(ctx, job, 0)
 	return nil
 }
@@ -135,7 +142,7 @@ func (w *watcher) noteEnd(ctx context.Context, script *apiv1.WaitJobResponse, fo
 	}
 	for _, job := range later.Jobs {
 		wasWithdrawn := value.Ended(job.Status.State) && job.Status.Attempt == 0
-		if isSuccessor(script.Job, job) && !isBlocked(job) && !wasWithdrawn {
+		if isSuccessor(script.Job, job) && !isBlocked(job) && !w.beginsTooLate(job) && !wasWithdrawn {
 			follow(job)
 			w.lastRan = time.Now()
 			return w.adopt(job)
@@ -158,16 +165,53 @@ func (w *watcher) noteEnd(ctx context.Context, script *apiv1.WaitJobResponse, fo
 
 // adviseOnHold adds to a held job's own message, whose commands work only inside the cluster.
 func (w *watcher) adviseOnHold() string {
-	isHeld := func(job *apiv1.Job) bool { return job.Id == w.record.Job && job.Status.Held != 0 }
-	if !slices.ContainsFunc(w.queue, isHeld) || w.hasWork() {
+	if !w.isScriptHeld() {
 		return ""
 	}
 	return fmt.Sprintf(". From a login host, load a mended script with: muster attach %q muster restart %d --script FILE; "+
 		"or give the nodes back with: scancel %s", w.dir, w.record.Job, w.allocation.job)
 }
 
+func (w *watcher) isScriptHeld() bool {
+	isHeld := func(job *apiv1.Job) bool {
+		return cmp.Or(job.Status.ArrayJobId, job.Id) == w.record.Job && job.Status.Held != 0
+	}
+	return slices.ContainsFunc(w.queue, isHeld) && !w.hasWork()
+}
+
+// hasWork leaves out the jobs that would keep the allocation idle.
 func (w *watcher) hasWork() bool {
-	return slices.ContainsFunc(w.queue, func(job *apiv1.Job) bool { return !isBlocked(job) })
+	return slices.ContainsFunc(w.queue, func(job *apiv1.Job) bool {
+		return !isBlocked(job) && !w.beginsTooLate(job)
+	})
+}
+
+func (w *watcher) beginsTooLate(job *apiv1.Job) bool {
+	return time.Until(job.Spec.BeginTime.AsTime()) > w.options.MaxWait
+}
+
+// finishRun does so if the script has ended and no other job can run.
+func (w *watcher) finishRun() (isFinished bool) {
+	if w.record.ExitCode == nil || w.hasWork() {
+		return false
+	}
+	for _, job := range w.queue {
+		say("left in the queue is %s", describeWait(job))
+	}
+	w.record.IsUnfinished = false
+	return true
+}
+
+// warnOfCrowding names each job once that waits for what the running script has. The script may be waiting for that job.
+func (w *watcher) warnOfCrowding(script *apiv1.Job) {
+	for _, job := range w.queue {
+		lacksResources := isPending(job) && job.Status.Reason == apiv1.WaitReason_WAIT_REASON_RESOURCES
+		if isRunning(script) && lacksResources && job.Id > w.lastCrowded && time.Since(job.Status.SubmitTime.AsTime()) > reportAfter {
+			w.lastCrowded = job.Id
+			say("%s; it shares the allocation with job %d. If the script waits for it, as sbatch --wait does, neither ends: "+
+				"use srun or --dependency instead, or a larger allocation", describeWait(job), script.Id)
+		}
+	}
 }
 
 // judge decides whether the allocation ends, and says why.
@@ -179,11 +223,7 @@ func (w *watcher) judge(isAnswered bool, obstacle string) (exitCode int, isOver 
 		return ExitUnfinished, true
 	case !w.hasScript():
 		return 0, false
-	case isAnswered && w.record.ExitCode != nil && !w.hasWork():
-		for _, job := range w.queue {
-			say("left in the queue is %s", describeWait(job))
-		}
-		w.record.IsUnfinished = false
+	case isAnswered && w.finishRun():
 		return *w.record.ExitCode, true
 	case isAnswered && lacksNodes && w.hasLostNeededNodes():
 		say("Slurm has removed %s, and too few nodes are left", notation.Fold(w.removed))

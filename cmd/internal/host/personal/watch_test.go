@@ -54,6 +54,8 @@ func TestAnAllocationEndsOnlyWhenItIsOfNoMoreUse(t *testing.T) {
 	const goesOn = -1
 	held := queuedJob(1, "train")
 	held.Status.Held = 1
+	tomorrow := queuedJob(2, "evaluate")
+	tomorrow.Spec.BeginTime = timestamppb.New(time.Now().Add(24 * time.Hour))
 	for name, c := range map[string]struct {
 		job      *apiv1.Job
 		removed  []string
@@ -69,6 +71,7 @@ func TestAnAllocationEndsOnlyWhenItIsOfNoMoreUse(t *testing.T) {
 		"a majority may return": {job: restartedJob(), removed: []string{"n2"}, isSilent: true, want: goesOn},
 		"no majority":           {job: restartedJob(), removed: []string{"n2", "n3"}, isSilent: true, want: 75},
 		"a follow-up":           {job: queuedJob(2, "evaluate"), ended: new(0), want: goesOn},
+		"a late follow-up":      {job: tomorrow, ended: new(0), want: 0},
 		"a failed dependency":   {job: queuedJob(2, "evaluate", 1), ended: new(3), want: 3},
 	} {
 		nodes := []string{"n1", "n2", "n3"}
