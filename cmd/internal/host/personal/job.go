@@ -113,10 +113,13 @@ func (c *coordinator) submitHeld(ctx context.Context, spec *apiv1.JobSpec, optio
 
 // fitSpares lets the spares cover the nodes that are bad before the job's first start, which would wait for all of them.
 func (c *coordinator) fitSpares(ctx context.Context, spec *apiv1.JobSpec) (spares uint32, areFewer bool) {
-	usable, err := listNodes(ctx, c.api, takesJobs)
+	usable, err := listNodes(ctx, c.api, c.isIntact)
 	nodes := cmp.Or(spec.Resources.GetNodesMin(), uint32(len(usable)))
 	wanted := int(outer.CountSpares(spec, nodes))
 	possible := max(0, wanted-(len(c.allocation.nodes)-len(usable)))
+	if hasOwnSize := spec.Resources.GetNodesMin() > 1; hasOwnSize { // The allocation may be larger than the job and its spares.
+		possible = max(possible, min(wanted, len(usable)-int(nodes)))
+	}
 	if err != nil || possible == wanted {
 		return 0, false
 	}

@@ -101,14 +101,24 @@ func forgetHosts(ctx context.Context, api *client.Client) error {
 }
 
 // giveNotice drains all nodes, so that their jobs save and stop before the allocation ends after a time.
+// It tries until ctx ends, because Slurm's SIGTERM may have restarted the controllers, which at first know no operator.
 func giveNotice(ctx context.Context, api *client.Client, left time.Duration) error {
+	end := time.Now().Add(max(left, killWait) - shutdownTime)
+	for {
+		if err := drainNodes(ctx, api, end); err == nil || !wake.Sleep(ctx, nodePollInterval) {
+			return err
+		}
+	}
+}
+
+func drainNodes(ctx context.Context, api *client.Client, end time.Time) error {
 	names, err := listNodes(ctx, api, isUp)
 	if err != nil || len(names) == 0 {
 		return err
 	}
 	_, err = api.Cluster().UpdateNodes(ctx, &apiv1.UpdateNodesRequest{
 		RequestId: client.NewRequestID(), Names: names, Change: &apiv1.UpdateNodesRequest_Drain{Drain: true}, Reason: "the Slurm allocation ends",
-		EndWorkAfterS: uint32((max(left, killWait) - shutdownTime).Seconds()),
+		EndWorkAfterS: uint32(max(1, time.Until(end).Seconds())),
 	})
 	return err
 }
