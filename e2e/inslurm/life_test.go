@@ -126,3 +126,17 @@ func TestHeavyScancelSignalsTheTasksAndEndsARunWithoutLitter(t *testing.T) {
 	}
 	s.expectCount(s.run("cat trap.muster/job-5001001.out"), "got USR1", 4)
 }
+
+func TestHeavyAHeldScriptIsExplainedAndAsksForNoOtherAllocation(t *testing.T) {
+	t.Parallel()
+	if !cluster.OwnNetwork(t) {
+		return
+	}
+	s := startSite(t, slurmpeer.Config{Nodes: 1})
+	s.copyPrograms()
+	s.write("fail.sbatch", "#!/bin/sh\nsrun false\n")
+	output := s.awaitExit(s.run("sbatch --parsable -t2 --wrap 'muster start --notice=15s --stalled-tries=2 fail.sbatch'"), "1")
+	s.expect(output, "no job runs: .*held.*muster attach .* muster restart 5001001 --script", "another allocation would not help")
+	s.expectCount(output, "other nodes", 0)
+	s.expectCount(output, "takes its place", 0)
+}

@@ -45,8 +45,8 @@ type Case struct {
 	ResumedLocally bool
 	// FailedAtStart is set if it failed before it trained, and HasTrained if an earlier attempt with the same code has trained.
 	FailedAtStart, HasTrained bool
-	// NeverMoved is set if all attempts with the same code had the same nodes, for example because there are no others.
-	NeverMoved bool
+	// NeverMoved is set if all attempts with the same code had the same nodes, and HasAllNodes if the cluster has no others.
+	NeverMoved, HasAllNodes bool
 	// HasDiverged is set if its output or its weights have shown a failure of the training.
 	HasDiverged bool
 	// Error is the program's first error, and PriorError that of the attempt before. Both may be nil.

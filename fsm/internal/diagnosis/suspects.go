@@ -59,7 +59,11 @@ func (q *inquiry) replaceSuspect() {
 		q.streak().ReplacedSuspects += count
 		q.excuseReplacement()
 	}
-	q.ActionMessage = fmt.Sprintf("node %s %s, so another node takes its place", foldNames(q.BlamedNodes), how)
+	consequence := "so another node takes its place"
+	if q.HasAllNodes {
+		consequence = "but the cluster has no other node"
+	}
+	q.ActionMessage = fmt.Sprintf("node %s %s, %s", foldNames(q.BlamedNodes), how, consequence)
 }
 
 // excuseReplacement gives a wide job that trains between its failures a try back. A bad node's crash often shows first
