@@ -29,12 +29,12 @@ func TestRarerCommandsBehaveAsInSlurm(t *testing.T) {
 			job=$(submit -J later --hold --wrap true)
 			echo "$(sacct -nX --name later | wc -l) $(sacct -nX -s PD --name later | wc -l) $(sacct -nX -j $job | wc -l)"; scancel $job`,
 			`^0 0 1$`},
-		{"adjacent windows of sacct count a job once", `
+		{"a window of sacct includes both of its ends", `
 			job=$(submit -W -J once --wrap 'sleep 2'); read -r start end < <(sacct -nX -j $job -o start,end); sleep 1
 			count() { sacct -nX --name once "$@" | wc -l; }
 			echo $(count -E $end) $(count -S $end) $(count -s CD -S $start -E $end) $(count -s CD -S $end -E now)
 			echo $(count -s R -S $start) $(count -s R -S $(at '-1 hour'))`,
-			`^1 0 1 0\n1 0$`},
+			`^1 1 1 1\n1 0$`},
 		{"the job of an srun shrinks", `
 			srun -J shrinks -w n1,n2 sh -c 'touch on-$SLURMD_NODENAME; until [ -e shrunk ]; do sleep 0.1; done; echo finished $SLURMD_NODENAME' 2>/dev/null &
 			await 'ls on-n1 on-n2'; scontrol update JobId=$(squeue -hn shrinks -o %i) NodeList=n1 >/dev/null
