@@ -101,7 +101,9 @@ func (t *Table) adapt(set *Set) error {
 }
 
 // ForDirectives returns the table for the words of a script, where options may follow an operand.
-func (t *Table) ForDirectives() *Table { return &Table{Options: t.Options, Site: t.Site, Adapt: t.Adapt} }
+func (t *Table) ForDirectives() *Table {
+	return &Table{Options: t.Options, Site: t.Site, Adapt: t.Adapt}
+}
 
 // Takes reports whether Options give a long name, or that abbreviation, a meaning.
 func (t *Table) Takes(name string) bool {

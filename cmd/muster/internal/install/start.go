@@ -33,7 +33,7 @@ until the script ends or you cancel the Slurm job.
 
 Without --submit, use the present allocation. If that ends first, the job gets its notice and the exit code is 75. The same command
 in another allocation continues the run. Without SCRIPT, the cluster runs until a shell exits (on a terminal) or the allocation ends.`,
-		Example: "  muster start --submit --spares=2 train.sbatch\n  salloc -N4 --no-kill muster start",
+		Example:            "  muster start --submit --spares=2 train.sbatch\n  salloc -N4 --no-kill muster start",
 		DisableFlagParsing: true,
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			if o.Sbatch, err = takeOwnFlags(c, args); err != nil {
