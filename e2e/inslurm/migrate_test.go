@@ -68,7 +68,7 @@ on_node() { MUSTER_ROOT=$HOME/../lent/$1 sh -c "${2/join/join --address 127.0.2.
 			s.awaitExit(busy, "0")
 		}
 		s.await("cat "+round+".out", "ran\nran")
-		s.await(states, "n1 idle none\tn2 idle none")
+		s.await(states, "n1 idle .*\tn2 idle ") // Slurm 24.11 may keep the reason.
 		s.expect(s.run("srun -w n[1-2] hostname | sort; pgrep -fc '^[^ ]*muster-agent.*"+filepath.Dir(s.home)+"/lent' || true"), "n1\nn2\n0")
 	}
 	s.expect(muster("sbatch -w n3 -o /dev/null --wrap true; until muster pools | grep 'to lend'; do sleep 0.5; done; sleep 3"), "bad disk")

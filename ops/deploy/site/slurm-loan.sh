@@ -13,8 +13,13 @@ unset SLURM_CLUSTER_NAME # Muster has set its own.
 # The reason marks the nodes that are on loan. No other node is ever resumed.
 reason="lent to Muster"
 
-# describe NODE prints STATE|REASON.
-describe() { "$SLURM_BIN/sinfo" --noheader --all --Node --nodes="$1" --format='%T|%E' | sed -n 1p; }
+# describe NODE prints STATE|REASON. It lists all nodes, because Slurm 24.11 answers a question about one with outdated allocations.
+# That release may also keep the reason of a node that is back in service.
+describe() {
+  "$SLURM_BIN/sinfo" --noheader --all --Node --format='%N %T|%E' |
+    awk -v node="$1" '$1 == node && !seen++ { print substr($0, length(node) + 2) }' |
+    sed -E '/^(idle|mixed|allocated|completing|planned)/ s/\|.*/|none/'
+}
 
 fail() {
   echo "$*" >&2
