@@ -137,6 +137,7 @@ func TestAcceleratorsAreNamedAsLibrariesCountThem(t *testing.T) {
 		{"MIG instances", mig, []int{1}, 2, "CUDA_VISIBLE_DEVICES", "MIG-1"},
 		{"MIG instances beside a whole one", mig, nil, 3, "CUDA_VISIBLE_DEVICES", "GPU-0,MIG-1"},
 		{"behind an unused number", []*apiv1.Gpu{{Type: "none"}, {Index: 1, Uuid: "GPU-1", Pci: "0000:1b:00.0"}}, nil, 2, "CUDA_VISIBLE_DEVICES", "GPU-1"},
+		{"AMD inside Slurm", []*apiv1.Gpu{{Index: 0, Type: "amd"}}, nil, 1, "ROCR_VISIBLE_DEVICES", "0"},
 		{"AMD", []*apiv1.Gpu{{Index: 0, Type: "mi300x"}}, nil, 1, "ROCR_VISIBLE_DEVICES", "0"},
 		{"Intel", []*apiv1.Gpu{{Index: 0, Type: "max1550"}}, nil, 1, "ZE_AFFINITY_MASK", "0"},
 	} {

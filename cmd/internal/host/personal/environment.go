@@ -1,11 +1,15 @@
 package personal
 
 import (
+	"cmp"
 	"os"
 	"path"
 	"slices"
 	"strings"
 )
+
+// defaultPath is for an outer job whose --export has left no PATH.
+const defaultPath = "/usr/local/bin:/usr/bin:/bin"
 
 // variableSet has names of variables, in which * stands for any text.
 type variableSet []string
@@ -67,6 +71,6 @@ func (d runDir) innerEnvironment(binDir string) []string {
 	if own := os.Getenv("BASH_ENV"); own != "" && path.Base(own) != shellHookFile {
 		kept = append(kept, "MUSTER_SITE_BASH_ENV="+own)
 	}
-	return append(kept, "PATH="+commands+":"+binDir+":"+os.Getenv("PATH"),
+	return append(kept, "PATH="+commands+":"+binDir+":"+cmp.Or(os.Getenv("PATH"), defaultPath),
 		"BASH_ENV="+path.Join(commands, shellHookFile), "SLURM_CONF="+path.Join(commands, refusalFile))
 }

@@ -111,7 +111,8 @@ func (c *coordinator) scriptOptions(spec *apiv1.JobSpec) []string {
 	}
 	answer, _ := c.api.Cluster().ListNodes(c.alive, &apiv1.ListNodesRequest{}) // sbatch reports that error too.
 	return slices.Concat(markMainScript(),
-		defaultNodeCount(call.Options, spec, uint32(len(c.allocation.nodes))), defaultShare(call.Options, spec.Resources, answer.GetNodes()))
+		defaultNodeCount(call.Options, spec, uint32(len(c.allocation.nodes))), defaultShare(call.Options, spec.Resources, answer.GetNodes()),
+		readMemoryRequest().asDefault(call.Options, answer.GetNodes()))
 }
 
 // defaultNodeCount gives a script without a number of nodes the allocation less the spares, as far as its tasks and GPUs reach.

@@ -7,10 +7,15 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
 // probeStartTimeout bounds the test of the GPU probe. A slower one is left to the agent.
@@ -26,6 +31,19 @@ func readNumber(variable string) uint64 {
 
 func readMemoryRequest() memoryRequest {
 	return memoryRequest{readNumber("SLURM_MEM_PER_NODE"), readNumber("SLURM_MEM_PER_CPU"), readNumber("SLURM_MEM_PER_GPU")}
+}
+
+// asDefault returns the option that gives a script without a memory request the allocation's, if every node has that much.
+func (m memoryRequest) asDefault(asked *option.Set, nodes []*apiv1.Node) []string {
+	isTooSmall := func(n *apiv1.Node) bool { return n.Spec.MemoryMb < cmp.Or(m.PerNode, m.PerCPU*uint64(n.Spec.Cpus)) }
+	switch {
+	case asked.Has("mem"), asked.Has("mem-per-cpu"), asked.Has("mem-per-gpu"), slices.ContainsFunc(nodes, isTooSmall):
+	case m.PerNode > 0:
+		return []string{fmt.Sprint("--mem=", m.PerNode)}
+	case m.PerCPU > 0:
+		return []string{fmt.Sprint("--mem-per-cpu=", m.PerCPU)}
+	}
+	return nil
 }
 
 // share is what Slurm has given a member of its machine.
@@ -62,7 +80,7 @@ func readShare(memory memoryRequest, nodeMB uint64, binDir string) (share, error
 	return s, err
 }
 
-// tryProbe finds a probe that cannot start. It does not ask the driver, whose failure must keep jobs off the node.
+// tryProbe finds a probe that cannot start. It asks the mock library and not the driver, whose failure must keep jobs off the node.
 func (s share) tryProbe() error {
 	words := strings.Fields(s.gpuProbe)
 	if s.gpus == nil || len(words) == 0 {
@@ -70,9 +88,13 @@ func (s share) tryProbe() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), probeStartTimeout)
 	defer cancel()
-	probe := exec.CommandContext(ctx, words[0], "--help")
-	probe.WaitDelay = time.Second
-	if output, err := probe.CombinedOutput(); err != nil && ctx.Err() == nil {
+	probe := exec.CommandContext(ctx, words[0], "inventory", "--mock", "dgxh100")
+	probe.Path, probe.WaitDelay = words[0], time.Second // The agent does not search PATH either.
+	output, err := probe.CombinedOutput()
+	if strings.Contains(string(output), nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_NOT_BUILT.String()) {
+		return fmt.Errorf("%s was built without a C compiler", words[0])
+	}
+	if err != nil && ctx.Err() == nil {
 		return fmt.Errorf("%s cannot start: %w: %.300s", words[0], err, strings.TrimSpace(string(output)))
 	}
 	return nil

@@ -8,7 +8,7 @@ import (
 func TestOnlyAProbeThatCannotStartIsReplacedBySlurmsList(t *testing.T) {
 	t.Setenv("SLURM_STEP_GPUS", "2,3")
 	t.Setenv("CUDA_VISIBLE_DEVICES", "2,3")
-	for probe, want := range map[string]string{"false": "--gpus=2", "/no/probe": "--gpus=2", "true": "--gpu-probe=true"} {
+	for probe, want := range map[string]string{"/bin/false": "--gpus=2", "/no/probe": "--gpus=2", "/bin/true": "--gpu-probe=/bin/true"} {
 		t.Setenv("MUSTER_GPU_PROBE", probe)
 		s, err := readShare(memoryRequest{}, 0, "")
 		if flags := s.agentFlags(); err != nil || !slices.Contains(flags, want) {

@@ -1,6 +1,7 @@
 package personal
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,7 @@ const forever = 100 * 365 * 24 * time.Hour
 
 // findSlurmProgram skips Muster's commands of the same name.
 func findSlurmProgram(name string) (string, error) {
-	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
+	for _, dir := range filepath.SplitList(cmp.Or(os.Getenv("PATH"), defaultPath)) {
 		program, err := exec.LookPath(filepath.Join(dir, name))
 		if target, _ := filepath.EvalSymlinks(program); err == nil && !strings.HasPrefix(filepath.Base(target), "muster-") {
 			return program, nil
@@ -103,7 +104,7 @@ func findAllocation(ctx context.Context) (allocation, error) {
 	job := os.Getenv("SLURM_JOB_ID")
 	switch {
 	case job == "" || os.Getenv("MUSTER_JOB_ID") != "":
-		return allocation{}, errors.New("this is no Slurm allocation; run `sbatch -N4 --no-kill --wrap 'muster start SCRIPT'`, or use salloc")
+		return allocation{}, errors.New("this is no Slurm allocation; run `muster start --submit SCRIPT`, or use salloc")
 	case os.Getenv("SLURM_HET_SIZE") != "":
 		return allocation{}, errors.New("the allocation is heterogeneous; request all its nodes in one component")
 	}
