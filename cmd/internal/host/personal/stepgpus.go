@@ -16,6 +16,8 @@ var (
 	// nodeDetails matches a line of `scontrol --details show job`, and gpuDetails each type of GPU in it: gpu:h100:8(IDX:0-7).
 	nodeDetails = regexp.MustCompile(`(?m)^\s+Nodes=(\S+) CPU_IDs=.* GRES=(.*)$`)
 	gpuDetails  = regexp.MustCompile(`(?:^|,)gpu(?::[^:,(]+)?(?::|\(CNT:)(\d+)[()]`)
+
+	beforeSlurm24 = regexp.MustCompile(` 2[0-3]\.`)
 )
 
 // equipStep gives the members' srun all GPUs of the allocation, and the variables for the site's plugins.
@@ -25,7 +27,7 @@ func (a allocation) equipStep(srun *exec.Cmd) {
 	if err != nil {
 		say("the cluster may get fewer GPUs than the allocation has: %v", err)
 	}
-	srun.Args = a.requestGPUs(srun.Args, a.countGPUs(details))
+	srun.Args = a.requestGPUs(ctx, srun.Args, a.countGPUs(details))
 	srun.Env = a.stepEnvironment(ctx, srun.Env)
 }
 
@@ -55,7 +57,7 @@ func (a allocation) countGPUs(details string) []int {
 
 // requestGPUs adds to the words of an srun with one task on each node. By itself such a step inherits the job's request, and
 // gets only a part of what --gpus or --gpus-per-task have allocated.
-func (a allocation) requestGPUs(words []string, counts []int) []string {
+func (a allocation) requestGPUs(ctx context.Context, words []string, counts []int) []string {
 	switch fewest := slices.Min(counts); fewest {
 	case 0:
 		return words
@@ -70,7 +72,13 @@ func (a allocation) requestGPUs(words []string, counts []int) []string {
 	words = slices.DeleteFunc(words, func(word string) bool {
 		return strings.HasPrefix(word, "--ntasks") || strings.HasPrefix(word, "--nodes=")
 	})
-	return slices.Insert(words, 1, "--gpu-bind=none", "--gpus-per-task=1", fmt.Sprintf("--ntasks=%d", len(hosts)), "--overcommit",
+	binding := "none"
+	if version, _ := askSlurm(ctx, "srun", "--version"); beforeSlurm24.MatchString(version) {
+		// Slurm 22.05 gives such unbound tasks no GPU. This gives the first task all, and Slurm complains about the others.
+		binding = fmt.Sprint("per_task:", slices.Max(counts))
+		say("the nodes have unequal numbers of GPUs; Slurm's next messages about binding them are harmless")
+	}
+	return slices.Insert(words, 1, "--gpu-bind="+binding, "--gpus-per-task=1", fmt.Sprintf("--ntasks=%d", len(hosts)), "--overcommit",
 		"--distribution=arbitrary", "--nodelist="+strings.Join(hosts, ","))
 }
 

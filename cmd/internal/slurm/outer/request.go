@@ -84,7 +84,7 @@ var errUnknownSize = errors.New("--spares needs the script's number of nodes, so
 // Slurm may spread a total unevenly, and a spare must be able to replace any node.
 func addSpares(set *option.Set, spec *apiv1.JobSpec) (changes []string, _ error) {
 	if CountSpares(spec, 1) == 0 {
-		return nil, nil
+		return spreadGPUs(set, spec.Resources), nil
 	}
 	r := spec.Resources
 	nodes := CountNodes(set, r)
@@ -128,6 +128,17 @@ func addSpares(set *option.Set, spec *apiv1.JobSpec) (changes []string, _ error)
 		}
 	}
 	return changes, nil
+}
+
+// spreadGPUs makes Slurm spread --gpus evenly over a fixed number of nodes, as Muster will. By itself it fills the first nodes.
+func spreadGPUs(set *option.Set, r *apiv1.ResourceRequest) []string {
+	isFixed := set.Has("nodes") && r.NodesMin > 1 && r.NodesMax <= r.NodesMin
+	hasOnlyTotal := r.GpusTotal > 0 && r.GpusPerNode == 0 && r.GpusPerTask == 0 && !set.Has("gpus-per-socket")
+	if !isFixed || !hasOnlyTotal {
+		return nil
+	}
+	total := set.Text("gpus")
+	return []string{"--gpus=" + scaleGPUs(total, r.NodesMin, r.NodesMin), "--gpus-per-node=" + scaleGPUs(total, r.NodesMin, 1)}
 }
 
 // scaleGPUs converts a valid list of [TYPE:]N from one number of nodes to another. Types keep the site's spelling.
