@@ -323,4 +323,6 @@ const (
 	InheritedGres = 11
 	// UnreadyGPUs requeues a job that is about to start on GPUs without a driver or a fabric.
 	UnreadyGPUs = 11
+	// ObservedProtection measures a job's step rate, and warns in its output of what it would not survive.
+	ObservedProtection = 11
 )

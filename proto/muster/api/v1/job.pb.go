@@ -1966,6 +1966,8 @@ const (
 	AttemptWarning_KIND_LIKELY_DIVERGED AttemptWarning_Kind = 7
 	// The script succeeded although its output ends in an uncaught error.
 	AttemptWarning_KIND_UNCAUGHT_ERROR AttemptWarning_Kind = 8
+	// The step rate has fallen, and stayed low.
+	AttemptWarning_KIND_SLOW_STEPS AttemptWarning_Kind = 9
 )
 
 // Enum value maps for AttemptWarning_Kind.
@@ -1980,6 +1982,7 @@ var (
 		6: "KIND_UNREAD_OUTPUT",
 		7: "KIND_LIKELY_DIVERGED",
 		8: "KIND_UNCAUGHT_ERROR",
+		9: "KIND_SLOW_STEPS",
 	}
 	AttemptWarning_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":       0,
@@ -1991,6 +1994,7 @@ var (
 		"KIND_UNREAD_OUTPUT":     6,
 		"KIND_LIKELY_DIVERGED":   7,
 		"KIND_UNCAUGHT_ERROR":    8,
+		"KIND_SLOW_STEPS":        9,
 	}
 )
 
@@ -2408,7 +2412,11 @@ type ProgressMemory struct {
 	// The last start that was ended as hung, unless a later one has succeeded.
 	HungStart *HangVerdict `protobuf:"bytes,6,opt,name=hung_start,json=hungStart,proto3" json:"hung_start,omitempty"`
 	// The last training that was ended as hung.
-	HungTraining  *HangVerdict `protobuf:"bytes,7,opt,name=hung_training,json=hungTraining,proto3" json:"hung_training,omitempty"`
+	HungTraining *HangVerdict `protobuf:"bytes,7,opt,name=hung_training,json=hungTraining,proto3" json:"hung_training,omitempty"`
+	// How long its steps take.
+	Rate *StepRate `protobuf:"bytes,8,opt,name=rate,proto3" json:"rate,omitempty"`
+	// The questions whose lasting no was announced in the job's output.
+	Announced     []ProtectionCheck_Question `protobuf:"varint,9,rep,packed,name=announced,proto3,enum=muster.api.v1.ProtectionCheck_Question" json:"announced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2489,6 +2497,20 @@ func (x *ProgressMemory) GetHungStart() *HangVerdict {
 func (x *ProgressMemory) GetHungTraining() *HangVerdict {
 	if x != nil {
 		return x.HungTraining
+	}
+	return nil
+}
+
+func (x *ProgressMemory) GetRate() *StepRate {
+	if x != nil {
+		return x.Rate
+	}
+	return nil
+}
+
+func (x *ProgressMemory) GetAnnounced() []ProtectionCheck_Question {
+	if x != nil {
+		return x.Announced
 	}
 	return nil
 }
@@ -9956,7 +9978,9 @@ type GetJobResponse struct {
 	// Revision and age of the answer.
 	Info *ReadInfo `protobuf:"bytes,4,opt,name=info,proto3" json:"info,omitempty"`
 	// Placement of the current or last attempt by node name.
-	Shares        []*NodeShare `protobuf:"bytes,5,rep,name=shares,proto3" json:"shares,omitempty"`
+	Shares []*NodeShare `protobuf:"bytes,5,rep,name=shares,proto3" json:"shares,omitempty"`
+	// What the job would survive; unset if it asks for no recovery and shows no training (feature level 11).
+	Protection    *Protection `protobuf:"bytes,6,opt,name=protection,proto3" json:"protection,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10023,6 +10047,13 @@ func (x *GetJobResponse) GetInfo() *ReadInfo {
 func (x *GetJobResponse) GetShares() []*NodeShare {
 	if x != nil {
 		return x.Shares
+	}
+	return nil
+}
+
+func (x *GetJobResponse) GetProtection() *Protection {
+	if x != nil {
+		return x.Protection
 	}
 	return nil
 }
@@ -13878,7 +13909,7 @@ var File_muster_api_v1_job_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/api/v1/job.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\"\x92\x01\n" +
+	"\x17muster/api/v1/job.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x1emuster/api/v1/protection.proto\"\x92\x01\n" +
 	"\fRecoveryRule\x125\n" +
 	"\afailure\x18\x01 \x01(\x0e2\x1b.muster.api.v1.FailureClassR\afailure\x125\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1d.muster.api.v1.RecoveryActionR\x06action\x12\x14\n" +
@@ -13917,7 +13948,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0ePHASE_STARTING\x10\x01\x12\x12\n" +
 	"\x0ePHASE_TRAINING\x10\x02\x12\x0f\n" +
 	"\vPHASE_QUIET\x10\x03\x12\x12\n" +
-	"\x0ePHASE_FINISHED\x10\x04\"\xc9\x02\n" +
+	"\x0ePHASE_FINISHED\x10\x04\"\xbd\x03\n" +
 	"\x0eProgressMemory\x12\x1b\n" +
 	"\tstartup_s\x18\x01 \x01(\rR\bstartupS\x12&\n" +
 	"\x0fstep_interval_s\x18\x02 \x01(\rR\rstepIntervalS\x12&\n" +
@@ -13926,7 +13957,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0flongest_still_s\x18\x05 \x01(\rR\rlongestStillS\x129\n" +
 	"\n" +
 	"hung_start\x18\x06 \x01(\v2\x1a.muster.api.v1.HangVerdictR\thungStart\x12?\n" +
-	"\rhung_training\x18\a \x01(\v2\x1a.muster.api.v1.HangVerdictR\fhungTraining\"\x8a\x01\n" +
+	"\rhung_training\x18\a \x01(\v2\x1a.muster.api.v1.HangVerdictR\fhungTraining\x12+\n" +
+	"\x04rate\x18\b \x01(\v2\x17.muster.api.v1.StepRateR\x04rate\x12E\n" +
+	"\tannounced\x18\t \x03(\x0e2'.muster.api.v1.ProtectionCheck.QuestionR\tannounced\"\x8a\x01\n" +
 	"\vHangVerdict\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x1b\n" +
 	"\ttrained_s\x18\x02 \x01(\rR\btrainedS\x12\"\n" +
@@ -14714,13 +14747,16 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\rGetJobRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12'\n" +
 	"\x0fidempotency_key\x18\x03 \x01(\tR\x0eidempotencyKey\x12.\n" +
-	"\x04read\x18\x02 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\"\xf4\x01\n" +
+	"\x04read\x18\x02 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\"\xaf\x02\n" +
 	"\x0eGetJobResponse\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x122\n" +
 	"\battempts\x18\x02 \x03(\v2\x16.muster.api.v1.AttemptR\battempts\x12)\n" +
 	"\x05steps\x18\x03 \x03(\v2\x13.muster.api.v1.StepR\x05steps\x12+\n" +
 	"\x04info\x18\x04 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\x120\n" +
-	"\x06shares\x18\x05 \x03(\v2\x18.muster.api.v1.NodeShareR\x06shares\"\x86\x03\n" +
+	"\x06shares\x18\x05 \x03(\v2\x18.muster.api.v1.NodeShareR\x06shares\x129\n" +
+	"\n" +
+	"protection\x18\x06 \x01(\v2\x19.muster.api.v1.ProtectionR\n" +
+	"protection\"\x86\x03\n" +
 	"\tNodeShare\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04cpus\x18\x02 \x01(\tR\x04cpus\x12\x12\n" +
@@ -15044,10 +15080,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04step\x18\x02 \x01(\x04R\x04step\x12$\n" +
 	"\vloss_micros\x18\x03 \x01(\x12H\x00R\n" +
 	"lossMicros\x88\x01\x01B\x0e\n" +
-	"\f_loss_micros\"\xcb\x02\n" +
+	"\f_loss_micros\"\xe0\x02\n" +
 	"\x0eAttemptWarning\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".muster.api.v1.AttemptWarning.KindR\x04kind\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"\xe6\x01\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xfb\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10KIND_FAILED_STEP\x10\x01\x12\x18\n" +
@@ -15057,7 +15093,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x15KIND_DIVERGED_WEIGHTS\x10\x05\x12\x16\n" +
 	"\x12KIND_UNREAD_OUTPUT\x10\x06\x12\x18\n" +
 	"\x14KIND_LIKELY_DIVERGED\x10\a\x12\x17\n" +
-	"\x13KIND_UNCAUGHT_ERROR\x10\b\"{\n" +
+	"\x13KIND_UNCAUGHT_ERROR\x10\b\x12\x13\n" +
+	"\x0fKIND_SLOW_STEPS\x10\t\"{\n" +
 	"\tBadOutput\x12\x1b\n" +
 	"\tgood_step\x18\x01 \x01(\x04R\bgoodStep\x127\n" +
 	"\tgood_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bgoodTime\x12\x18\n" +
@@ -15450,16 +15487,19 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(*PairSearch_Member)(nil),      // 140: muster.api.v1.PairSearch.Member
 	(*PairSearch_Test)(nil),        // 141: muster.api.v1.PairSearch.Test
 	(*timestamppb.Timestamp)(nil),  // 142: google.protobuf.Timestamp
-	(*CheckpointOptions)(nil),      // 143: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 144: muster.api.v1.Revision
-	(*Fence)(nil),                  // 145: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 146: muster.api.v1.ResumePoint
-	(*FiniteLoss)(nil),             // 147: muster.api.v1.FiniteLoss
-	(*ErrorDetail)(nil),            // 148: muster.api.v1.ErrorDetail
-	(*ReadOptions)(nil),            // 149: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 150: muster.api.v1.ReadInfo
-	(*Page)(nil),                   // 151: muster.api.v1.Page
-	(*TaskExit)(nil),               // 152: muster.api.v1.TaskExit
+	(*StepRate)(nil),               // 143: muster.api.v1.StepRate
+	(ProtectionCheck_Question)(0),  // 144: muster.api.v1.ProtectionCheck.Question
+	(*CheckpointOptions)(nil),      // 145: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 146: muster.api.v1.Revision
+	(*Fence)(nil),                  // 147: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 148: muster.api.v1.ResumePoint
+	(*FiniteLoss)(nil),             // 149: muster.api.v1.FiniteLoss
+	(*ErrorDetail)(nil),            // 150: muster.api.v1.ErrorDetail
+	(*ReadOptions)(nil),            // 151: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 152: muster.api.v1.ReadInfo
+	(*Protection)(nil),             // 153: muster.api.v1.Protection
+	(*Page)(nil),                   // 154: muster.api.v1.Page
+	(*TaskExit)(nil),               // 155: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
@@ -15476,286 +15516,289 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	142, // 11: muster.api.v1.ProgressWatch.timed_out_since:type_name -> google.protobuf.Timestamp
 	31,  // 12: muster.api.v1.ProgressMemory.hung_start:type_name -> muster.api.v1.HangVerdict
 	31,  // 13: muster.api.v1.ProgressMemory.hung_training:type_name -> muster.api.v1.HangVerdict
-	17,  // 14: muster.api.v1.WorkSigns.verdict:type_name -> muster.api.v1.WorkSigns.Verdict
-	27,  // 15: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
-	28,  // 16: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
-	34,  // 17: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
-	39,  // 18: muster.api.v1.RecoveryPolicy.exit_rules:type_name -> muster.api.v1.ExitRule
-	5,   // 19: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	142, // 20: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	142, // 21: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
-	3,   // 22: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	142, // 23: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	142, // 24: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
-	6,   // 25: muster.api.v1.ProgramError.kind:type_name -> muster.api.v1.ErrorKind
-	142, // 26: muster.api.v1.ProgramError.time:type_name -> google.protobuf.Timestamp
-	4,   // 27: muster.api.v1.ExitRule.action:type_name -> muster.api.v1.RecoveryAction
-	142, // 28: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
-	43,  // 29: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
-	42,  // 30: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
-	41,  // 31: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
-	48,  // 32: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
-	49,  // 33: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
-	45,  // 34: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
-	137, // 35: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
-	46,  // 36: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
-	7,   // 37: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
-	8,   // 38: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
-	9,   // 39: muster.api.v1.ContainerMount.kind:type_name -> muster.api.v1.ContainerMountKind
-	0,   // 40: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
-	41,  // 41: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	44,  // 42: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	142, // 43: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
-	50,  // 44: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	33,  // 45: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	143, // 46: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	52,  // 47: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	142, // 48: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
-	10,  // 49: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
-	45,  // 50: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
-	11,  // 51: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
-	1,   // 52: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
-	2,   // 53: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	142, // 54: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	142, // 55: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	142, // 56: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	142, // 57: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	142, // 58: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
-	36,  // 59: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
-	56,  // 60: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	113, // 61: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	144, // 62: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	114, // 63: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	115, // 64: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	116, // 65: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
-	15,  // 66: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
-	47,  // 67: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
-	45,  // 68: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
-	55,  // 69: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
-	71,  // 70: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
-	65,  // 71: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
-	121, // 72: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
-	122, // 73: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
-	124, // 74: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
-	142, // 75: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
-	126, // 76: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
-	1,   // 77: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
-	18,  // 78: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
-	19,  // 79: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	144, // 80: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
-	51,  // 81: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
-	53,  // 82: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
-	54,  // 83: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
-	58,  // 84: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
-	60,  // 85: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
-	59,  // 86: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	144, // 87: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	145, // 88: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
-	12,  // 89: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
-	61,  // 90: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
-	62,  // 91: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	142, // 92: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	142, // 93: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	142, // 94: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
-	3,   // 95: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
-	63,  // 96: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
-	1,   // 97: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	75,  // 98: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	74,  // 99: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	75,  // 100: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	142, // 101: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	146, // 102: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
-	4,   // 103: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	142, // 104: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
-	35,  // 105: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
-	37,  // 106: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	142, // 107: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	113, // 108: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	144, // 109: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
-	73,  // 110: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	146, // 111: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	67,  // 112: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
-	65,  // 113: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
-	117, // 114: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
-	125, // 115: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
-	131, // 116: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
-	127, // 117: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
-	129, // 118: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
-	130, // 119: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	90,  // 120: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
-	146, // 121: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
-	128, // 122: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
-	147, // 123: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	115, // 124: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
-	119, // 125: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
-	38,  // 126: muster.api.v1.Attempt.first_error:type_name -> muster.api.v1.ProgramError
-	29,  // 127: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
-	131, // 128: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
-	131, // 129: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
-	142, // 130: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
-	66,  // 131: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
-	142, // 132: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
-	71,  // 133: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
-	69,  // 134: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
-	70,  // 135: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
-	68,  // 136: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
-	142, // 137: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
-	20,  // 138: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	142, // 139: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	142, // 140: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	142, // 141: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
-	142, // 142: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
-	72,  // 143: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
-	13,  // 144: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	142, // 145: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	60,  // 146: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	77,  // 147: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	51,  // 148: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	138, // 149: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	79,  // 150: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	144, // 151: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	148, // 152: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	83,  // 153: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	148, // 154: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	144, // 155: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 156: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	142, // 157: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	142, // 158: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	82,  // 159: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	92,  // 160: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	142, // 161: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	142, // 162: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	41,  // 163: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	85,  // 164: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	91,  // 165: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	86,  // 166: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	87,  // 167: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
-	88,  // 168: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
-	136, // 169: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
-	82,  // 170: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	51,  // 171: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	89,  // 172: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
-	33,  // 173: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	143, // 174: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	88,  // 175: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
-	142, // 176: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
-	52,  // 177: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	148, // 178: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	144, // 179: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	149, // 180: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	57,  // 181: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	64,  // 182: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	104, // 183: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	150, // 184: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	96,  // 185: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	139, // 186: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	83,  // 187: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	151, // 188: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	149, // 189: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	57,  // 190: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	104, // 191: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	150, // 192: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	83,  // 193: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	144, // 194: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	57,  // 195: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	104, // 196: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	144, // 197: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	41,  // 198: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	44,  // 199: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	101, // 200: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	50,  // 201: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	102, // 202: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	144, // 203: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	101, // 204: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	14,  // 205: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	61,  // 206: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	152, // 207: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	142, // 208: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	142, // 209: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	142, // 210: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	62,  // 211: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	14,  // 212: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	103, // 213: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	142, // 214: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	142, // 215: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	40,  // 216: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	58,  // 217: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	45,  // 218: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	146, // 219: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
-	117, // 220: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
-	37,  // 221: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
-	38,  // 222: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
-	101, // 223: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	104, // 224: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	96,  // 225: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	144, // 226: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	149, // 227: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	104, // 228: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	96,  // 229: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	150, // 230: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	144, // 231: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	149, // 232: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	150, // 233: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	142, // 234: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	142, // 235: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	142, // 236: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	142, // 237: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	3,   // 238: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
-	118, // 239: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
-	142, // 240: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
-	3,   // 241: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
-	4,   // 242: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
-	21,  // 243: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
-	121, // 244: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
-	22,  // 245: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
-	140, // 246: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
-	141, // 247: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
-	141, // 248: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
-	23,  // 249: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
-	142, // 250: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
-	142, // 251: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
-	123, // 252: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
-	142, // 253: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
-	24,  // 254: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
-	25,  // 255: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
-	142, // 256: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
-	142, // 257: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
-	26,  // 258: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
-	142, // 259: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
-	142, // 260: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
-	142, // 261: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
-	133, // 262: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
-	134, // 263: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
-	132, // 264: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
-	142, // 265: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
-	135, // 266: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
-	120, // 267: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
-	23,  // 268: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
-	76,  // 269: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	80,  // 270: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	84,  // 271: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	94,  // 272: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	97,  // 273: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	99,  // 274: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	105, // 275: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	107, // 276: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	109, // 277: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	111, // 278: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	78,  // 279: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	81,  // 280: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	93,  // 281: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	95,  // 282: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	98,  // 283: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	100, // 284: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	106, // 285: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	108, // 286: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	110, // 287: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	112, // 288: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	279, // [279:289] is the sub-list for method output_type
-	269, // [269:279] is the sub-list for method input_type
-	269, // [269:269] is the sub-list for extension type_name
-	269, // [269:269] is the sub-list for extension extendee
-	0,   // [0:269] is the sub-list for field type_name
+	143, // 14: muster.api.v1.ProgressMemory.rate:type_name -> muster.api.v1.StepRate
+	144, // 15: muster.api.v1.ProgressMemory.announced:type_name -> muster.api.v1.ProtectionCheck.Question
+	17,  // 16: muster.api.v1.WorkSigns.verdict:type_name -> muster.api.v1.WorkSigns.Verdict
+	27,  // 17: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
+	28,  // 18: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
+	34,  // 19: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
+	39,  // 20: muster.api.v1.RecoveryPolicy.exit_rules:type_name -> muster.api.v1.ExitRule
+	5,   // 21: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
+	142, // 22: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	142, // 23: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	3,   // 24: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
+	142, // 25: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	142, // 26: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	6,   // 27: muster.api.v1.ProgramError.kind:type_name -> muster.api.v1.ErrorKind
+	142, // 28: muster.api.v1.ProgramError.time:type_name -> google.protobuf.Timestamp
+	4,   // 29: muster.api.v1.ExitRule.action:type_name -> muster.api.v1.RecoveryAction
+	142, // 30: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	43,  // 31: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
+	42,  // 32: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
+	41,  // 33: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
+	48,  // 34: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
+	49,  // 35: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
+	45,  // 36: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
+	137, // 37: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
+	46,  // 38: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
+	7,   // 39: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
+	8,   // 40: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
+	9,   // 41: muster.api.v1.ContainerMount.kind:type_name -> muster.api.v1.ContainerMountKind
+	0,   // 42: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
+	41,  // 43: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	44,  // 44: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	142, // 45: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	50,  // 46: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	33,  // 47: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	145, // 48: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	52,  // 49: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
+	142, // 50: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	10,  // 51: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
+	45,  // 52: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
+	11,  // 53: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
+	1,   // 54: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
+	2,   // 55: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
+	142, // 56: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	142, // 57: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	142, // 58: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	142, // 59: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	142, // 60: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	36,  // 61: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
+	56,  // 62: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
+	113, // 63: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	146, // 64: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	114, // 65: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	115, // 66: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	116, // 67: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	15,  // 68: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
+	47,  // 69: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
+	45,  // 70: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
+	55,  // 71: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
+	71,  // 72: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
+	65,  // 73: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
+	121, // 74: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
+	122, // 75: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
+	124, // 76: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
+	142, // 77: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
+	126, // 78: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
+	1,   // 79: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
+	18,  // 80: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
+	19,  // 81: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
+	146, // 82: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	51,  // 83: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
+	53,  // 84: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
+	54,  // 85: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
+	58,  // 86: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
+	60,  // 87: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
+	59,  // 88: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
+	146, // 89: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	147, // 90: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	12,  // 91: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
+	61,  // 92: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
+	62,  // 93: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
+	142, // 94: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	142, // 95: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	142, // 96: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	3,   // 97: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
+	63,  // 98: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
+	1,   // 99: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
+	75,  // 100: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	74,  // 101: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	75,  // 102: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	142, // 103: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	148, // 104: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	4,   // 105: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
+	142, // 106: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	35,  // 107: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
+	37,  // 108: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
+	142, // 109: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	113, // 110: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	146, // 111: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	73,  // 112: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
+	148, // 113: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	67,  // 114: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
+	65,  // 115: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
+	117, // 116: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
+	125, // 117: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
+	131, // 118: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
+	127, // 119: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
+	129, // 120: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
+	130, // 121: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	90,  // 122: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
+	148, // 123: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
+	128, // 124: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
+	149, // 125: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	115, // 126: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
+	119, // 127: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
+	38,  // 128: muster.api.v1.Attempt.first_error:type_name -> muster.api.v1.ProgramError
+	29,  // 129: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
+	131, // 130: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
+	131, // 131: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
+	142, // 132: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	66,  // 133: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
+	142, // 134: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	71,  // 135: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
+	69,  // 136: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
+	70,  // 137: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
+	68,  // 138: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
+	142, // 139: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	20,  // 140: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
+	142, // 141: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	142, // 142: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	142, // 143: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	142, // 144: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	72,  // 145: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
+	13,  // 146: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	142, // 147: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	60,  // 148: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	77,  // 149: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	51,  // 150: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	138, // 151: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	79,  // 152: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	146, // 153: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	150, // 154: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	83,  // 155: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	150, // 156: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	146, // 157: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 158: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	142, // 159: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	142, // 160: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	82,  // 161: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	92,  // 162: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	142, // 163: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	142, // 164: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	41,  // 165: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	85,  // 166: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	91,  // 167: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	86,  // 168: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	87,  // 169: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	88,  // 170: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
+	136, // 171: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
+	82,  // 172: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	51,  // 173: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	89,  // 174: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
+	33,  // 175: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	145, // 176: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	88,  // 177: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
+	142, // 178: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
+	52,  // 179: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	150, // 180: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	146, // 181: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	151, // 182: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	57,  // 183: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	64,  // 184: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	104, // 185: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	152, // 186: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	96,  // 187: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	153, // 188: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
+	139, // 189: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	83,  // 190: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	154, // 191: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	151, // 192: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	57,  // 193: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	104, // 194: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	152, // 195: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	83,  // 196: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	146, // 197: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	57,  // 198: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	104, // 199: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	146, // 200: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	41,  // 201: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	44,  // 202: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	101, // 203: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	50,  // 204: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	102, // 205: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	146, // 206: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	101, // 207: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	14,  // 208: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	61,  // 209: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	155, // 210: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	142, // 211: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	142, // 212: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	142, // 213: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	62,  // 214: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	14,  // 215: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	103, // 216: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	142, // 217: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	142, // 218: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	40,  // 219: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	58,  // 220: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	45,  // 221: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	148, // 222: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	117, // 223: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
+	37,  // 224: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
+	38,  // 225: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
+	101, // 226: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	104, // 227: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	96,  // 228: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	146, // 229: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	151, // 230: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	104, // 231: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	96,  // 232: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	152, // 233: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	146, // 234: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	151, // 235: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	152, // 236: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	142, // 237: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	142, // 238: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	142, // 239: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	142, // 240: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	3,   // 241: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
+	118, // 242: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
+	142, // 243: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	3,   // 244: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
+	4,   // 245: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
+	21,  // 246: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
+	121, // 247: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
+	22,  // 248: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
+	140, // 249: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
+	141, // 250: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
+	141, // 251: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
+	23,  // 252: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
+	142, // 253: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
+	142, // 254: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
+	123, // 255: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
+	142, // 256: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
+	24,  // 257: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
+	25,  // 258: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
+	142, // 259: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	142, // 260: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
+	26,  // 261: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
+	142, // 262: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
+	142, // 263: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
+	142, // 264: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
+	133, // 265: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
+	134, // 266: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
+	132, // 267: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
+	142, // 268: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
+	135, // 269: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
+	120, // 270: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
+	23,  // 271: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
+	76,  // 272: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	80,  // 273: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	84,  // 274: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	94,  // 275: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	97,  // 276: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	99,  // 277: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	105, // 278: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	107, // 279: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	109, // 280: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	111, // 281: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	78,  // 282: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	81,  // 283: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	93,  // 284: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	95,  // 285: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	98,  // 286: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	100, // 287: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	106, // 288: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	108, // 289: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	110, // 290: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	112, // 291: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	282, // [282:292] is the sub-list for method output_type
+	272, // [272:282] is the sub-list for method input_type
+	272, // [272:272] is the sub-list for extension type_name
+	272, // [272:272] is the sub-list for extension extendee
+	0,   // [0:272] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -15766,6 +15809,7 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_checkpoint_proto_init()
 	file_muster_api_v1_common_proto_init()
 	file_muster_api_v1_exit_proto_init()
+	file_muster_api_v1_protection_proto_init()
 	file_muster_api_v1_job_proto_msgTypes[6].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[14].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[18].OneofWrappers = []any{}
