@@ -287,6 +287,8 @@ const (
 const (
 	// TrainingSteps records which step has trained or saved, and fails an attempt whose training step has failed.
 	TrainingSteps = 11
+	// Evaluations counts and announces verified checkpoints, and submits a job for each on request.
+	Evaluations = 11
 	// SetAside has the checkpoints that a restart must not load moved out of the program's sight.
 	SetAside = 11
 	// AwaitedTests keeps a busy node drained after a person's repair, until it is idle and has passed its test.

@@ -539,6 +539,12 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.CheckpointOptions.from_job_id":     Restarts,
 	"muster.log.v1.TaskReport.unused_checkpoint_step": Restarts,
 
+	"muster.api.v1.JobSpec.evaluation":             Evaluations,
+	"muster.api.v1.JobStatus.verified_checkpoints": Evaluations,
+	"muster.api.v1.JobStatus.evaluated_job_id":     Evaluations,
+	"muster.api.v1.Checkpoint.verified_number":     Evaluations,
+	"muster.api.v1.Checkpoint.evaluation":          Evaluations,
+
 	"muster.api.v1.HangReport.lags":   CollectiveCounts,
 	"muster.log.v1.HangInspected.lag": CollectiveCounts,
 

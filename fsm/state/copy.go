@@ -92,6 +92,8 @@ func copyJobStatusInto(to, from *apiv1.JobStatus) {
 		Intervention:          from.Intervention,
 		TimeUsedS:             from.TimeUsedS,
 		EndingState:           from.EndingState,
+		VerifiedCheckpoints:   from.VerifiedCheckpoints,
+		EvaluatedJobId:        from.EvaluatedJobId,
 	}
 }
 
@@ -152,6 +154,7 @@ func copyJobSpecInto(to, from *apiv1.JobSpec) {
 		Extra:                   from.Extra,
 		SiteFactor:              from.SiteFactor,
 		ComponentContainers:     from.ComponentContainers,
+		Evaluation:              from.Evaluation,
 	}
 }
 
@@ -372,5 +375,7 @@ func CopyCheckpoint(from *apiv1.Checkpoint) *apiv1.Checkpoint {
 		AsideMessage:       from.AsideMessage,
 		Restored:           from.Restored,
 		EarlierSaves:       from.EarlierSaves,
+		VerifiedNumber:     from.VerifiedNumber,
+		Evaluation:         from.Evaluation,
 	}
 }

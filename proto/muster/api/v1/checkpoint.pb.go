@@ -296,6 +296,69 @@ func (CheckpointWeights) EnumDescriptor() ([]byte, []int) {
 	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{3}
 }
 
+// State is how far the evaluation is.
+type CheckpointEvaluation_State int32
+
+const (
+	// Not used.
+	CheckpointEvaluation_STATE_UNSPECIFIED CheckpointEvaluation_State = 0
+	// Its job cannot be submitted yet. Retention keeps the checkpoint.
+	CheckpointEvaluation_STATE_WAITING CheckpointEvaluation_State = 1
+	// Its job is pending or running. Retention keeps the checkpoint.
+	CheckpointEvaluation_STATE_ACTIVE CheckpointEvaluation_State = 2
+	// Its job has ended.
+	CheckpointEvaluation_STATE_ENDED CheckpointEvaluation_State = 3
+	// It gets no job.
+	CheckpointEvaluation_STATE_SKIPPED CheckpointEvaluation_State = 4
+)
+
+// Enum value maps for CheckpointEvaluation_State.
+var (
+	CheckpointEvaluation_State_name = map[int32]string{
+		0: "STATE_UNSPECIFIED",
+		1: "STATE_WAITING",
+		2: "STATE_ACTIVE",
+		3: "STATE_ENDED",
+		4: "STATE_SKIPPED",
+	}
+	CheckpointEvaluation_State_value = map[string]int32{
+		"STATE_UNSPECIFIED": 0,
+		"STATE_WAITING":     1,
+		"STATE_ACTIVE":      2,
+		"STATE_ENDED":       3,
+		"STATE_SKIPPED":     4,
+	}
+)
+
+func (x CheckpointEvaluation_State) Enum() *CheckpointEvaluation_State {
+	p := new(CheckpointEvaluation_State)
+	*p = x
+	return p
+}
+
+func (x CheckpointEvaluation_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CheckpointEvaluation_State) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_checkpoint_proto_enumTypes[4].Descriptor()
+}
+
+func (CheckpointEvaluation_State) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_checkpoint_proto_enumTypes[4]
+}
+
+func (x CheckpointEvaluation_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CheckpointEvaluation_State.Descriptor instead.
+func (CheckpointEvaluation_State) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{2, 0}
+}
+
 // FiniteLoss says where an attempt's output last showed a loss that is finite and not zero.
 type FiniteLoss struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -420,7 +483,11 @@ type Checkpoint struct {
 	Restored bool `protobuf:"varint,30,opt,name=restored,proto3" json:"restored,omitempty"`
 	// Saves that were set aside before the job saved at this path again, oldest first, at most 8. Set by the controllers
 	// (feature level 11).
-	EarlierSaves  []*EarlierSave `protobuf:"bytes,31,rep,name=earlier_saves,json=earlierSaves,proto3" json:"earlier_saves,omitempty"`
+	EarlierSaves []*EarlierSave `protobuf:"bytes,31,rep,name=earlier_saves,json=earlierSaves,proto3" json:"earlier_saves,omitempty"`
+	// Its place among the job's verified checkpoints, from 1; 0 if it is not counted. Set by the controllers (feature level 11).
+	VerifiedNumber uint32 `protobuf:"varint,40,opt,name=verified_number,json=verifiedNumber,proto3" json:"verified_number,omitempty"`
+	// Unset if no evaluation was due. Set by the controllers (feature level 11).
+	Evaluation    *CheckpointEvaluation `protobuf:"bytes,41,opt,name=evaluation,proto3" json:"evaluation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -673,6 +740,85 @@ func (x *Checkpoint) GetEarlierSaves() []*EarlierSave {
 	return nil
 }
 
+func (x *Checkpoint) GetVerifiedNumber() uint32 {
+	if x != nil {
+		return x.VerifiedNumber
+	}
+	return 0
+}
+
+func (x *Checkpoint) GetEvaluation() *CheckpointEvaluation {
+	if x != nil {
+		return x.Evaluation
+	}
+	return nil
+}
+
+// CheckpointEvaluation says what became of a checkpoint that was due for an evaluation job.
+type CheckpointEvaluation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How far it is.
+	State CheckpointEvaluation_State `protobuf:"varint,1,opt,name=state,proto3,enum=muster.api.v1.CheckpointEvaluation_State" json:"state,omitempty"`
+	// The evaluation job; 0 if there is none.
+	JobId uint32 `protobuf:"varint,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// Why it waits or was skipped, or how its job ended.
+	Message       string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckpointEvaluation) Reset() {
+	*x = CheckpointEvaluation{}
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckpointEvaluation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckpointEvaluation) ProtoMessage() {}
+
+func (x *CheckpointEvaluation) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckpointEvaluation.ProtoReflect.Descriptor instead.
+func (*CheckpointEvaluation) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *CheckpointEvaluation) GetState() CheckpointEvaluation_State {
+	if x != nil {
+		return x.State
+	}
+	return CheckpointEvaluation_STATE_UNSPECIFIED
+}
+
+func (x *CheckpointEvaluation) GetJobId() uint32 {
+	if x != nil {
+		return x.JobId
+	}
+	return 0
+}
+
+func (x *CheckpointEvaluation) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // EarlierSave is a checkpoint that is set aside, and whose path a later save has taken.
 type EarlierSave struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -694,7 +840,7 @@ type EarlierSave struct {
 
 func (x *EarlierSave) Reset() {
 	*x = EarlierSave{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[2]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -707,7 +853,7 @@ func (*EarlierSave) ProtoMessage() {}
 
 func (x *EarlierSave) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[2]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -720,7 +866,7 @@ func (x *EarlierSave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierSave.ProtoReflect.Descriptor instead.
 func (*EarlierSave) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{2}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *EarlierSave) GetAsidePath() string {
@@ -780,7 +926,7 @@ type RetentionDecision struct {
 
 func (x *RetentionDecision) Reset() {
 	*x = RetentionDecision{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[3]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -793,7 +939,7 @@ func (*RetentionDecision) ProtoMessage() {}
 
 func (x *RetentionDecision) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[3]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -806,7 +952,7 @@ func (x *RetentionDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionDecision.ProtoReflect.Descriptor instead.
 func (*RetentionDecision) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{3}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RetentionDecision) GetCheckpoint() *Checkpoint {
@@ -843,7 +989,7 @@ type RetentionReport struct {
 
 func (x *RetentionReport) Reset() {
 	*x = RetentionReport{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[4]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -856,7 +1002,7 @@ func (*RetentionReport) ProtoMessage() {}
 
 func (x *RetentionReport) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[4]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -869,7 +1015,7 @@ func (x *RetentionReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionReport.ProtoReflect.Descriptor instead.
 func (*RetentionReport) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{4}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RetentionReport) GetCheckpoints() []*Checkpoint {
@@ -918,7 +1064,7 @@ type CheckpointOptions struct {
 
 func (x *CheckpointOptions) Reset() {
 	*x = CheckpointOptions{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[5]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -931,7 +1077,7 @@ func (*CheckpointOptions) ProtoMessage() {}
 
 func (x *CheckpointOptions) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[5]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -944,7 +1090,7 @@ func (x *CheckpointOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointOptions.ProtoReflect.Descriptor instead.
 func (*CheckpointOptions) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{5}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CheckpointOptions) GetDirectories() []string {
@@ -1045,7 +1191,7 @@ type ResumePoint struct {
 
 func (x *ResumePoint) Reset() {
 	*x = ResumePoint{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[6]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1058,7 +1204,7 @@ func (*ResumePoint) ProtoMessage() {}
 
 func (x *ResumePoint) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[6]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1071,7 +1217,7 @@ func (x *ResumePoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumePoint.ProtoReflect.Descriptor instead.
 func (*ResumePoint) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{6}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ResumePoint) GetPath() string {
@@ -1129,7 +1275,7 @@ type ListCheckpointsRequest struct {
 
 func (x *ListCheckpointsRequest) Reset() {
 	*x = ListCheckpointsRequest{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[7]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1142,7 +1288,7 @@ func (*ListCheckpointsRequest) ProtoMessage() {}
 
 func (x *ListCheckpointsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[7]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1155,7 +1301,7 @@ func (x *ListCheckpointsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCheckpointsRequest.ProtoReflect.Descriptor instead.
 func (*ListCheckpointsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{7}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListCheckpointsRequest) GetJobId() uint32 {
@@ -1191,7 +1337,7 @@ type ListCheckpointsResponse struct {
 
 func (x *ListCheckpointsResponse) Reset() {
 	*x = ListCheckpointsResponse{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[8]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1204,7 +1350,7 @@ func (*ListCheckpointsResponse) ProtoMessage() {}
 
 func (x *ListCheckpointsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[8]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1217,7 +1363,7 @@ func (x *ListCheckpointsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCheckpointsResponse.ProtoReflect.Descriptor instead.
 func (*ListCheckpointsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{8}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListCheckpointsResponse) GetCheckpoints() []*Checkpoint {
@@ -1271,7 +1417,7 @@ type CommitCheckpointRequest struct {
 
 func (x *CommitCheckpointRequest) Reset() {
 	*x = CommitCheckpointRequest{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[9]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1284,7 +1430,7 @@ func (*CommitCheckpointRequest) ProtoMessage() {}
 
 func (x *CommitCheckpointRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[9]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1297,7 +1443,7 @@ func (x *CommitCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*CommitCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{9}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CommitCheckpointRequest) GetRequestId() string {
@@ -1334,7 +1480,7 @@ type CommitCheckpointResponse struct {
 
 func (x *CommitCheckpointResponse) Reset() {
 	*x = CommitCheckpointResponse{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[10]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1347,7 +1493,7 @@ func (*CommitCheckpointResponse) ProtoMessage() {}
 
 func (x *CommitCheckpointResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[10]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1360,7 +1506,7 @@ func (x *CommitCheckpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCheckpointResponse.ProtoReflect.Descriptor instead.
 func (*CommitCheckpointResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{10}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CommitCheckpointResponse) GetCheckpoint() *Checkpoint {
@@ -1403,7 +1549,7 @@ type UpdateCheckpointRequest struct {
 
 func (x *UpdateCheckpointRequest) Reset() {
 	*x = UpdateCheckpointRequest{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[11]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1416,7 +1562,7 @@ func (*UpdateCheckpointRequest) ProtoMessage() {}
 
 func (x *UpdateCheckpointRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[11]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1429,7 +1575,7 @@ func (x *UpdateCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*UpdateCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{11}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *UpdateCheckpointRequest) GetRequestId() string {
@@ -1549,7 +1695,7 @@ type UpdateCheckpointResponse struct {
 
 func (x *UpdateCheckpointResponse) Reset() {
 	*x = UpdateCheckpointResponse{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[12]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1562,7 +1708,7 @@ func (*UpdateCheckpointResponse) ProtoMessage() {}
 
 func (x *UpdateCheckpointResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[12]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1575,7 +1721,7 @@ func (x *UpdateCheckpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateCheckpointResponse.ProtoReflect.Descriptor instead.
 func (*UpdateCheckpointResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{12}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *UpdateCheckpointResponse) GetCheckpoint() *Checkpoint {
@@ -1600,7 +1746,7 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\n" +
 	"FiniteLoss\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12.\n" +
-	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x85\t\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xf3\t\n" +
 	"\n" +
 	"Checkpoint\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
@@ -1638,7 +1784,21 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"aside_path\x18\x1c \x01(\tR\tasidePath\x12#\n" +
 	"\raside_message\x18\x1d \x01(\tR\fasideMessage\x12\x1a\n" +
 	"\brestored\x18\x1e \x01(\bR\brestored\x12?\n" +
-	"\rearlier_saves\x18\x1f \x03(\v2\x1a.muster.api.v1.EarlierSaveR\fearlierSaves\"\xc7\x01\n" +
+	"\rearlier_saves\x18\x1f \x03(\v2\x1a.muster.api.v1.EarlierSaveR\fearlierSaves\x12'\n" +
+	"\x0fverified_number\x18( \x01(\rR\x0everifiedNumber\x12C\n" +
+	"\n" +
+	"evaluation\x18) \x01(\v2#.muster.api.v1.CheckpointEvaluationR\n" +
+	"evaluation\"\xf1\x01\n" +
+	"\x14CheckpointEvaluation\x12?\n" +
+	"\x05state\x18\x01 \x01(\x0e2).muster.api.v1.CheckpointEvaluation.StateR\x05state\x12\x15\n" +
+	"\x06job_id\x18\x02 \x01(\rR\x05jobId\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"g\n" +
+	"\x05State\x12\x15\n" +
+	"\x11STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rSTATE_WAITING\x10\x01\x12\x10\n" +
+	"\fSTATE_ACTIVE\x10\x02\x12\x0f\n" +
+	"\vSTATE_ENDED\x10\x03\x12\x11\n" +
+	"\rSTATE_SKIPPED\x10\x04\"\xc7\x01\n" +
 	"\vEarlierSave\x12\x1d\n" +
 	"\n" +
 	"aside_path\x18\x01 \x01(\tR\tasidePath\x12\x12\n" +
@@ -1764,70 +1924,74 @@ func file_muster_api_v1_checkpoint_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_checkpoint_proto_rawDescData
 }
 
-var file_muster_api_v1_checkpoint_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_muster_api_v1_checkpoint_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_muster_api_v1_checkpoint_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_muster_api_v1_checkpoint_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_muster_api_v1_checkpoint_proto_goTypes = []any{
 	(CheckpointFormat)(0),            // 0: muster.api.v1.CheckpointFormat
 	(CheckpointVerdict)(0),           // 1: muster.api.v1.CheckpointVerdict
 	(CheckpointOrigin)(0),            // 2: muster.api.v1.CheckpointOrigin
 	(CheckpointWeights)(0),           // 3: muster.api.v1.CheckpointWeights
-	(*FiniteLoss)(nil),               // 4: muster.api.v1.FiniteLoss
-	(*Checkpoint)(nil),               // 5: muster.api.v1.Checkpoint
-	(*EarlierSave)(nil),              // 6: muster.api.v1.EarlierSave
-	(*RetentionDecision)(nil),        // 7: muster.api.v1.RetentionDecision
-	(*RetentionReport)(nil),          // 8: muster.api.v1.RetentionReport
-	(*CheckpointOptions)(nil),        // 9: muster.api.v1.CheckpointOptions
-	(*ResumePoint)(nil),              // 10: muster.api.v1.ResumePoint
-	(*ListCheckpointsRequest)(nil),   // 11: muster.api.v1.ListCheckpointsRequest
-	(*ListCheckpointsResponse)(nil),  // 12: muster.api.v1.ListCheckpointsResponse
-	(*CommitCheckpointRequest)(nil),  // 13: muster.api.v1.CommitCheckpointRequest
-	(*CommitCheckpointResponse)(nil), // 14: muster.api.v1.CommitCheckpointResponse
-	(*UpdateCheckpointRequest)(nil),  // 15: muster.api.v1.UpdateCheckpointRequest
-	(*UpdateCheckpointResponse)(nil), // 16: muster.api.v1.UpdateCheckpointResponse
-	(*timestamppb.Timestamp)(nil),    // 17: google.protobuf.Timestamp
-	(*Fence)(nil),                    // 18: muster.api.v1.Fence
-	(*Revision)(nil),                 // 19: muster.api.v1.Revision
-	(*ReadOptions)(nil),              // 20: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),                 // 21: muster.api.v1.ReadInfo
+	(CheckpointEvaluation_State)(0),  // 4: muster.api.v1.CheckpointEvaluation.State
+	(*FiniteLoss)(nil),               // 5: muster.api.v1.FiniteLoss
+	(*Checkpoint)(nil),               // 6: muster.api.v1.Checkpoint
+	(*CheckpointEvaluation)(nil),     // 7: muster.api.v1.CheckpointEvaluation
+	(*EarlierSave)(nil),              // 8: muster.api.v1.EarlierSave
+	(*RetentionDecision)(nil),        // 9: muster.api.v1.RetentionDecision
+	(*RetentionReport)(nil),          // 10: muster.api.v1.RetentionReport
+	(*CheckpointOptions)(nil),        // 11: muster.api.v1.CheckpointOptions
+	(*ResumePoint)(nil),              // 12: muster.api.v1.ResumePoint
+	(*ListCheckpointsRequest)(nil),   // 13: muster.api.v1.ListCheckpointsRequest
+	(*ListCheckpointsResponse)(nil),  // 14: muster.api.v1.ListCheckpointsResponse
+	(*CommitCheckpointRequest)(nil),  // 15: muster.api.v1.CommitCheckpointRequest
+	(*CommitCheckpointResponse)(nil), // 16: muster.api.v1.CommitCheckpointResponse
+	(*UpdateCheckpointRequest)(nil),  // 17: muster.api.v1.UpdateCheckpointRequest
+	(*UpdateCheckpointResponse)(nil), // 18: muster.api.v1.UpdateCheckpointResponse
+	(*timestamppb.Timestamp)(nil),    // 19: google.protobuf.Timestamp
+	(*Fence)(nil),                    // 20: muster.api.v1.Fence
+	(*Revision)(nil),                 // 21: muster.api.v1.Revision
+	(*ReadOptions)(nil),              // 22: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),                 // 23: muster.api.v1.ReadInfo
 }
 var file_muster_api_v1_checkpoint_proto_depIdxs = []int32{
-	17, // 0: muster.api.v1.FiniteLoss.time:type_name -> google.protobuf.Timestamp
-	18, // 1: muster.api.v1.Checkpoint.fence:type_name -> muster.api.v1.Fence
+	19, // 0: muster.api.v1.FiniteLoss.time:type_name -> google.protobuf.Timestamp
+	20, // 1: muster.api.v1.Checkpoint.fence:type_name -> muster.api.v1.Fence
 	0,  // 2: muster.api.v1.Checkpoint.format:type_name -> muster.api.v1.CheckpointFormat
 	1,  // 3: muster.api.v1.Checkpoint.verdict:type_name -> muster.api.v1.CheckpointVerdict
-	17, // 4: muster.api.v1.Checkpoint.commit_time:type_name -> google.protobuf.Timestamp
-	17, // 5: muster.api.v1.Checkpoint.modify_time:type_name -> google.protobuf.Timestamp
-	19, // 6: muster.api.v1.Checkpoint.revision:type_name -> muster.api.v1.Revision
+	19, // 4: muster.api.v1.Checkpoint.commit_time:type_name -> google.protobuf.Timestamp
+	19, // 5: muster.api.v1.Checkpoint.modify_time:type_name -> google.protobuf.Timestamp
+	21, // 6: muster.api.v1.Checkpoint.revision:type_name -> muster.api.v1.Revision
 	2,  // 7: muster.api.v1.Checkpoint.origin:type_name -> muster.api.v1.CheckpointOrigin
 	3,  // 8: muster.api.v1.Checkpoint.weights:type_name -> muster.api.v1.CheckpointWeights
-	6,  // 9: muster.api.v1.Checkpoint.earlier_saves:type_name -> muster.api.v1.EarlierSave
-	17, // 10: muster.api.v1.EarlierSave.modify_time:type_name -> google.protobuf.Timestamp
-	5,  // 11: muster.api.v1.RetentionDecision.checkpoint:type_name -> muster.api.v1.Checkpoint
-	5,  // 12: muster.api.v1.RetentionReport.checkpoints:type_name -> muster.api.v1.Checkpoint
-	7,  // 13: muster.api.v1.RetentionReport.decisions:type_name -> muster.api.v1.RetentionDecision
-	0,  // 14: muster.api.v1.CheckpointOptions.format:type_name -> muster.api.v1.CheckpointFormat
-	17, // 15: muster.api.v1.ResumePoint.save_time:type_name -> google.protobuf.Timestamp
-	20, // 16: muster.api.v1.ListCheckpointsRequest.read:type_name -> muster.api.v1.ReadOptions
-	5,  // 17: muster.api.v1.ListCheckpointsResponse.checkpoints:type_name -> muster.api.v1.Checkpoint
-	5,  // 18: muster.api.v1.ListCheckpointsResponse.resume:type_name -> muster.api.v1.Checkpoint
-	21, // 19: muster.api.v1.ListCheckpointsResponse.info:type_name -> muster.api.v1.ReadInfo
-	10, // 20: muster.api.v1.ListCheckpointsResponse.local:type_name -> muster.api.v1.ResumePoint
-	5,  // 21: muster.api.v1.CommitCheckpointRequest.checkpoint:type_name -> muster.api.v1.Checkpoint
-	5,  // 22: muster.api.v1.CommitCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
-	19, // 23: muster.api.v1.CommitCheckpointResponse.revision:type_name -> muster.api.v1.Revision
-	5,  // 24: muster.api.v1.UpdateCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
-	19, // 25: muster.api.v1.UpdateCheckpointResponse.revision:type_name -> muster.api.v1.Revision
-	11, // 26: muster.api.v1.CheckpointService.ListCheckpoints:input_type -> muster.api.v1.ListCheckpointsRequest
-	13, // 27: muster.api.v1.CheckpointService.CommitCheckpoint:input_type -> muster.api.v1.CommitCheckpointRequest
-	15, // 28: muster.api.v1.CheckpointService.UpdateCheckpoint:input_type -> muster.api.v1.UpdateCheckpointRequest
-	12, // 29: muster.api.v1.CheckpointService.ListCheckpoints:output_type -> muster.api.v1.ListCheckpointsResponse
-	14, // 30: muster.api.v1.CheckpointService.CommitCheckpoint:output_type -> muster.api.v1.CommitCheckpointResponse
-	16, // 31: muster.api.v1.CheckpointService.UpdateCheckpoint:output_type -> muster.api.v1.UpdateCheckpointResponse
-	29, // [29:32] is the sub-list for method output_type
-	26, // [26:29] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	8,  // 9: muster.api.v1.Checkpoint.earlier_saves:type_name -> muster.api.v1.EarlierSave
+	7,  // 10: muster.api.v1.Checkpoint.evaluation:type_name -> muster.api.v1.CheckpointEvaluation
+	4,  // 11: muster.api.v1.CheckpointEvaluation.state:type_name -> muster.api.v1.CheckpointEvaluation.State
+	19, // 12: muster.api.v1.EarlierSave.modify_time:type_name -> google.protobuf.Timestamp
+	6,  // 13: muster.api.v1.RetentionDecision.checkpoint:type_name -> muster.api.v1.Checkpoint
+	6,  // 14: muster.api.v1.RetentionReport.checkpoints:type_name -> muster.api.v1.Checkpoint
+	9,  // 15: muster.api.v1.RetentionReport.decisions:type_name -> muster.api.v1.RetentionDecision
+	0,  // 16: muster.api.v1.CheckpointOptions.format:type_name -> muster.api.v1.CheckpointFormat
+	19, // 17: muster.api.v1.ResumePoint.save_time:type_name -> google.protobuf.Timestamp
+	22, // 18: muster.api.v1.ListCheckpointsRequest.read:type_name -> muster.api.v1.ReadOptions
+	6,  // 19: muster.api.v1.ListCheckpointsResponse.checkpoints:type_name -> muster.api.v1.Checkpoint
+	6,  // 20: muster.api.v1.ListCheckpointsResponse.resume:type_name -> muster.api.v1.Checkpoint
+	23, // 21: muster.api.v1.ListCheckpointsResponse.info:type_name -> muster.api.v1.ReadInfo
+	12, // 22: muster.api.v1.ListCheckpointsResponse.local:type_name -> muster.api.v1.ResumePoint
+	6,  // 23: muster.api.v1.CommitCheckpointRequest.checkpoint:type_name -> muster.api.v1.Checkpoint
+	6,  // 24: muster.api.v1.CommitCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
+	21, // 25: muster.api.v1.CommitCheckpointResponse.revision:type_name -> muster.api.v1.Revision
+	6,  // 26: muster.api.v1.UpdateCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
+	21, // 27: muster.api.v1.UpdateCheckpointResponse.revision:type_name -> muster.api.v1.Revision
+	13, // 28: muster.api.v1.CheckpointService.ListCheckpoints:input_type -> muster.api.v1.ListCheckpointsRequest
+	15, // 29: muster.api.v1.CheckpointService.CommitCheckpoint:input_type -> muster.api.v1.CommitCheckpointRequest
+	17, // 30: muster.api.v1.CheckpointService.UpdateCheckpoint:input_type -> muster.api.v1.UpdateCheckpointRequest
+	14, // 31: muster.api.v1.CheckpointService.ListCheckpoints:output_type -> muster.api.v1.ListCheckpointsResponse
+	16, // 32: muster.api.v1.CheckpointService.CommitCheckpoint:output_type -> muster.api.v1.CommitCheckpointResponse
+	18, // 33: muster.api.v1.CheckpointService.UpdateCheckpoint:output_type -> muster.api.v1.UpdateCheckpointResponse
+	31, // [31:34] is the sub-list for method output_type
+	28, // [28:31] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_checkpoint_proto_init) }
@@ -1836,7 +2000,7 @@ func file_muster_api_v1_checkpoint_proto_init() {
 		return
 	}
 	file_muster_api_v1_common_proto_init()
-	file_muster_api_v1_checkpoint_proto_msgTypes[11].OneofWrappers = []any{
+	file_muster_api_v1_checkpoint_proto_msgTypes[12].OneofWrappers = []any{
 		(*UpdateCheckpointRequest_Pin)(nil),
 		(*UpdateCheckpointRequest_Pruned)(nil),
 		(*UpdateCheckpointRequest_Torn)(nil),
@@ -1847,8 +2011,8 @@ func file_muster_api_v1_checkpoint_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_checkpoint_proto_rawDesc), len(file_muster_api_v1_checkpoint_proto_rawDesc)),
-			NumEnums:      4,
-			NumMessages:   13,
+			NumEnums:      5,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1452,7 +1452,7 @@ func (x Obstacle_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Obstacle_Kind.Descriptor instead.
 func (Obstacle_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{28, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{30, 0}
 }
 
 // Resource says what a limit counts.
@@ -1531,7 +1531,7 @@ func (x Obstacle_Resource) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Obstacle_Resource.Descriptor instead.
 func (Obstacle_Resource) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{28, 1}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{30, 1}
 }
 
 // Cause is why a node left.
@@ -1598,7 +1598,7 @@ func (x NodeChange_Cause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NodeChange_Cause.Descriptor instead.
 func (NodeChange_Cause) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46, 0}
 }
 
 // Remedy is what a restart changes.
@@ -1661,7 +1661,7 @@ func (x Diagnosis_Remedy) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Diagnosis_Remedy.Descriptor instead.
 func (Diagnosis_Remedy) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{90, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92, 0}
 }
 
 // Kind says what was found.
@@ -1748,7 +1748,7 @@ func (x Evidence_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Evidence_Kind.Descriptor instead.
 func (Evidence_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{91, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93, 0}
 }
 
 // Result says how the check ended.
@@ -1807,7 +1807,7 @@ func (x PairAnswer_Result) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PairAnswer_Result.Descriptor instead.
 func (PairAnswer_Result) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{95, 0}
 }
 
 // Phase says what the job resumes from.
@@ -1866,7 +1866,7 @@ func (x CheckpointTrial_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CheckpointTrial_Phase.Descriptor instead.
 func (CheckpointTrial_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{97, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{99, 0}
 }
 
 // Kind says what the job waits for.
@@ -1941,7 +1941,7 @@ func (x Intervention_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Intervention_Kind.Descriptor instead.
 func (Intervention_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{99, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{101, 0}
 }
 
 // Kind says what was observed.
@@ -2024,7 +2024,7 @@ func (x AttemptWarning_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AttemptWarning_Kind.Descriptor instead.
 func (AttemptWarning_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{101, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{103, 0}
 }
 
 // RecoveryRule sets the action for one class of failures.
@@ -4785,8 +4785,10 @@ type JobSpec struct {
 	// For a heterogeneous job: the containers of the components after the first, whose container is in task_options. A step inherits
 	// from the component that it runs in (feature level 8).
 	ComponentContainers []*Container `protobuf:"bytes,320,rep,name=component_containers,json=componentContainers,proto3" json:"component_containers,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Submits a job for each verified checkpoint (feature level 11).
+	Evaluation    *EvaluationOptions `protobuf:"bytes,380,opt,name=evaluation,proto3" json:"evaluation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobSpec) Reset() {
@@ -5156,6 +5158,161 @@ func (x *JobSpec) GetComponentContainers() []*Container {
 	return nil
 }
 
+func (x *JobSpec) GetEvaluation() *EvaluationOptions {
+	if x != nil {
+		return x.Evaluation
+	}
+	return nil
+}
+
+// EvaluationOptions say which job is submitted for a training's checkpoints, and for which of them.
+type EvaluationOptions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The batch job. Set by the server if JobSubmission.evaluation is given.
+	Job *JobSpec `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	// Evaluate every Nth verified checkpoint, and the last one; 0 means 1.
+	Every uint32 `protobuf:"varint,2,opt,name=every,proto3" json:"every,omitempty"`
+	// Most evaluation jobs that are pending or running, at most 32; 0 means 4.
+	Backlog       uint32 `protobuf:"varint,3,opt,name=backlog,proto3" json:"backlog,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EvaluationOptions) Reset() {
+	*x = EvaluationOptions{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EvaluationOptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EvaluationOptions) ProtoMessage() {}
+
+func (x *EvaluationOptions) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EvaluationOptions.ProtoReflect.Descriptor instead.
+func (*EvaluationOptions) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *EvaluationOptions) GetJob() *JobSpec {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+func (x *EvaluationOptions) GetEvery() uint32 {
+	if x != nil {
+		return x.Every
+	}
+	return 0
+}
+
+func (x *EvaluationOptions) GetBacklog() uint32 {
+	if x != nil {
+		return x.Backlog
+	}
+	return 0
+}
+
+// VerifiedCheckpoints counts the complete checkpoints without NaN weights that a job has saved. The parts of one step count once.
+type VerifiedCheckpoints struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Their number, over all attempts.
+	Count uint32 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	// Training step of the last one.
+	LastStep uint64 `protobuf:"varint,2,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
+	// Evaluation jobs that were submitted for them.
+	Evaluations uint32 `protobuf:"varint,3,opt,name=evaluations,proto3" json:"evaluations,omitempty"`
+	// Checkpoints that were due for an evaluation and got none.
+	SkippedEvaluations uint32 `protobuf:"varint,4,opt,name=skipped_evaluations,json=skippedEvaluations,proto3" json:"skipped_evaluations,omitempty"`
+	// The evaluation jobs that have not ended.
+	ActiveJobIds  []uint32 `protobuf:"varint,5,rep,packed,name=active_job_ids,json=activeJobIds,proto3" json:"active_job_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifiedCheckpoints) Reset() {
+	*x = VerifiedCheckpoints{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifiedCheckpoints) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifiedCheckpoints) ProtoMessage() {}
+
+func (x *VerifiedCheckpoints) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifiedCheckpoints.ProtoReflect.Descriptor instead.
+func (*VerifiedCheckpoints) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *VerifiedCheckpoints) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *VerifiedCheckpoints) GetLastStep() uint64 {
+	if x != nil {
+		return x.LastStep
+	}
+	return 0
+}
+
+func (x *VerifiedCheckpoints) GetEvaluations() uint32 {
+	if x != nil {
+		return x.Evaluations
+	}
+	return 0
+}
+
+func (x *VerifiedCheckpoints) GetSkippedEvaluations() uint32 {
+	if x != nil {
+		return x.SkippedEvaluations
+	}
+	return 0
+}
+
+func (x *VerifiedCheckpoints) GetActiveJobIds() []uint32 {
+	if x != nil {
+		return x.ActiveJobIds
+	}
+	return nil
+}
+
 // Dependency is one condition on another job.
 type Dependency struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5173,7 +5330,7 @@ type Dependency struct {
 
 func (x *Dependency) Reset() {
 	*x = Dependency{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[25]
+	mi := &file_muster_api_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5186,7 +5343,7 @@ func (*Dependency) ProtoMessage() {}
 
 func (x *Dependency) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[25]
+	mi := &file_muster_api_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5199,7 +5356,7 @@ func (x *Dependency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
 func (*Dependency) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Dependency) GetKind() DependencyKind {
@@ -5245,7 +5402,7 @@ type JobOwner struct {
 
 func (x *JobOwner) Reset() {
 	*x = JobOwner{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[26]
+	mi := &file_muster_api_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5258,7 +5415,7 @@ func (*JobOwner) ProtoMessage() {}
 
 func (x *JobOwner) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[26]
+	mi := &file_muster_api_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5271,7 +5428,7 @@ func (x *JobOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobOwner.ProtoReflect.Descriptor instead.
 func (*JobOwner) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *JobOwner) GetUid() uint32 {
@@ -5423,14 +5580,18 @@ type JobStatus struct {
 	// Seconds that restarts on request and resizes have taken off time_limit_s. Any other restart gives them back (feature level 10).
 	TimeUsedS uint32 `protobuf:"varint,65,opt,name=time_used_s,json=timeUsedS,proto3" json:"time_used_s,omitempty"`
 	// While completing: CANCELLED, COMPLETED or TIMEOUT if the job is going to have that state; otherwise unset (feature level 10).
-	EndingState   JobState `protobuf:"varint,66,opt,name=ending_state,json=endingState,proto3,enum=muster.api.v1.JobState" json:"ending_state,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	EndingState JobState `protobuf:"varint,66,opt,name=ending_state,json=endingState,proto3,enum=muster.api.v1.JobState" json:"ending_state,omitempty"`
+	// Changes with each verified checkpoint; unset before the first (feature level 11).
+	VerifiedCheckpoints *VerifiedCheckpoints `protobuf:"bytes,380,opt,name=verified_checkpoints,json=verifiedCheckpoints,proto3" json:"verified_checkpoints,omitempty"`
+	// For an evaluation job: the job whose checkpoint it evaluates (feature level 11).
+	EvaluatedJobId uint32 `protobuf:"varint,381,opt,name=evaluated_job_id,json=evaluatedJobId,proto3" json:"evaluated_job_id,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *JobStatus) Reset() {
 	*x = JobStatus{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[27]
+	mi := &file_muster_api_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5443,7 +5604,7 @@ func (*JobStatus) ProtoMessage() {}
 
 func (x *JobStatus) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[27]
+	mi := &file_muster_api_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5456,7 +5617,7 @@ func (x *JobStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStatus.ProtoReflect.Descriptor instead.
 func (*JobStatus) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *JobStatus) GetState() JobState {
@@ -5886,6 +6047,20 @@ func (x *JobStatus) GetEndingState() JobState {
 	return JobState_JOB_STATE_UNSPECIFIED
 }
 
+func (x *JobStatus) GetVerifiedCheckpoints() *VerifiedCheckpoints {
+	if x != nil {
+		return x.VerifiedCheckpoints
+	}
+	return nil
+}
+
+func (x *JobStatus) GetEvaluatedJobId() uint32 {
+	if x != nil {
+		return x.EvaluatedJobId
+	}
+	return 0
+}
+
 // Obstacle refines the reason of a pending job.
 type Obstacle struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5899,7 +6074,7 @@ type Obstacle struct {
 
 func (x *Obstacle) Reset() {
 	*x = Obstacle{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[28]
+	mi := &file_muster_api_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5912,7 +6087,7 @@ func (*Obstacle) ProtoMessage() {}
 
 func (x *Obstacle) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[28]
+	mi := &file_muster_api_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5925,7 +6100,7 @@ func (x *Obstacle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Obstacle.ProtoReflect.Descriptor instead.
 func (*Obstacle) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Obstacle) GetKind() Obstacle_Kind {
@@ -5957,7 +6132,7 @@ type JobInput struct {
 
 func (x *JobInput) Reset() {
 	*x = JobInput{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[29]
+	mi := &file_muster_api_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5970,7 +6145,7 @@ func (*JobInput) ProtoMessage() {}
 
 func (x *JobInput) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[29]
+	mi := &file_muster_api_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5983,7 +6158,7 @@ func (x *JobInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobInput.ProtoReflect.Descriptor instead.
 func (*JobInput) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *JobInput) GetJobId() uint32 {
@@ -6028,7 +6203,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[30]
+	mi := &file_muster_api_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6041,7 +6216,7 @@ func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[30]
+	mi := &file_muster_api_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6054,7 +6229,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Job) GetId() uint32 {
@@ -6114,7 +6289,7 @@ type TraceContext struct {
 
 func (x *TraceContext) Reset() {
 	*x = TraceContext{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[31]
+	mi := &file_muster_api_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6127,7 +6302,7 @@ func (*TraceContext) ProtoMessage() {}
 
 func (x *TraceContext) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[31]
+	mi := &file_muster_api_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6140,7 +6315,7 @@ func (x *TraceContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceContext.ProtoReflect.Descriptor instead.
 func (*TraceContext) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TraceContext) GetTraceparent() string {
@@ -6180,7 +6355,7 @@ type NodeGroup struct {
 
 func (x *NodeGroup) Reset() {
 	*x = NodeGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[32]
+	mi := &file_muster_api_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6193,7 +6368,7 @@ func (*NodeGroup) ProtoMessage() {}
 
 func (x *NodeGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[32]
+	mi := &file_muster_api_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6206,7 +6381,7 @@ func (x *NodeGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeGroup.ProtoReflect.Descriptor instead.
 func (*NodeGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *NodeGroup) GetNodes() []uint32 {
@@ -6271,7 +6446,7 @@ type GresShare struct {
 
 func (x *GresShare) Reset() {
 	*x = GresShare{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	mi := &file_muster_api_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6284,7 +6459,7 @@ func (*GresShare) ProtoMessage() {}
 
 func (x *GresShare) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	mi := &file_muster_api_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6297,7 +6472,7 @@ func (x *GresShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GresShare.ProtoReflect.Descriptor instead.
 func (*GresShare) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *GresShare) GetName() string {
@@ -6327,7 +6502,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[34]
+	mi := &file_muster_api_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6340,7 +6515,7 @@ func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[34]
+	mi := &file_muster_api_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6353,7 +6528,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Placement) GetGroups() []*NodeGroup {
@@ -6389,7 +6564,7 @@ type PreparedNode struct {
 
 func (x *PreparedNode) Reset() {
 	*x = PreparedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[35]
+	mi := &file_muster_api_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6402,7 +6577,7 @@ func (*PreparedNode) ProtoMessage() {}
 
 func (x *PreparedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[35]
+	mi := &file_muster_api_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6415,7 +6590,7 @@ func (x *PreparedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreparedNode.ProtoReflect.Descriptor instead.
 func (*PreparedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PreparedNode) GetNode() uint32 {
@@ -6474,7 +6649,7 @@ type SignalOrder struct {
 
 func (x *SignalOrder) Reset() {
 	*x = SignalOrder{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[36]
+	mi := &file_muster_api_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6487,7 +6662,7 @@ func (*SignalOrder) ProtoMessage() {}
 
 func (x *SignalOrder) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[36]
+	mi := &file_muster_api_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6500,7 +6675,7 @@ func (x *SignalOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignalOrder.ProtoReflect.Descriptor instead.
 func (*SignalOrder) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SignalOrder) GetOrdinal() uint32 {
@@ -6684,7 +6859,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[37]
+	mi := &file_muster_api_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6697,7 +6872,7 @@ func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[37]
+	mi := &file_muster_api_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6710,7 +6885,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Attempt) GetJobId() uint32 {
@@ -7169,7 +7344,7 @@ type Observations struct {
 
 func (x *Observations) Reset() {
 	*x = Observations{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[38]
+	mi := &file_muster_api_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7182,7 +7357,7 @@ func (*Observations) ProtoMessage() {}
 
 func (x *Observations) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[38]
+	mi := &file_muster_api_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7195,7 +7370,7 @@ func (x *Observations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Observations.ProtoReflect.Descriptor instead.
 func (*Observations) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Observations) GetTime() *timestamppb.Timestamp {
@@ -7234,7 +7409,7 @@ type Straggler struct {
 
 func (x *Straggler) Reset() {
 	*x = Straggler{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7247,7 +7422,7 @@ func (*Straggler) ProtoMessage() {}
 
 func (x *Straggler) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7260,7 +7435,7 @@ func (x *Straggler) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Straggler.ProtoReflect.Descriptor instead.
 func (*Straggler) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Straggler) GetNode() string {
@@ -7307,7 +7482,7 @@ type NodeMembership struct {
 
 func (x *NodeMembership) Reset() {
 	*x = NodeMembership{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[40]
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7320,7 +7495,7 @@ func (*NodeMembership) ProtoMessage() {}
 
 func (x *NodeMembership) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[40]
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7333,7 +7508,7 @@ func (x *NodeMembership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeMembership.ProtoReflect.Descriptor instead.
 func (*NodeMembership) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *NodeMembership) GetGeneration() uint32 {
@@ -7398,7 +7573,7 @@ type ReportedNode struct {
 
 func (x *ReportedNode) Reset() {
 	*x = ReportedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7411,7 +7586,7 @@ func (*ReportedNode) ProtoMessage() {}
 
 func (x *ReportedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7424,7 +7599,7 @@ func (x *ReportedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportedNode.ProtoReflect.Descriptor instead.
 func (*ReportedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ReportedNode) GetNode() uint32 {
@@ -7456,7 +7631,7 @@ type JoinedNode struct {
 
 func (x *JoinedNode) Reset() {
 	*x = JoinedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7469,7 +7644,7 @@ func (*JoinedNode) ProtoMessage() {}
 
 func (x *JoinedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7482,7 +7657,7 @@ func (x *JoinedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinedNode.ProtoReflect.Descriptor instead.
 func (*JoinedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *JoinedNode) GetNode() uint32 {
@@ -7519,7 +7694,7 @@ type DrainDeadline struct {
 
 func (x *DrainDeadline) Reset() {
 	*x = DrainDeadline{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7532,7 +7707,7 @@ func (*DrainDeadline) ProtoMessage() {}
 
 func (x *DrainDeadline) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7545,7 +7720,7 @@ func (x *DrainDeadline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainDeadline.ProtoReflect.Descriptor instead.
 func (*DrainDeadline) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DrainDeadline) GetNode() uint32 {
@@ -7591,7 +7766,7 @@ type NodeChange struct {
 
 func (x *NodeChange) Reset() {
 	*x = NodeChange{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7604,7 +7779,7 @@ func (*NodeChange) ProtoMessage() {}
 
 func (x *NodeChange) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7617,7 +7792,7 @@ func (x *NodeChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeChange.ProtoReflect.Descriptor instead.
 func (*NodeChange) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *NodeChange) GetCause() NodeChange_Cause {
@@ -7707,7 +7882,7 @@ type ReleasedResources struct {
 
 func (x *ReleasedResources) Reset() {
 	*x = ReleasedResources{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7720,7 +7895,7 @@ func (*ReleasedResources) ProtoMessage() {}
 
 func (x *ReleasedResources) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7733,7 +7908,7 @@ func (x *ReleasedResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasedResources.ProtoReflect.Descriptor instead.
 func (*ReleasedResources) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReleasedResources) GetNodes() uint32 {
@@ -7784,7 +7959,7 @@ type InfrastructureFault struct {
 
 func (x *InfrastructureFault) Reset() {
 	*x = InfrastructureFault{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7797,7 +7972,7 @@ func (*InfrastructureFault) ProtoMessage() {}
 
 func (x *InfrastructureFault) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7810,7 +7985,7 @@ func (x *InfrastructureFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InfrastructureFault.ProtoReflect.Descriptor instead.
 func (*InfrastructureFault) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *InfrastructureFault) GetKind() InfrastructureFaultKind {
@@ -7865,7 +8040,7 @@ type UnpreparedNode struct {
 
 func (x *UnpreparedNode) Reset() {
 	*x = UnpreparedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7878,7 +8053,7 @@ func (*UnpreparedNode) ProtoMessage() {}
 
 func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7891,7 +8066,7 @@ func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpreparedNode.ProtoReflect.Descriptor instead.
 func (*UnpreparedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *UnpreparedNode) GetNode() uint32 {
@@ -7950,7 +8125,7 @@ type Leftover struct {
 
 func (x *Leftover) Reset() {
 	*x = Leftover{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7963,7 +8138,7 @@ func (*Leftover) ProtoMessage() {}
 
 func (x *Leftover) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7976,7 +8151,7 @@ func (x *Leftover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leftover.ProtoReflect.Descriptor instead.
 func (*Leftover) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Leftover) GetNode() uint32 {
@@ -8058,7 +8233,7 @@ type SubmitJobsRequest struct {
 
 func (x *SubmitJobsRequest) Reset() {
 	*x = SubmitJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8071,7 +8246,7 @@ func (*SubmitJobsRequest) ProtoMessage() {}
 
 func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8084,7 +8259,7 @@ func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsRequest.ProtoReflect.Descriptor instead.
 func (*SubmitJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SubmitJobsRequest) GetRequestId() string {
@@ -8130,14 +8305,16 @@ type JobSubmission struct {
 	// The script as text, which JSON need not encode in base64. Instead of `script`.
 	ScriptText string `protobuf:"bytes,242,opt,name=script_text,json=scriptText,proto3" json:"script_text,omitempty"`
 	// Environment variables by name. They are added to `environment`, and replace its variables of the same name.
-	Env           map[string]string `protobuf:"bytes,243,rep,name=env,proto3" json:"env,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Env map[string]string `protobuf:"bytes,243,rep,name=env,proto3" json:"env,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The job to submit for each verified checkpoint. It replaces spec.evaluation.job (feature level 11).
+	Evaluation    *JobSubmission `protobuf:"bytes,380,opt,name=evaluation,proto3" json:"evaluation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobSubmission) Reset() {
 	*x = JobSubmission{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8150,7 +8327,7 @@ func (*JobSubmission) ProtoMessage() {}
 
 func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8163,7 +8340,7 @@ func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSubmission.ProtoReflect.Descriptor instead.
 func (*JobSubmission) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *JobSubmission) GetSpec() *JobSpec {
@@ -8222,6 +8399,13 @@ func (x *JobSubmission) GetEnv() map[string]string {
 	return nil
 }
 
+func (x *JobSubmission) GetEvaluation() *JobSubmission {
+	if x != nil {
+		return x.Evaluation
+	}
+	return nil
+}
+
 // SubmitJobsResponse has one result for each job. The call succeeds (HTTP 200) even if jobs are refused, so check every result.
 type SubmitJobsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -8235,7 +8419,7 @@ type SubmitJobsResponse struct {
 
 func (x *SubmitJobsResponse) Reset() {
 	*x = SubmitJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8248,7 +8432,7 @@ func (*SubmitJobsResponse) ProtoMessage() {}
 
 func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8261,7 +8445,7 @@ func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsResponse.ProtoReflect.Descriptor instead.
 func (*SubmitJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SubmitJobsResponse) GetResults() []*SubmitResult {
@@ -8296,7 +8480,7 @@ type SubmitResult struct {
 
 func (x *SubmitResult) Reset() {
 	*x = SubmitResult{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8309,7 +8493,7 @@ func (*SubmitResult) ProtoMessage() {}
 
 func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8322,7 +8506,7 @@ func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitResult.ProtoReflect.Descriptor instead.
 func (*SubmitResult) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SubmitResult) GetJobId() uint32 {
@@ -8385,7 +8569,7 @@ type CancelJobsRequest struct {
 
 func (x *CancelJobsRequest) Reset() {
 	*x = CancelJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8398,7 +8582,7 @@ func (*CancelJobsRequest) ProtoMessage() {}
 
 func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8411,7 +8595,7 @@ func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CancelJobsRequest) GetRequestId() string {
@@ -8499,7 +8683,7 @@ type CancelJobsResponse struct {
 
 func (x *CancelJobsResponse) Reset() {
 	*x = CancelJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8512,7 +8696,7 @@ func (*CancelJobsResponse) ProtoMessage() {}
 
 func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8525,7 +8709,7 @@ func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsResponse.ProtoReflect.Descriptor instead.
 func (*CancelJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CancelJobsResponse) GetJobIds() []uint32 {
@@ -8562,7 +8746,7 @@ type ArrayElements struct {
 
 func (x *ArrayElements) Reset() {
 	*x = ArrayElements{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8575,7 +8759,7 @@ func (*ArrayElements) ProtoMessage() {}
 
 func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8588,7 +8772,7 @@ func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArrayElements.ProtoReflect.Descriptor instead.
 func (*ArrayElements) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ArrayElements) GetJobId() uint32 {
@@ -8636,7 +8820,7 @@ type JobFilter struct {
 
 func (x *JobFilter) Reset() {
 	*x = JobFilter{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8649,7 +8833,7 @@ func (*JobFilter) ProtoMessage() {}
 
 func (x *JobFilter) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8662,7 +8846,7 @@ func (x *JobFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobFilter.ProtoReflect.Descriptor instead.
 func (*JobFilter) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *JobFilter) GetJobIds() []uint32 {
@@ -8792,7 +8976,7 @@ type UpdateJobRequest struct {
 
 func (x *UpdateJobRequest) Reset() {
 	*x = UpdateJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8805,7 +8989,7 @@ func (*UpdateJobRequest) ProtoMessage() {}
 
 func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8818,7 +9002,7 @@ func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobRequest.ProtoReflect.Descriptor instead.
 func (*UpdateJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *UpdateJobRequest) GetRequestId() string {
@@ -9271,7 +9455,7 @@ type JobEdit struct {
 
 func (x *JobEdit) Reset() {
 	*x = JobEdit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9284,7 +9468,7 @@ func (*JobEdit) ProtoMessage() {}
 
 func (x *JobEdit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9297,7 +9481,7 @@ func (x *JobEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobEdit.ProtoReflect.Descriptor instead.
 func (*JobEdit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *JobEdit) GetFields() []string {
@@ -9330,7 +9514,7 @@ type JobResize struct {
 
 func (x *JobResize) Reset() {
 	*x = JobResize{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9343,7 +9527,7 @@ func (*JobResize) ProtoMessage() {}
 
 func (x *JobResize) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9356,7 +9540,7 @@ func (x *JobResize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobResize.ProtoReflect.Descriptor instead.
 func (*JobResize) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *JobResize) GetNodes() uint32 {
@@ -9396,7 +9580,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9409,7 +9593,7 @@ func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9422,7 +9606,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *NodeReport) GetNodes() []string {
@@ -9481,7 +9665,7 @@ type RestartRequest struct {
 
 func (x *RestartRequest) Reset() {
 	*x = RestartRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9494,7 +9678,7 @@ func (*RestartRequest) ProtoMessage() {}
 
 func (x *RestartRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9507,7 +9691,7 @@ func (x *RestartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartRequest.ProtoReflect.Descriptor instead.
 func (*RestartRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RestartRequest) GetScript() []byte {
@@ -9605,7 +9789,7 @@ type ScriptArguments struct {
 
 func (x *ScriptArguments) Reset() {
 	*x = ScriptArguments{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9618,7 +9802,7 @@ func (*ScriptArguments) ProtoMessage() {}
 
 func (x *ScriptArguments) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9631,7 +9815,7 @@ func (x *ScriptArguments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScriptArguments.ProtoReflect.Descriptor instead.
 func (*ScriptArguments) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ScriptArguments) GetArgs() []string {
@@ -9662,7 +9846,7 @@ type RequestedRestart struct {
 
 func (x *RequestedRestart) Reset() {
 	*x = RequestedRestart{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9675,7 +9859,7 @@ func (*RequestedRestart) ProtoMessage() {}
 
 func (x *RequestedRestart) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9688,7 +9872,7 @@ func (x *RequestedRestart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestedRestart.ProtoReflect.Descriptor instead.
 func (*RequestedRestart) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RequestedRestart) GetPending() *RestartRequest {
@@ -9746,7 +9930,7 @@ type StepTimeLimit struct {
 
 func (x *StepTimeLimit) Reset() {
 	*x = StepTimeLimit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9759,7 +9943,7 @@ func (*StepTimeLimit) ProtoMessage() {}
 
 func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9772,7 +9956,7 @@ func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepTimeLimit.ProtoReflect.Descriptor instead.
 func (*StepTimeLimit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *StepTimeLimit) GetStepId() uint32 {
@@ -9802,7 +9986,7 @@ type DependencyChange struct {
 
 func (x *DependencyChange) Reset() {
 	*x = DependencyChange{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9815,7 +9999,7 @@ func (*DependencyChange) ProtoMessage() {}
 
 func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9828,7 +10012,7 @@ func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DependencyChange.ProtoReflect.Descriptor instead.
 func (*DependencyChange) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *DependencyChange) GetDependencies() []*Dependency {
@@ -9858,7 +10042,7 @@ type UpdateJobResponse struct {
 
 func (x *UpdateJobResponse) Reset() {
 	*x = UpdateJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9871,7 +10055,7 @@ func (*UpdateJobResponse) ProtoMessage() {}
 
 func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9884,7 +10068,7 @@ func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobResponse.ProtoReflect.Descriptor instead.
 func (*UpdateJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *UpdateJobResponse) GetRefusals() []*ErrorDetail {
@@ -9916,7 +10100,7 @@ type GetJobRequest struct {
 
 func (x *GetJobRequest) Reset() {
 	*x = GetJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9929,7 +10113,7 @@ func (*GetJobRequest) ProtoMessage() {}
 
 func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9942,7 +10126,7 @@ func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRequest.ProtoReflect.Descriptor instead.
 func (*GetJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *GetJobRequest) GetJobId() uint32 {
@@ -9987,7 +10171,7 @@ type GetJobResponse struct {
 
 func (x *GetJobResponse) Reset() {
 	*x = GetJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[68]
+	mi := &file_muster_api_v1_job_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10000,7 +10184,7 @@ func (*GetJobResponse) ProtoMessage() {}
 
 func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[68]
+	mi := &file_muster_api_v1_job_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10013,7 +10197,7 @@ func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobResponse.ProtoReflect.Descriptor instead.
 func (*GetJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{68}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *GetJobResponse) GetJob() *Job {
@@ -10090,7 +10274,7 @@ type NodeShare struct {
 
 func (x *NodeShare) Reset() {
 	*x = NodeShare{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[69]
+	mi := &file_muster_api_v1_job_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10103,7 +10287,7 @@ func (*NodeShare) ProtoMessage() {}
 
 func (x *NodeShare) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[69]
+	mi := &file_muster_api_v1_job_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10116,7 +10300,7 @@ func (x *NodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeShare.ProtoReflect.Descriptor instead.
 func (*NodeShare) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{69}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *NodeShare) GetNode() string {
@@ -10217,7 +10401,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[70]
+	mi := &file_muster_api_v1_job_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10230,7 +10414,7 @@ func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[70]
+	mi := &file_muster_api_v1_job_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10243,7 +10427,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{70}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ListJobsRequest) GetFilter() *JobFilter {
@@ -10305,7 +10489,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[71]
+	mi := &file_muster_api_v1_job_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10318,7 +10502,7 @@ func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[71]
+	mi := &file_muster_api_v1_job_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10331,7 +10515,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{71}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ListJobsResponse) GetJobs() []*Job {
@@ -10376,7 +10560,7 @@ type WatchJobsRequest struct {
 
 func (x *WatchJobsRequest) Reset() {
 	*x = WatchJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[72]
+	mi := &file_muster_api_v1_job_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10389,7 +10573,7 @@ func (*WatchJobsRequest) ProtoMessage() {}
 
 func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[72]
+	mi := &file_muster_api_v1_job_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10402,7 +10586,7 @@ func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsRequest.ProtoReflect.Descriptor instead.
 func (*WatchJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{72}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *WatchJobsRequest) GetFilter() *JobFilter {
@@ -10439,7 +10623,7 @@ type WatchJobsResponse struct {
 
 func (x *WatchJobsResponse) Reset() {
 	*x = WatchJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[73]
+	mi := &file_muster_api_v1_job_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10452,7 +10636,7 @@ func (*WatchJobsResponse) ProtoMessage() {}
 
 func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[73]
+	mi := &file_muster_api_v1_job_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10465,7 +10649,7 @@ func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsResponse.ProtoReflect.Descriptor instead.
 func (*WatchJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{73}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *WatchJobsResponse) GetJobs() []*Job {
@@ -10550,7 +10734,7 @@ type StepSpec struct {
 
 func (x *StepSpec) Reset() {
 	*x = StepSpec{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[74]
+	mi := &file_muster_api_v1_job_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10563,7 +10747,7 @@ func (*StepSpec) ProtoMessage() {}
 
 func (x *StepSpec) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[74]
+	mi := &file_muster_api_v1_job_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10576,7 +10760,7 @@ func (x *StepSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepSpec.ProtoReflect.Descriptor instead.
 func (*StepSpec) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{74}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *StepSpec) GetName() string {
@@ -10718,7 +10902,7 @@ type StepGroup struct {
 
 func (x *StepGroup) Reset() {
 	*x = StepGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[75]
+	mi := &file_muster_api_v1_job_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10731,7 +10915,7 @@ func (*StepGroup) ProtoMessage() {}
 
 func (x *StepGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[75]
+	mi := &file_muster_api_v1_job_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10744,7 +10928,7 @@ func (x *StepGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepGroup.ProtoReflect.Descriptor instead.
 func (*StepGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{75}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *StepGroup) GetIndex() uint32 {
@@ -10784,7 +10968,7 @@ type StepUsage struct {
 
 func (x *StepUsage) Reset() {
 	*x = StepUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[76]
+	mi := &file_muster_api_v1_job_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10797,7 +10981,7 @@ func (*StepUsage) ProtoMessage() {}
 
 func (x *StepUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[76]
+	mi := &file_muster_api_v1_job_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10810,7 +10994,7 @@ func (x *StepUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepUsage.ProtoReflect.Descriptor instead.
 func (*StepUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{76}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *StepUsage) GetTasks() uint32 {
@@ -10940,7 +11124,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[77]
+	mi := &file_muster_api_v1_job_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10953,7 +11137,7 @@ func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[77]
+	mi := &file_muster_api_v1_job_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10966,7 +11150,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{77}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Step) GetJobId() uint32 {
@@ -11214,7 +11398,7 @@ type CreateStepRequest struct {
 
 func (x *CreateStepRequest) Reset() {
 	*x = CreateStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[78]
+	mi := &file_muster_api_v1_job_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11227,7 +11411,7 @@ func (*CreateStepRequest) ProtoMessage() {}
 
 func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[78]
+	mi := &file_muster_api_v1_job_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11240,7 +11424,7 @@ func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepRequest.ProtoReflect.Descriptor instead.
 func (*CreateStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{78}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *CreateStepRequest) GetRequestId() string {
@@ -11300,7 +11484,7 @@ type CreateStepResponse struct {
 
 func (x *CreateStepResponse) Reset() {
 	*x = CreateStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[79]
+	mi := &file_muster_api_v1_job_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11313,7 +11497,7 @@ func (*CreateStepResponse) ProtoMessage() {}
 
 func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[79]
+	mi := &file_muster_api_v1_job_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11326,7 +11510,7 @@ func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepResponse.ProtoReflect.Descriptor instead.
 func (*CreateStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{79}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *CreateStepResponse) GetStep() *Step {
@@ -11375,7 +11559,7 @@ type GetStepRequest struct {
 
 func (x *GetStepRequest) Reset() {
 	*x = GetStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[80]
+	mi := &file_muster_api_v1_job_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11388,7 +11572,7 @@ func (*GetStepRequest) ProtoMessage() {}
 
 func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[80]
+	mi := &file_muster_api_v1_job_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11401,7 +11585,7 @@ func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepRequest.ProtoReflect.Descriptor instead.
 func (*GetStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{80}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *GetStepRequest) GetJobId() uint32 {
@@ -11470,7 +11654,7 @@ type GetStepResponse struct {
 
 func (x *GetStepResponse) Reset() {
 	*x = GetStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[81]
+	mi := &file_muster_api_v1_job_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11483,7 +11667,7 @@ func (*GetStepResponse) ProtoMessage() {}
 
 func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[81]
+	mi := &file_muster_api_v1_job_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11496,7 +11680,7 @@ func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepResponse.ProtoReflect.Descriptor instead.
 func (*GetStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{81}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *GetStepResponse) GetStep() *Step {
@@ -11545,7 +11729,7 @@ type PublishOutputsRequest struct {
 
 func (x *PublishOutputsRequest) Reset() {
 	*x = PublishOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[82]
+	mi := &file_muster_api_v1_job_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11558,7 +11742,7 @@ func (*PublishOutputsRequest) ProtoMessage() {}
 
 func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[82]
+	mi := &file_muster_api_v1_job_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11571,7 +11755,7 @@ func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsRequest.ProtoReflect.Descriptor instead.
 func (*PublishOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{82}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *PublishOutputsRequest) GetRequestId() string {
@@ -11613,7 +11797,7 @@ type PublishOutputsResponse struct {
 
 func (x *PublishOutputsResponse) Reset() {
 	*x = PublishOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[83]
+	mi := &file_muster_api_v1_job_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11626,7 +11810,7 @@ func (*PublishOutputsResponse) ProtoMessage() {}
 
 func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[83]
+	mi := &file_muster_api_v1_job_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11639,7 +11823,7 @@ func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsResponse.ProtoReflect.Descriptor instead.
 func (*PublishOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{83}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *PublishOutputsResponse) GetRevision() *Revision {
@@ -11666,7 +11850,7 @@ type GetOutputsRequest struct {
 
 func (x *GetOutputsRequest) Reset() {
 	*x = GetOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[84]
+	mi := &file_muster_api_v1_job_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11679,7 +11863,7 @@ func (*GetOutputsRequest) ProtoMessage() {}
 
 func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[84]
+	mi := &file_muster_api_v1_job_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11692,7 +11876,7 @@ func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsRequest.ProtoReflect.Descriptor instead.
 func (*GetOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{84}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *GetOutputsRequest) GetJobId() uint32 {
@@ -11738,7 +11922,7 @@ type GetOutputsResponse struct {
 
 func (x *GetOutputsResponse) Reset() {
 	*x = GetOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[85]
+	mi := &file_muster_api_v1_job_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11751,7 +11935,7 @@ func (*GetOutputsResponse) ProtoMessage() {}
 
 func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[85]
+	mi := &file_muster_api_v1_job_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11764,7 +11948,7 @@ func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsResponse.ProtoReflect.Descriptor instead.
 func (*GetOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{85}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *GetOutputsResponse) GetJson() []byte {
@@ -11806,7 +11990,7 @@ type Suspension struct {
 
 func (x *Suspension) Reset() {
 	*x = Suspension{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[86]
+	mi := &file_muster_api_v1_job_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11819,7 +12003,7 @@ func (*Suspension) ProtoMessage() {}
 
 func (x *Suspension) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[86]
+	mi := &file_muster_api_v1_job_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11832,7 +12016,7 @@ func (x *Suspension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspension.ProtoReflect.Descriptor instead.
 func (*Suspension) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{86}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Suspension) GetSince() *timestamppb.Timestamp {
@@ -11876,7 +12060,7 @@ type JobStorage struct {
 
 func (x *JobStorage) Reset() {
 	*x = JobStorage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[87]
+	mi := &file_muster_api_v1_job_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11889,7 +12073,7 @@ func (*JobStorage) ProtoMessage() {}
 
 func (x *JobStorage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[87]
+	mi := &file_muster_api_v1_job_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11902,7 +12086,7 @@ func (x *JobStorage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStorage.ProtoReflect.Descriptor instead.
 func (*JobStorage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{87}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *JobStorage) GetMounts() []string {
@@ -11936,7 +12120,7 @@ type StorageFault struct {
 
 func (x *StorageFault) Reset() {
 	*x = StorageFault{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[88]
+	mi := &file_muster_api_v1_job_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11949,7 +12133,7 @@ func (*StorageFault) ProtoMessage() {}
 
 func (x *StorageFault) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[88]
+	mi := &file_muster_api_v1_job_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11962,7 +12146,7 @@ func (x *StorageFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageFault.ProtoReflect.Descriptor instead.
 func (*StorageFault) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{88}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *StorageFault) GetCode() string {
@@ -12008,7 +12192,7 @@ type PreemptionTimes struct {
 
 func (x *PreemptionTimes) Reset() {
 	*x = PreemptionTimes{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[89]
+	mi := &file_muster_api_v1_job_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12021,7 +12205,7 @@ func (*PreemptionTimes) ProtoMessage() {}
 
 func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[89]
+	mi := &file_muster_api_v1_job_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12034,7 +12218,7 @@ func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreemptionTimes.ProtoReflect.Descriptor instead.
 func (*PreemptionTimes) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{89}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *PreemptionTimes) GetEligibleTime() *timestamppb.Timestamp {
@@ -12100,7 +12284,7 @@ type Diagnosis struct {
 
 func (x *Diagnosis) Reset() {
 	*x = Diagnosis{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[90]
+	mi := &file_muster_api_v1_job_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12113,7 +12297,7 @@ func (*Diagnosis) ProtoMessage() {}
 
 func (x *Diagnosis) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[90]
+	mi := &file_muster_api_v1_job_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12126,7 +12310,7 @@ func (x *Diagnosis) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Diagnosis.ProtoReflect.Descriptor instead.
 func (*Diagnosis) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{90}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Diagnosis) GetSymptom() FailureClass {
@@ -12256,7 +12440,7 @@ type Evidence struct {
 
 func (x *Evidence) Reset() {
 	*x = Evidence{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[91]
+	mi := &file_muster_api_v1_job_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12269,7 +12453,7 @@ func (*Evidence) ProtoMessage() {}
 
 func (x *Evidence) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[91]
+	mi := &file_muster_api_v1_job_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12282,7 +12466,7 @@ func (x *Evidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Evidence.ProtoReflect.Descriptor instead.
 func (*Evidence) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{91}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Evidence) GetKind() Evidence_Kind {
@@ -12325,7 +12509,7 @@ type PairSearch struct {
 
 func (x *PairSearch) Reset() {
 	*x = PairSearch{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[92]
+	mi := &file_muster_api_v1_job_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12338,7 +12522,7 @@ func (*PairSearch) ProtoMessage() {}
 
 func (x *PairSearch) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[92]
+	mi := &file_muster_api_v1_job_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12351,7 +12535,7 @@ func (x *PairSearch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairSearch.ProtoReflect.Descriptor instead.
 func (*PairSearch) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *PairSearch) GetRound() uint32 {
@@ -12408,7 +12592,7 @@ type PairAnswer struct {
 
 func (x *PairAnswer) Reset() {
 	*x = PairAnswer{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	mi := &file_muster_api_v1_job_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12421,7 +12605,7 @@ func (*PairAnswer) ProtoMessage() {}
 
 func (x *PairAnswer) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	mi := &file_muster_api_v1_job_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12434,7 +12618,7 @@ func (x *PairAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairAnswer.ProtoReflect.Descriptor instead.
 func (*PairAnswer) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PairAnswer) GetRound() uint32 {
@@ -12505,7 +12689,7 @@ type FailureStreak struct {
 
 func (x *FailureStreak) Reset() {
 	*x = FailureStreak{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[94]
+	mi := &file_muster_api_v1_job_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12518,7 +12702,7 @@ func (*FailureStreak) ProtoMessage() {}
 
 func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[94]
+	mi := &file_muster_api_v1_job_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12531,7 +12715,7 @@ func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureStreak.ProtoReflect.Descriptor instead.
 func (*FailureStreak) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{94}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *FailureStreak) GetStalled() uint32 {
@@ -12635,7 +12819,7 @@ type AvoidedNode struct {
 
 func (x *AvoidedNode) Reset() {
 	*x = AvoidedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[95]
+	mi := &file_muster_api_v1_job_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12648,7 +12832,7 @@ func (*AvoidedNode) ProtoMessage() {}
 
 func (x *AvoidedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[95]
+	mi := &file_muster_api_v1_job_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12661,7 +12845,7 @@ func (x *AvoidedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AvoidedNode.ProtoReflect.Descriptor instead.
 func (*AvoidedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{95}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *AvoidedNode) GetNode() string {
@@ -12709,7 +12893,7 @@ type Suspicion struct {
 
 func (x *Suspicion) Reset() {
 	*x = Suspicion{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[96]
+	mi := &file_muster_api_v1_job_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12722,7 +12906,7 @@ func (*Suspicion) ProtoMessage() {}
 
 func (x *Suspicion) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[96]
+	mi := &file_muster_api_v1_job_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12735,7 +12919,7 @@ func (x *Suspicion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspicion.ProtoReflect.Descriptor instead.
 func (*Suspicion) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{96}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Suspicion) GetAttempt() uint32 {
@@ -12781,7 +12965,7 @@ type CheckpointTrial struct {
 
 func (x *CheckpointTrial) Reset() {
 	*x = CheckpointTrial{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[97]
+	mi := &file_muster_api_v1_job_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12794,7 +12978,7 @@ func (*CheckpointTrial) ProtoMessage() {}
 
 func (x *CheckpointTrial) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[97]
+	mi := &file_muster_api_v1_job_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12807,7 +12991,7 @@ func (x *CheckpointTrial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointTrial.ProtoReflect.Descriptor instead.
 func (*CheckpointTrial) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{97}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *CheckpointTrial) GetPhase() CheckpointTrial_Phase {
@@ -12844,7 +13028,7 @@ type StoppedGroup struct {
 
 func (x *StoppedGroup) Reset() {
 	*x = StoppedGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[98]
+	mi := &file_muster_api_v1_job_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12857,7 +13041,7 @@ func (*StoppedGroup) ProtoMessage() {}
 
 func (x *StoppedGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[98]
+	mi := &file_muster_api_v1_job_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12870,7 +13054,7 @@ func (x *StoppedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoppedGroup.ProtoReflect.Descriptor instead.
 func (*StoppedGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{98}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *StoppedGroup) GetIndex() uint32 {
@@ -12906,7 +13090,7 @@ type Intervention struct {
 
 func (x *Intervention) Reset() {
 	*x = Intervention{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[99]
+	mi := &file_muster_api_v1_job_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12919,7 +13103,7 @@ func (*Intervention) ProtoMessage() {}
 
 func (x *Intervention) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[99]
+	mi := &file_muster_api_v1_job_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12932,7 +13116,7 @@ func (x *Intervention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Intervention.ProtoReflect.Descriptor instead.
 func (*Intervention) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{99}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Intervention) GetKind() Intervention_Kind {
@@ -12985,7 +13169,7 @@ type ProgressSample struct {
 
 func (x *ProgressSample) Reset() {
 	*x = ProgressSample{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[100]
+	mi := &file_muster_api_v1_job_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12998,7 +13182,7 @@ func (*ProgressSample) ProtoMessage() {}
 
 func (x *ProgressSample) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[100]
+	mi := &file_muster_api_v1_job_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13011,7 +13195,7 @@ func (x *ProgressSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressSample.ProtoReflect.Descriptor instead.
 func (*ProgressSample) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{100}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ProgressSample) GetTime() *timestamppb.Timestamp {
@@ -13048,7 +13232,7 @@ type AttemptWarning struct {
 
 func (x *AttemptWarning) Reset() {
 	*x = AttemptWarning{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[101]
+	mi := &file_muster_api_v1_job_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13061,7 +13245,7 @@ func (*AttemptWarning) ProtoMessage() {}
 
 func (x *AttemptWarning) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[101]
+	mi := &file_muster_api_v1_job_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13074,7 +13258,7 @@ func (x *AttemptWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptWarning.ProtoReflect.Descriptor instead.
 func (*AttemptWarning) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{101}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *AttemptWarning) GetKind() AttemptWarning_Kind {
@@ -13106,7 +13290,7 @@ type BadOutput struct {
 
 func (x *BadOutput) Reset() {
 	*x = BadOutput{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[102]
+	mi := &file_muster_api_v1_job_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13119,7 +13303,7 @@ func (*BadOutput) ProtoMessage() {}
 
 func (x *BadOutput) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[102]
+	mi := &file_muster_api_v1_job_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13132,7 +13316,7 @@ func (x *BadOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BadOutput.ProtoReflect.Descriptor instead.
 func (*BadOutput) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{102}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *BadOutput) GetGoodStep() uint64 {
@@ -13173,7 +13357,7 @@ type GpuUsage struct {
 
 func (x *GpuUsage) Reset() {
 	*x = GpuUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[103]
+	mi := &file_muster_api_v1_job_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13186,7 +13370,7 @@ func (*GpuUsage) ProtoMessage() {}
 
 func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[103]
+	mi := &file_muster_api_v1_job_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13199,7 +13383,7 @@ func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GpuUsage.ProtoReflect.Descriptor instead.
 func (*GpuUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{103}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *GpuUsage) GetSampledMs() uint64 {
@@ -13261,7 +13445,7 @@ type HangReport struct {
 
 func (x *HangReport) Reset() {
 	*x = HangReport{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[104]
+	mi := &file_muster_api_v1_job_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13274,7 +13458,7 @@ func (*HangReport) ProtoMessage() {}
 
 func (x *HangReport) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[104]
+	mi := &file_muster_api_v1_job_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13287,7 +13471,7 @@ func (x *HangReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HangReport.ProtoReflect.Descriptor instead.
 func (*HangReport) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{104}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *HangReport) GetDeadline() *timestamppb.Timestamp {
@@ -13382,7 +13566,7 @@ type CollectiveLag struct {
 
 func (x *CollectiveLag) Reset() {
 	*x = CollectiveLag{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[105]
+	mi := &file_muster_api_v1_job_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13395,7 +13579,7 @@ func (*CollectiveLag) ProtoMessage() {}
 
 func (x *CollectiveLag) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[105]
+	mi := &file_muster_api_v1_job_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13408,7 +13592,7 @@ func (x *CollectiveLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectiveLag.ProtoReflect.Descriptor instead.
 func (*CollectiveLag) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{105}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *CollectiveLag) GetNode() string {
@@ -13449,7 +13633,7 @@ type RankProgress struct {
 
 func (x *RankProgress) Reset() {
 	*x = RankProgress{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[106]
+	mi := &file_muster_api_v1_job_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13462,7 +13646,7 @@ func (*RankProgress) ProtoMessage() {}
 
 func (x *RankProgress) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[106]
+	mi := &file_muster_api_v1_job_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13475,7 +13659,7 @@ func (x *RankProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankProgress.ProtoReflect.Descriptor instead.
 func (*RankProgress) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{106}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *RankProgress) GetRank() uint32 {
@@ -13523,7 +13707,7 @@ type StackGroup struct {
 
 func (x *StackGroup) Reset() {
 	*x = StackGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[107]
+	mi := &file_muster_api_v1_job_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13536,7 +13720,7 @@ func (*StackGroup) ProtoMessage() {}
 
 func (x *StackGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[107]
+	mi := &file_muster_api_v1_job_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13549,7 +13733,7 @@ func (x *StackGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackGroup.ProtoReflect.Descriptor instead.
 func (*StackGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{107}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *StackGroup) GetNodes() []uint32 {
@@ -13595,7 +13779,7 @@ type Stack struct {
 
 func (x *Stack) Reset() {
 	*x = Stack{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[108]
+	mi := &file_muster_api_v1_job_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13608,7 +13792,7 @@ func (*Stack) ProtoMessage() {}
 
 func (x *Stack) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[108]
+	mi := &file_muster_api_v1_job_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13621,7 +13805,7 @@ func (x *Stack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stack.ProtoReflect.Descriptor instead.
 func (*Stack) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Stack) GetFrames() string {
@@ -13660,7 +13844,7 @@ type JobAnnotation struct {
 
 func (x *JobAnnotation) Reset() {
 	*x = JobAnnotation{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[109]
+	mi := &file_muster_api_v1_job_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13673,7 +13857,7 @@ func (*JobAnnotation) ProtoMessage() {}
 
 func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[109]
+	mi := &file_muster_api_v1_job_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13686,7 +13870,7 @@ func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAnnotation.ProtoReflect.Descriptor instead.
 func (*JobAnnotation) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{109}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *JobAnnotation) GetComment() string {
@@ -13723,7 +13907,7 @@ type SiteOptionValue struct {
 
 func (x *SiteOptionValue) Reset() {
 	*x = SiteOptionValue{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[110]
+	mi := &file_muster_api_v1_job_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13736,7 +13920,7 @@ func (*SiteOptionValue) ProtoMessage() {}
 
 func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[110]
+	mi := &file_muster_api_v1_job_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13749,7 +13933,7 @@ func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SiteOptionValue.ProtoReflect.Descriptor instead.
 func (*SiteOptionValue) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{110}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SiteOptionValue) GetName() string {
@@ -13779,7 +13963,7 @@ type PairSearch_Member struct {
 
 func (x *PairSearch_Member) Reset() {
 	*x = PairSearch_Member{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[113]
+	mi := &file_muster_api_v1_job_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13792,7 +13976,7 @@ func (*PairSearch_Member) ProtoMessage() {}
 
 func (x *PairSearch_Member) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[113]
+	mi := &file_muster_api_v1_job_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13805,7 +13989,7 @@ func (x *PairSearch_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairSearch_Member.ProtoReflect.Descriptor instead.
 func (*PairSearch_Member) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{94, 0}
 }
 
 func (x *PairSearch_Member) GetNode() uint32 {
@@ -13841,7 +14025,7 @@ type PairSearch_Test struct {
 
 func (x *PairSearch_Test) Reset() {
 	*x = PairSearch_Test{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[114]
+	mi := &file_muster_api_v1_job_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13854,7 +14038,7 @@ func (*PairSearch_Test) ProtoMessage() {}
 
 func (x *PairSearch_Test) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[114]
+	mi := &file_muster_api_v1_job_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13867,7 +14051,7 @@ func (x *PairSearch_Test) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairSearch_Test.ProtoReflect.Descriptor instead.
 func (*PairSearch_Test) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92, 1}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{94, 1}
 }
 
 func (x *PairSearch_Test) GetFirst() uint32 {
@@ -14185,7 +14369,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x06lead_s\x18\x02 \x01(\rR\x05leadS\x12\x1d\n" +
 	"\n" +
 	"batch_only\x18\x03 \x01(\bR\tbatchOnly\x123\n" +
-	"\x15overlaps_reservations\x18\x04 \x01(\bR\x14overlapsReservations\"\x9e\x0e\n" +
+	"\x15overlaps_reservations\x18\x04 \x01(\bR\x14overlapsReservations\"\xe1\x0e\n" +
 	"\aJobSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x16.muster.api.v1.JobKindR\x04kind\x12\x18\n" +
@@ -14252,7 +14436,20 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x05extra\x18\xe9\x02 \x01(\tR\x05extra\x12 \n" +
 	"\vsite_factor\x18\xea\x02 \x01(\x05R\n" +
 	"siteFactor\x12L\n" +
-	"\x14component_containers\x18\xc0\x02 \x03(\v2\x18.muster.api.v1.ContainerR\x13componentContainers\"\xa5\x01\n" +
+	"\x14component_containers\x18\xc0\x02 \x03(\v2\x18.muster.api.v1.ContainerR\x13componentContainers\x12A\n" +
+	"\n" +
+	"evaluation\x18\xfc\x02 \x01(\v2 .muster.api.v1.EvaluationOptionsR\n" +
+	"evaluation\"m\n" +
+	"\x11EvaluationOptions\x12(\n" +
+	"\x03job\x18\x01 \x01(\v2\x16.muster.api.v1.JobSpecR\x03job\x12\x14\n" +
+	"\x05every\x18\x02 \x01(\rR\x05every\x12\x18\n" +
+	"\abacklog\x18\x03 \x01(\rR\abacklog\"\xc1\x01\n" +
+	"\x13VerifiedCheckpoints\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\x12\x1b\n" +
+	"\tlast_step\x18\x02 \x01(\x04R\blastStep\x12 \n" +
+	"\vevaluations\x18\x03 \x01(\rR\vevaluations\x12/\n" +
+	"\x13skipped_evaluations\x18\x04 \x01(\rR\x12skippedEvaluations\x12$\n" +
+	"\x0eactive_job_ids\x18\x05 \x03(\rR\factiveJobIds\"\xa5\x01\n" +
 	"\n" +
 	"Dependency\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.muster.api.v1.DependencyKindR\x04kind\x12\x15\n" +
@@ -14264,7 +14461,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\xdb\x15\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xde\x16\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -14343,7 +14540,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x10old_code_attempt\x18E \x01(\rR\x0eoldCodeAttempt\x12?\n" +
 	"\fintervention\x18@ \x01(\v2\x1b.muster.api.v1.InterventionR\fintervention\x12\x1e\n" +
 	"\vtime_used_s\x18A \x01(\rR\ttimeUsedS\x12:\n" +
-	"\fending_state\x18B \x01(\x0e2\x17.muster.api.v1.JobStateR\vendingState\"\xef\x03\n" +
+	"\fending_state\x18B \x01(\x0e2\x17.muster.api.v1.JobStateR\vendingState\x12V\n" +
+	"\x14verified_checkpoints\x18\xfc\x02 \x01(\v2\".muster.api.v1.VerifiedCheckpointsR\x13verifiedCheckpoints\x12)\n" +
+	"\x10evaluated_job_id\x18\xfd\x02 \x01(\rR\x0eevaluatedJobId\"\xef\x03\n" +
 	"\bObstacle\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.muster.api.v1.Obstacle.KindR\x04kind\x12<\n" +
 	"\bresource\x18\x02 \x01(\x0e2 .muster.api.v1.Obstacle.ResourceR\bresource\"\xa4\x01\n" +
@@ -14584,7 +14783,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x120\n" +
 	"\x04jobs\x18\x02 \x03(\v2\x1c.muster.api.v1.JobSubmissionR\x04jobs\x12#\n" +
-	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\x98\x03\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\xd7\x03\n" +
 	"\rJobSubmission\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.muster.api.v1.JobSpecR\x04spec\x12\x16\n" +
 	"\x06script\x18\x02 \x01(\fR\x06script\x12 \n" +
@@ -14595,7 +14794,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x10apply_directives\x18\xf1\x01 \x01(\bH\x00R\x0fapplyDirectives\x88\x01\x01\x12 \n" +
 	"\vscript_text\x18\xf2\x01 \x01(\tR\n" +
 	"scriptText\x128\n" +
-	"\x03env\x18\xf3\x01 \x03(\v2%.muster.api.v1.JobSubmission.EnvEntryR\x03env\x1a6\n" +
+	"\x03env\x18\xf3\x01 \x03(\v2%.muster.api.v1.JobSubmission.EnvEntryR\x03env\x12=\n" +
+	"\n" +
+	"evaluation\x18\xfc\x02 \x01(\v2\x1c.muster.api.v1.JobSubmissionR\n" +
+	"evaluation\x1a6\n" +
 	"\bEnvEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x13\n" +
@@ -15342,7 +15544,7 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 27)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 115)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 117)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -15396,150 +15598,152 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(*ResourceLimit)(nil),          // 49: muster.api.v1.ResourceLimit
 	(*WarnSignal)(nil),             // 50: muster.api.v1.WarnSignal
 	(*JobSpec)(nil),                // 51: muster.api.v1.JobSpec
-	(*Dependency)(nil),             // 52: muster.api.v1.Dependency
-	(*JobOwner)(nil),               // 53: muster.api.v1.JobOwner
-	(*JobStatus)(nil),              // 54: muster.api.v1.JobStatus
-	(*Obstacle)(nil),               // 55: muster.api.v1.Obstacle
-	(*JobInput)(nil),               // 56: muster.api.v1.JobInput
-	(*Job)(nil),                    // 57: muster.api.v1.Job
-	(*TraceContext)(nil),           // 58: muster.api.v1.TraceContext
-	(*NodeGroup)(nil),              // 59: muster.api.v1.NodeGroup
-	(*GresShare)(nil),              // 60: muster.api.v1.GresShare
-	(*Placement)(nil),              // 61: muster.api.v1.Placement
-	(*PreparedNode)(nil),           // 62: muster.api.v1.PreparedNode
-	(*SignalOrder)(nil),            // 63: muster.api.v1.SignalOrder
-	(*Attempt)(nil),                // 64: muster.api.v1.Attempt
-	(*Observations)(nil),           // 65: muster.api.v1.Observations
-	(*Straggler)(nil),              // 66: muster.api.v1.Straggler
-	(*NodeMembership)(nil),         // 67: muster.api.v1.NodeMembership
-	(*ReportedNode)(nil),           // 68: muster.api.v1.ReportedNode
-	(*JoinedNode)(nil),             // 69: muster.api.v1.JoinedNode
-	(*DrainDeadline)(nil),          // 70: muster.api.v1.DrainDeadline
-	(*NodeChange)(nil),             // 71: muster.api.v1.NodeChange
-	(*ReleasedResources)(nil),      // 72: muster.api.v1.ReleasedResources
-	(*InfrastructureFault)(nil),    // 73: muster.api.v1.InfrastructureFault
-	(*UnpreparedNode)(nil),         // 74: muster.api.v1.UnpreparedNode
-	(*Leftover)(nil),               // 75: muster.api.v1.Leftover
-	(*SubmitJobsRequest)(nil),      // 76: muster.api.v1.SubmitJobsRequest
-	(*JobSubmission)(nil),          // 77: muster.api.v1.JobSubmission
-	(*SubmitJobsResponse)(nil),     // 78: muster.api.v1.SubmitJobsResponse
-	(*SubmitResult)(nil),           // 79: muster.api.v1.SubmitResult
-	(*CancelJobsRequest)(nil),      // 80: muster.api.v1.CancelJobsRequest
-	(*CancelJobsResponse)(nil),     // 81: muster.api.v1.CancelJobsResponse
-	(*ArrayElements)(nil),          // 82: muster.api.v1.ArrayElements
-	(*JobFilter)(nil),              // 83: muster.api.v1.JobFilter
-	(*UpdateJobRequest)(nil),       // 84: muster.api.v1.UpdateJobRequest
-	(*JobEdit)(nil),                // 85: muster.api.v1.JobEdit
-	(*JobResize)(nil),              // 86: muster.api.v1.JobResize
-	(*NodeReport)(nil),             // 87: muster.api.v1.NodeReport
-	(*RestartRequest)(nil),         // 88: muster.api.v1.RestartRequest
-	(*ScriptArguments)(nil),        // 89: muster.api.v1.ScriptArguments
-	(*RequestedRestart)(nil),       // 90: muster.api.v1.RequestedRestart
-	(*StepTimeLimit)(nil),          // 91: muster.api.v1.StepTimeLimit
-	(*DependencyChange)(nil),       // 92: muster.api.v1.DependencyChange
-	(*UpdateJobResponse)(nil),      // 93: muster.api.v1.UpdateJobResponse
-	(*GetJobRequest)(nil),          // 94: muster.api.v1.GetJobRequest
-	(*GetJobResponse)(nil),         // 95: muster.api.v1.GetJobResponse
-	(*NodeShare)(nil),              // 96: muster.api.v1.NodeShare
-	(*ListJobsRequest)(nil),        // 97: muster.api.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),       // 98: muster.api.v1.ListJobsResponse
-	(*WatchJobsRequest)(nil),       // 99: muster.api.v1.WatchJobsRequest
-	(*WatchJobsResponse)(nil),      // 100: muster.api.v1.WatchJobsResponse
-	(*StepSpec)(nil),               // 101: muster.api.v1.StepSpec
-	(*StepGroup)(nil),              // 102: muster.api.v1.StepGroup
-	(*StepUsage)(nil),              // 103: muster.api.v1.StepUsage
-	(*Step)(nil),                   // 104: muster.api.v1.Step
-	(*CreateStepRequest)(nil),      // 105: muster.api.v1.CreateStepRequest
-	(*CreateStepResponse)(nil),     // 106: muster.api.v1.CreateStepResponse
-	(*GetStepRequest)(nil),         // 107: muster.api.v1.GetStepRequest
-	(*GetStepResponse)(nil),        // 108: muster.api.v1.GetStepResponse
-	(*PublishOutputsRequest)(nil),  // 109: muster.api.v1.PublishOutputsRequest
-	(*PublishOutputsResponse)(nil), // 110: muster.api.v1.PublishOutputsResponse
-	(*GetOutputsRequest)(nil),      // 111: muster.api.v1.GetOutputsRequest
-	(*GetOutputsResponse)(nil),     // 112: muster.api.v1.GetOutputsResponse
-	(*Suspension)(nil),             // 113: muster.api.v1.Suspension
-	(*JobStorage)(nil),             // 114: muster.api.v1.JobStorage
-	(*StorageFault)(nil),           // 115: muster.api.v1.StorageFault
-	(*PreemptionTimes)(nil),        // 116: muster.api.v1.PreemptionTimes
-	(*Diagnosis)(nil),              // 117: muster.api.v1.Diagnosis
-	(*Evidence)(nil),               // 118: muster.api.v1.Evidence
-	(*PairSearch)(nil),             // 119: muster.api.v1.PairSearch
-	(*PairAnswer)(nil),             // 120: muster.api.v1.PairAnswer
-	(*FailureStreak)(nil),          // 121: muster.api.v1.FailureStreak
-	(*AvoidedNode)(nil),            // 122: muster.api.v1.AvoidedNode
-	(*Suspicion)(nil),              // 123: muster.api.v1.Suspicion
-	(*CheckpointTrial)(nil),        // 124: muster.api.v1.CheckpointTrial
-	(*StoppedGroup)(nil),           // 125: muster.api.v1.StoppedGroup
-	(*Intervention)(nil),           // 126: muster.api.v1.Intervention
-	(*ProgressSample)(nil),         // 127: muster.api.v1.ProgressSample
-	(*AttemptWarning)(nil),         // 128: muster.api.v1.AttemptWarning
-	(*BadOutput)(nil),              // 129: muster.api.v1.BadOutput
-	(*GpuUsage)(nil),               // 130: muster.api.v1.GpuUsage
-	(*HangReport)(nil),             // 131: muster.api.v1.HangReport
-	(*CollectiveLag)(nil),          // 132: muster.api.v1.CollectiveLag
-	(*RankProgress)(nil),           // 133: muster.api.v1.RankProgress
-	(*StackGroup)(nil),             // 134: muster.api.v1.StackGroup
-	(*Stack)(nil),                  // 135: muster.api.v1.Stack
-	(*JobAnnotation)(nil),          // 136: muster.api.v1.JobAnnotation
-	(*SiteOptionValue)(nil),        // 137: muster.api.v1.SiteOptionValue
-	nil,                            // 138: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 139: muster.api.v1.NodeShare.GresEntry
-	(*PairSearch_Member)(nil),      // 140: muster.api.v1.PairSearch.Member
-	(*PairSearch_Test)(nil),        // 141: muster.api.v1.PairSearch.Test
-	(*timestamppb.Timestamp)(nil),  // 142: google.protobuf.Timestamp
-	(*StepRate)(nil),               // 143: muster.api.v1.StepRate
-	(ProtectionCheck_Question)(0),  // 144: muster.api.v1.ProtectionCheck.Question
-	(*CheckpointOptions)(nil),      // 145: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 146: muster.api.v1.Revision
-	(*Fence)(nil),                  // 147: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 148: muster.api.v1.ResumePoint
-	(*FiniteLoss)(nil),             // 149: muster.api.v1.FiniteLoss
-	(*ErrorDetail)(nil),            // 150: muster.api.v1.ErrorDetail
-	(*ReadOptions)(nil),            // 151: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 152: muster.api.v1.ReadInfo
-	(*Protection)(nil),             // 153: muster.api.v1.Protection
-	(*Page)(nil),                   // 154: muster.api.v1.Page
-	(*TaskExit)(nil),               // 155: muster.api.v1.TaskExit
+	(*EvaluationOptions)(nil),      // 52: muster.api.v1.EvaluationOptions
+	(*VerifiedCheckpoints)(nil),    // 53: muster.api.v1.VerifiedCheckpoints
+	(*Dependency)(nil),             // 54: muster.api.v1.Dependency
+	(*JobOwner)(nil),               // 55: muster.api.v1.JobOwner
+	(*JobStatus)(nil),              // 56: muster.api.v1.JobStatus
+	(*Obstacle)(nil),               // 57: muster.api.v1.Obstacle
+	(*JobInput)(nil),               // 58: muster.api.v1.JobInput
+	(*Job)(nil),                    // 59: muster.api.v1.Job
+	(*TraceContext)(nil),           // 60: muster.api.v1.TraceContext
+	(*NodeGroup)(nil),              // 61: muster.api.v1.NodeGroup
+	(*GresShare)(nil),              // 62: muster.api.v1.GresShare
+	(*Placement)(nil),              // 63: muster.api.v1.Placement
+	(*PreparedNode)(nil),           // 64: muster.api.v1.PreparedNode
+	(*SignalOrder)(nil),            // 65: muster.api.v1.SignalOrder
+	(*Attempt)(nil),                // 66: muster.api.v1.Attempt
+	(*Observations)(nil),           // 67: muster.api.v1.Observations
+	(*Straggler)(nil),              // 68: muster.api.v1.Straggler
+	(*NodeMembership)(nil),         // 69: muster.api.v1.NodeMembership
+	(*ReportedNode)(nil),           // 70: muster.api.v1.ReportedNode
+	(*JoinedNode)(nil),             // 71: muster.api.v1.JoinedNode
+	(*DrainDeadline)(nil),          // 72: muster.api.v1.DrainDeadline
+	(*NodeChange)(nil),             // 73: muster.api.v1.NodeChange
+	(*ReleasedResources)(nil),      // 74: muster.api.v1.ReleasedResources
+	(*InfrastructureFault)(nil),    // 75: muster.api.v1.InfrastructureFault
+	(*UnpreparedNode)(nil),         // 76: muster.api.v1.UnpreparedNode
+	(*Leftover)(nil),               // 77: muster.api.v1.Leftover
+	(*SubmitJobsRequest)(nil),      // 78: muster.api.v1.SubmitJobsRequest
+	(*JobSubmission)(nil),          // 79: muster.api.v1.JobSubmission
+	(*SubmitJobsResponse)(nil),     // 80: muster.api.v1.SubmitJobsResponse
+	(*SubmitResult)(nil),           // 81: muster.api.v1.SubmitResult
+	(*CancelJobsRequest)(nil),      // 82: muster.api.v1.CancelJobsRequest
+	(*CancelJobsResponse)(nil),     // 83: muster.api.v1.CancelJobsResponse
+	(*ArrayElements)(nil),          // 84: muster.api.v1.ArrayElements
+	(*JobFilter)(nil),              // 85: muster.api.v1.JobFilter
+	(*UpdateJobRequest)(nil),       // 86: muster.api.v1.UpdateJobRequest
+	(*JobEdit)(nil),                // 87: muster.api.v1.JobEdit
+	(*JobResize)(nil),              // 88: muster.api.v1.JobResize
+	(*NodeReport)(nil),             // 89: muster.api.v1.NodeReport
+	(*RestartRequest)(nil),         // 90: muster.api.v1.RestartRequest
+	(*ScriptArguments)(nil),        // 91: muster.api.v1.ScriptArguments
+	(*RequestedRestart)(nil),       // 92: muster.api.v1.RequestedRestart
+	(*StepTimeLimit)(nil),          // 93: muster.api.v1.StepTimeLimit
+	(*DependencyChange)(nil),       // 94: muster.api.v1.DependencyChange
+	(*UpdateJobResponse)(nil),      // 95: muster.api.v1.UpdateJobResponse
+	(*GetJobRequest)(nil),          // 96: muster.api.v1.GetJobRequest
+	(*GetJobResponse)(nil),         // 97: muster.api.v1.GetJobResponse
+	(*NodeShare)(nil),              // 98: muster.api.v1.NodeShare
+	(*ListJobsRequest)(nil),        // 99: muster.api.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),       // 100: muster.api.v1.ListJobsResponse
+	(*WatchJobsRequest)(nil),       // 101: muster.api.v1.WatchJobsRequest
+	(*WatchJobsResponse)(nil),      // 102: muster.api.v1.WatchJobsResponse
+	(*StepSpec)(nil),               // 103: muster.api.v1.StepSpec
+	(*StepGroup)(nil),              // 104: muster.api.v1.StepGroup
+	(*StepUsage)(nil),              // 105: muster.api.v1.StepUsage
+	(*Step)(nil),                   // 106: muster.api.v1.Step
+	(*CreateStepRequest)(nil),      // 107: muster.api.v1.CreateStepRequest
+	(*CreateStepResponse)(nil),     // 108: muster.api.v1.CreateStepResponse
+	(*GetStepRequest)(nil),         // 109: muster.api.v1.GetStepRequest
+	(*GetStepResponse)(nil),        // 110: muster.api.v1.GetStepResponse
+	(*PublishOutputsRequest)(nil),  // 111: muster.api.v1.PublishOutputsRequest
+	(*PublishOutputsResponse)(nil), // 112: muster.api.v1.PublishOutputsResponse
+	(*GetOutputsRequest)(nil),      // 113: muster.api.v1.GetOutputsRequest
+	(*GetOutputsResponse)(nil),     // 114: muster.api.v1.GetOutputsResponse
+	(*Suspension)(nil),             // 115: muster.api.v1.Suspension
+	(*JobStorage)(nil),             // 116: muster.api.v1.JobStorage
+	(*StorageFault)(nil),           // 117: muster.api.v1.StorageFault
+	(*PreemptionTimes)(nil),        // 118: muster.api.v1.PreemptionTimes
+	(*Diagnosis)(nil),              // 119: muster.api.v1.Diagnosis
+	(*Evidence)(nil),               // 120: muster.api.v1.Evidence
+	(*PairSearch)(nil),             // 121: muster.api.v1.PairSearch
+	(*PairAnswer)(nil),             // 122: muster.api.v1.PairAnswer
+	(*FailureStreak)(nil),          // 123: muster.api.v1.FailureStreak
+	(*AvoidedNode)(nil),            // 124: muster.api.v1.AvoidedNode
+	(*Suspicion)(nil),              // 125: muster.api.v1.Suspicion
+	(*CheckpointTrial)(nil),        // 126: muster.api.v1.CheckpointTrial
+	(*StoppedGroup)(nil),           // 127: muster.api.v1.StoppedGroup
+	(*Intervention)(nil),           // 128: muster.api.v1.Intervention
+	(*ProgressSample)(nil),         // 129: muster.api.v1.ProgressSample
+	(*AttemptWarning)(nil),         // 130: muster.api.v1.AttemptWarning
+	(*BadOutput)(nil),              // 131: muster.api.v1.BadOutput
+	(*GpuUsage)(nil),               // 132: muster.api.v1.GpuUsage
+	(*HangReport)(nil),             // 133: muster.api.v1.HangReport
+	(*CollectiveLag)(nil),          // 134: muster.api.v1.CollectiveLag
+	(*RankProgress)(nil),           // 135: muster.api.v1.RankProgress
+	(*StackGroup)(nil),             // 136: muster.api.v1.StackGroup
+	(*Stack)(nil),                  // 137: muster.api.v1.Stack
+	(*JobAnnotation)(nil),          // 138: muster.api.v1.JobAnnotation
+	(*SiteOptionValue)(nil),        // 139: muster.api.v1.SiteOptionValue
+	nil,                            // 140: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 141: muster.api.v1.NodeShare.GresEntry
+	(*PairSearch_Member)(nil),      // 142: muster.api.v1.PairSearch.Member
+	(*PairSearch_Test)(nil),        // 143: muster.api.v1.PairSearch.Test
+	(*timestamppb.Timestamp)(nil),  // 144: google.protobuf.Timestamp
+	(*StepRate)(nil),               // 145: muster.api.v1.StepRate
+	(ProtectionCheck_Question)(0),  // 146: muster.api.v1.ProtectionCheck.Question
+	(*CheckpointOptions)(nil),      // 147: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 148: muster.api.v1.Revision
+	(*Fence)(nil),                  // 149: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 150: muster.api.v1.ResumePoint
+	(*FiniteLoss)(nil),             // 151: muster.api.v1.FiniteLoss
+	(*ErrorDetail)(nil),            // 152: muster.api.v1.ErrorDetail
+	(*ReadOptions)(nil),            // 153: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 154: muster.api.v1.ReadInfo
+	(*Protection)(nil),             // 155: muster.api.v1.Protection
+	(*Page)(nil),                   // 156: muster.api.v1.Page
+	(*TaskExit)(nil),               // 157: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
 	4,   // 1: muster.api.v1.RecoveryRule.action:type_name -> muster.api.v1.RecoveryAction
 	16,  // 2: muster.api.v1.ProgressWatch.phase:type_name -> muster.api.v1.ProgressWatch.Phase
-	142, // 3: muster.api.v1.ProgressWatch.first_sign_time:type_name -> google.protobuf.Timestamp
-	142, // 4: muster.api.v1.ProgressWatch.last_sign_time:type_name -> google.protobuf.Timestamp
-	142, // 5: muster.api.v1.ProgressWatch.silent_since:type_name -> google.protobuf.Timestamp
-	142, // 6: muster.api.v1.ProgressWatch.watched_since:type_name -> google.protobuf.Timestamp
-	142, // 7: muster.api.v1.ProgressWatch.review_time:type_name -> google.protobuf.Timestamp
+	144, // 3: muster.api.v1.ProgressWatch.first_sign_time:type_name -> google.protobuf.Timestamp
+	144, // 4: muster.api.v1.ProgressWatch.last_sign_time:type_name -> google.protobuf.Timestamp
+	144, // 5: muster.api.v1.ProgressWatch.silent_since:type_name -> google.protobuf.Timestamp
+	144, // 6: muster.api.v1.ProgressWatch.watched_since:type_name -> google.protobuf.Timestamp
+	144, // 7: muster.api.v1.ProgressWatch.review_time:type_name -> google.protobuf.Timestamp
 	32,  // 8: muster.api.v1.ProgressWatch.work:type_name -> muster.api.v1.WorkSigns
 	30,  // 9: muster.api.v1.ProgressWatch.memory:type_name -> muster.api.v1.ProgressMemory
 	32,  // 10: muster.api.v1.ProgressWatch.answers:type_name -> muster.api.v1.WorkSigns
-	142, // 11: muster.api.v1.ProgressWatch.timed_out_since:type_name -> google.protobuf.Timestamp
+	144, // 11: muster.api.v1.ProgressWatch.timed_out_since:type_name -> google.protobuf.Timestamp
 	31,  // 12: muster.api.v1.ProgressMemory.hung_start:type_name -> muster.api.v1.HangVerdict
 	31,  // 13: muster.api.v1.ProgressMemory.hung_training:type_name -> muster.api.v1.HangVerdict
-	143, // 14: muster.api.v1.ProgressMemory.rate:type_name -> muster.api.v1.StepRate
-	144, // 15: muster.api.v1.ProgressMemory.announced:type_name -> muster.api.v1.ProtectionCheck.Question
+	145, // 14: muster.api.v1.ProgressMemory.rate:type_name -> muster.api.v1.StepRate
+	146, // 15: muster.api.v1.ProgressMemory.announced:type_name -> muster.api.v1.ProtectionCheck.Question
 	17,  // 16: muster.api.v1.WorkSigns.verdict:type_name -> muster.api.v1.WorkSigns.Verdict
 	27,  // 17: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
 	28,  // 18: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
 	34,  // 19: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
 	39,  // 20: muster.api.v1.RecoveryPolicy.exit_rules:type_name -> muster.api.v1.ExitRule
 	5,   // 21: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	142, // 22: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	142, // 23: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	144, // 22: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	144, // 23: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 24: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	142, // 25: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	142, // 26: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	144, // 25: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	144, // 26: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
 	6,   // 27: muster.api.v1.ProgramError.kind:type_name -> muster.api.v1.ErrorKind
-	142, // 28: muster.api.v1.ProgramError.time:type_name -> google.protobuf.Timestamp
+	144, // 28: muster.api.v1.ProgramError.time:type_name -> google.protobuf.Timestamp
 	4,   // 29: muster.api.v1.ExitRule.action:type_name -> muster.api.v1.RecoveryAction
-	142, // 30: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	144, // 30: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
 	43,  // 31: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
 	42,  // 32: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
 	41,  // 33: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
 	48,  // 34: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
 	49,  // 35: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
 	45,  // 36: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
-	137, // 37: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
+	139, // 37: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
 	46,  // 38: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
 	7,   // 39: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
 	8,   // 40: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
@@ -15547,258 +15751,262 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	0,   // 42: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
 	41,  // 43: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
 	44,  // 44: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	142, // 45: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	144, // 45: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
 	50,  // 46: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
 	33,  // 47: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	145, // 48: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	52,  // 49: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	142, // 50: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	147, // 48: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	54,  // 49: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
+	144, // 50: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
 	10,  // 51: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
 	45,  // 52: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
-	11,  // 53: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
-	1,   // 54: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
-	2,   // 55: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	142, // 56: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	142, // 57: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	142, // 58: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	142, // 59: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	142, // 60: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
-	36,  // 61: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
-	56,  // 62: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	113, // 63: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	146, // 64: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	114, // 65: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	115, // 66: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	116, // 67: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
-	15,  // 68: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
-	47,  // 69: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
-	45,  // 70: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
-	55,  // 71: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
-	71,  // 72: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
-	65,  // 73: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
-	121, // 74: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
-	122, // 75: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
-	124, // 76: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
-	142, // 77: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
-	126, // 78: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
-	1,   // 79: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
-	18,  // 80: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
-	19,  // 81: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	146, // 82: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
-	51,  // 83: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
-	53,  // 84: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
-	54,  // 85: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
-	58,  // 86: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
-	60,  // 87: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
-	59,  // 88: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	146, // 89: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	147, // 90: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
-	12,  // 91: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
-	61,  // 92: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
-	62,  // 93: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	142, // 94: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	142, // 95: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	142, // 96: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
-	3,   // 97: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
-	63,  // 98: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
-	1,   // 99: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	75,  // 100: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	74,  // 101: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	75,  // 102: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	142, // 103: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	148, // 104: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
-	4,   // 105: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	142, // 106: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
-	35,  // 107: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
-	37,  // 108: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	142, // 109: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	113, // 110: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	146, // 111: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
-	73,  // 112: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	148, // 113: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	67,  // 114: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
-	65,  // 115: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
-	117, // 116: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
-	125, // 117: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
-	131, // 118: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
-	127, // 119: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
-	129, // 120: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
-	130, // 121: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	90,  // 122: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
-	148, // 123: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
-	128, // 124: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
-	149, // 125: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	115, // 126: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
-	119, // 127: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
-	38,  // 128: muster.api.v1.Attempt.first_error:type_name -> muster.api.v1.ProgramError
-	29,  // 129: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
-	131, // 130: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
-	131, // 131: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
-	142, // 132: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
-	66,  // 133: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
-	142, // 134: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
-	71,  // 135: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
-	69,  // 136: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
-	70,  // 137: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
-	68,  // 138: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
-	142, // 139: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
-	20,  // 140: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	142, // 141: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	142, // 142: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	142, // 143: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
-	142, // 144: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
-	72,  // 145: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
-	13,  // 146: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	142, // 147: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	60,  // 148: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	77,  // 149: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	51,  // 150: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	138, // 151: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	79,  // 152: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	146, // 153: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	150, // 154: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	83,  // 155: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	150, // 156: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	146, // 157: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 158: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	142, // 159: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	142, // 160: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	82,  // 161: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	92,  // 162: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	142, // 163: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	142, // 164: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	41,  // 165: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	85,  // 166: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	91,  // 167: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	86,  // 168: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	87,  // 169: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
-	88,  // 170: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
-	136, // 171: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
-	82,  // 172: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	51,  // 173: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	89,  // 174: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
-	33,  // 175: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	145, // 176: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	88,  // 177: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
-	142, // 178: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
-	52,  // 179: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	150, // 180: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	146, // 181: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	151, // 182: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	57,  // 183: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	64,  // 184: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	104, // 185: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	152, // 186: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	96,  // 187: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	153, // 188: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
-	139, // 189: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	83,  // 190: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	154, // 191: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	151, // 192: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	57,  // 193: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	104, // 194: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	152, // 195: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	83,  // 196: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	146, // 197: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	57,  // 198: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	104, // 199: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	146, // 200: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	41,  // 201: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	44,  // 202: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	101, // 203: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	50,  // 204: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	102, // 205: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	146, // 206: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	101, // 207: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	14,  // 208: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	61,  // 209: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	155, // 210: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	142, // 211: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	142, // 212: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	142, // 213: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	62,  // 214: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	14,  // 215: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	103, // 216: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	142, // 217: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	142, // 218: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	40,  // 219: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	58,  // 220: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	45,  // 221: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	148, // 222: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
-	117, // 223: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
-	37,  // 224: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
-	38,  // 225: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
-	101, // 226: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	104, // 227: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	96,  // 228: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	146, // 229: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	151, // 230: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	104, // 231: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	96,  // 232: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	152, // 233: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	146, // 234: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	151, // 235: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	152, // 236: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	142, // 237: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	142, // 238: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	142, // 239: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	142, // 240: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	3,   // 241: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
-	118, // 242: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
-	142, // 243: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
-	3,   // 244: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
-	4,   // 245: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
-	21,  // 246: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
-	121, // 247: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
-	22,  // 248: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
-	140, // 249: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
-	141, // 250: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
-	141, // 251: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
-	23,  // 252: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
-	142, // 253: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
-	142, // 254: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
-	123, // 255: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
-	142, // 256: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
-	24,  // 257: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
-	25,  // 258: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
-	142, // 259: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
-	142, // 260: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
-	26,  // 261: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
-	142, // 262: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
-	142, // 263: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
-	142, // 264: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
-	133, // 265: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
-	134, // 266: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
-	132, // 267: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
-	142, // 268: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
-	135, // 269: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
-	120, // 270: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
-	23,  // 271: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
-	76,  // 272: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	80,  // 273: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	84,  // 274: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	94,  // 275: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	97,  // 276: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	99,  // 277: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	105, // 278: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	107, // 279: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	109, // 280: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	111, // 281: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	78,  // 282: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	81,  // 283: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	93,  // 284: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	95,  // 285: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	98,  // 286: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	100, // 287: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	106, // 288: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	108, // 289: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	110, // 290: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	112, // 291: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	282, // [282:292] is the sub-list for method output_type
-	272, // [272:282] is the sub-list for method input_type
-	272, // [272:272] is the sub-list for extension type_name
-	272, // [272:272] is the sub-list for extension extendee
-	0,   // [0:272] is the sub-list for field type_name
+	52,  // 53: muster.api.v1.JobSpec.evaluation:type_name -> muster.api.v1.EvaluationOptions
+	51,  // 54: muster.api.v1.EvaluationOptions.job:type_name -> muster.api.v1.JobSpec
+	11,  // 55: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
+	1,   // 56: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
+	2,   // 57: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
+	144, // 58: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	144, // 59: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	144, // 60: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	144, // 61: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	144, // 62: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	36,  // 63: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
+	58,  // 64: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
+	115, // 65: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	148, // 66: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	116, // 67: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	117, // 68: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	118, // 69: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	15,  // 70: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
+	47,  // 71: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
+	45,  // 72: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
+	57,  // 73: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
+	73,  // 74: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
+	67,  // 75: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
+	123, // 76: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
+	124, // 77: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
+	126, // 78: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
+	144, // 79: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
+	128, // 80: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
+	1,   // 81: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
+	53,  // 82: muster.api.v1.JobStatus.verified_checkpoints:type_name -> muster.api.v1.VerifiedCheckpoints
+	18,  // 83: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
+	19,  // 84: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
+	148, // 85: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	51,  // 86: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
+	55,  // 87: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
+	56,  // 88: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
+	60,  // 89: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
+	62,  // 90: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
+	61,  // 91: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
+	148, // 92: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	149, // 93: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	12,  // 94: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
+	63,  // 95: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
+	64,  // 96: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
+	144, // 97: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	144, // 98: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	144, // 99: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	3,   // 100: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
+	65,  // 101: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
+	1,   // 102: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
+	77,  // 103: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	76,  // 104: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	77,  // 105: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	144, // 106: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	150, // 107: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	4,   // 108: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
+	144, // 109: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	35,  // 110: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
+	37,  // 111: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
+	144, // 112: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	115, // 113: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	148, // 114: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	75,  // 115: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
+	150, // 116: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	69,  // 117: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
+	67,  // 118: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
+	119, // 119: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
+	127, // 120: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
+	133, // 121: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
+	129, // 122: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
+	131, // 123: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
+	132, // 124: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	92,  // 125: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
+	150, // 126: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
+	130, // 127: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
+	151, // 128: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	117, // 129: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
+	121, // 130: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
+	38,  // 131: muster.api.v1.Attempt.first_error:type_name -> muster.api.v1.ProgramError
+	29,  // 132: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
+	133, // 133: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
+	133, // 134: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
+	144, // 135: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	68,  // 136: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
+	144, // 137: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	73,  // 138: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
+	71,  // 139: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
+	72,  // 140: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
+	70,  // 141: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
+	144, // 142: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	20,  // 143: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
+	144, // 144: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	144, // 145: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	144, // 146: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	144, // 147: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	74,  // 148: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
+	13,  // 149: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	144, // 150: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	62,  // 151: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	79,  // 152: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	51,  // 153: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	140, // 154: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	79,  // 155: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
+	81,  // 156: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	148, // 157: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	152, // 158: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	85,  // 159: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	152, // 160: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	148, // 161: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 162: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	144, // 163: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	144, // 164: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	84,  // 165: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	94,  // 166: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	144, // 167: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	144, // 168: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	41,  // 169: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	87,  // 170: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	93,  // 171: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	88,  // 172: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	89,  // 173: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	90,  // 174: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
+	138, // 175: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
+	84,  // 176: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	51,  // 177: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	91,  // 178: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
+	33,  // 179: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	147, // 180: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	90,  // 181: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
+	144, // 182: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
+	54,  // 183: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	152, // 184: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	148, // 185: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	153, // 186: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	59,  // 187: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	66,  // 188: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	106, // 189: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	154, // 190: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	98,  // 191: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	155, // 192: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
+	141, // 193: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	85,  // 194: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	156, // 195: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	153, // 196: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	59,  // 197: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	106, // 198: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	154, // 199: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	85,  // 200: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	148, // 201: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	59,  // 202: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	106, // 203: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	148, // 204: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	41,  // 205: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	44,  // 206: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	103, // 207: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	50,  // 208: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	104, // 209: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	148, // 210: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	103, // 211: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	14,  // 212: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	63,  // 213: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	157, // 214: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	144, // 215: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	144, // 216: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	144, // 217: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	64,  // 218: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	14,  // 219: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	105, // 220: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	144, // 221: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	144, // 222: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	40,  // 223: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	60,  // 224: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	45,  // 225: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	150, // 226: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	119, // 227: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
+	37,  // 228: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
+	38,  // 229: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
+	103, // 230: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	106, // 231: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	98,  // 232: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	148, // 233: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	153, // 234: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	106, // 235: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	98,  // 236: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	154, // 237: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	148, // 238: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	153, // 239: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	154, // 240: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	144, // 241: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	144, // 242: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	144, // 243: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	144, // 244: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	3,   // 245: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
+	120, // 246: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
+	144, // 247: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	3,   // 248: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
+	4,   // 249: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
+	21,  // 250: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
+	123, // 251: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
+	22,  // 252: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
+	142, // 253: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
+	143, // 254: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
+	143, // 255: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
+	23,  // 256: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
+	144, // 257: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
+	144, // 258: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
+	125, // 259: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
+	144, // 260: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
+	24,  // 261: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
+	25,  // 262: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
+	144, // 263: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	144, // 264: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
+	26,  // 265: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
+	144, // 266: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
+	144, // 267: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
+	144, // 268: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
+	135, // 269: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
+	136, // 270: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
+	134, // 271: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
+	144, // 272: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
+	137, // 273: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
+	122, // 274: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
+	23,  // 275: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
+	78,  // 276: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	82,  // 277: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	86,  // 278: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	96,  // 279: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	99,  // 280: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	101, // 281: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	107, // 282: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	109, // 283: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	111, // 284: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	113, // 285: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	80,  // 286: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	83,  // 287: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	95,  // 288: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	97,  // 289: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	100, // 290: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	102, // 291: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	108, // 292: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	110, // 293: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	112, // 294: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	114, // 295: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	286, // [286:296] is the sub-list for method output_type
+	276, // [276:286] is the sub-list for method input_type
+	276, // [276:276] is the sub-list for extension type_name
+	276, // [276:276] is the sub-list for extension extendee
+	0,   // [0:276] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -15813,16 +16021,16 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_job_proto_msgTypes[6].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[14].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[18].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[25].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[29].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[36].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[37].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[44].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[27].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[31].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[38].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[39].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[46].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[48].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[50].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[53].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[57].OneofWrappers = []any{
+	file_muster_api_v1_job_proto_msgTypes[52].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[55].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[59].OneofWrappers = []any{
 		(*UpdateJobRequest_Hold)(nil),
 		(*UpdateJobRequest_Requeue)(nil),
 		(*UpdateJobRequest_TimeLimitS)(nil),
@@ -15848,22 +16056,22 @@ func file_muster_api_v1_job_proto_init() {
 		(*UpdateJobRequest_Restart)(nil),
 		(*UpdateJobRequest_Annotation)(nil),
 	}
-	file_muster_api_v1_job_proto_msgTypes[61].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[63].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[64].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[80].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[84].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[96].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[100].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[104].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[109].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[65].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[66].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[82].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[86].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[98].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[102].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[106].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[111].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
 			NumEnums:      27,
-			NumMessages:   115,
+			NumMessages:   117,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

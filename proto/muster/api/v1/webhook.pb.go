@@ -489,9 +489,13 @@ type WebhookJob struct {
 	// As in JobStatus.
 	IdempotencyKey string `protobuf:"bytes,19,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	// As in JobSpec (feature level 9).
-	Comment       string `protobuf:"bytes,20,opt,name=comment,proto3" json:"comment,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Comment string `protobuf:"bytes,20,opt,name=comment,proto3" json:"comment,omitempty"`
+	// For "checkpoint.verified": the path of the checkpoint (feature level 11).
+	CheckpointPath string `protobuf:"bytes,40,opt,name=checkpoint_path,json=checkpointPath,proto3" json:"checkpoint_path,omitempty"`
+	// For "checkpoint.verified": its training step (feature level 11).
+	CheckpointStep *uint64 `protobuf:"varint,41,opt,name=checkpoint_step,json=checkpointStep,proto3,oneof" json:"checkpoint_step,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *WebhookJob) Reset() {
@@ -663,6 +667,20 @@ func (x *WebhookJob) GetComment() string {
 		return x.Comment
 	}
 	return ""
+}
+
+func (x *WebhookJob) GetCheckpointPath() string {
+	if x != nil {
+		return x.CheckpointPath
+	}
+	return ""
+}
+
+func (x *WebhookJob) GetCheckpointStep() uint64 {
+	if x != nil && x.CheckpointStep != nil {
+		return *x.CheckpointStep
+	}
+	return 0
 }
 
 // WebhookNode is what an event says about a node.
@@ -1198,7 +1216,7 @@ const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"\brevision\x18\x03 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12+\n" +
 	"\x03job\x18\x04 \x01(\v2\x19.muster.api.v1.WebhookJobR\x03job\x12.\n" +
 	"\x04node\x18\x05 \x01(\v2\x1a.muster.api.v1.WebhookNodeR\x04node\x12\x18\n" +
-	"\adropped\x18\x06 \x01(\x04R\adropped\"\x90\x05\n" +
+	"\adropped\x18\x06 \x01(\x04R\adropped\"\xfb\x05\n" +
 	"\n" +
 	"WebhookJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
@@ -1224,9 +1242,12 @@ const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"nodeChange\x12?\n" +
 	"\fobservations\x18\x12 \x01(\v2\x1b.muster.api.v1.ObservationsR\fobservations\x12'\n" +
 	"\x0fidempotency_key\x18\x13 \x01(\tR\x0eidempotencyKey\x12\x18\n" +
-	"\acomment\x18\x14 \x01(\tR\acommentB\f\n" +
+	"\acomment\x18\x14 \x01(\tR\acomment\x12'\n" +
+	"\x0fcheckpoint_path\x18( \x01(\tR\x0echeckpointPath\x12,\n" +
+	"\x0fcheckpoint_step\x18) \x01(\x04H\x01R\x0echeckpointStep\x88\x01\x01B\f\n" +
 	"\n" +
-	"_exit_code\"g\n" +
+	"_exit_codeB\x12\n" +
+	"\x10_checkpoint_step\"g\n" +
 	"\vWebhookNode\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x14\n" +
