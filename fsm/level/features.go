@@ -317,6 +317,8 @@ const (
 	FirstErrors = 11
 	// ExitRules lets an exit code choose what follows a failure.
 	ExitRules = 11
+	// ChatWebhooks posts events as messages for Slack and Mattermost.
+	ChatWebhooks = 11
 	// GroupMemory applies a job's rule for a lack of memory to its replica groups.
 	GroupMemory = 11
 	// FittedMoves lets a job without a time limit be moved into a reservation, where it gets the time that is left.

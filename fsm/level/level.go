@@ -388,8 +388,10 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Settings.idle_gpus":       Suspects,
 	"muster.api.v1.Attempt.observations":     Suspects,
 	"muster.api.v1.JobStatus.observations":   Suspects,
-	"muster.api.v1.WebhookJob.observations":  Suspects,
-	"muster.api.v1.WebhookJob.node_change":   Resizing,
+	"muster.api.v1.Webhook.chat":             ChatWebhooks,
+
+	"muster.api.v1.WebhookJob.observations": Suspects,
+	"muster.api.v1.WebhookJob.node_change":  Resizing,
 
 	"muster.api.v1.JobStatus.idempotency_key":     PipelineEvents,
 	"muster.api.v1.Settings.user_webhook_origins": PipelineEvents,

@@ -37,7 +37,10 @@ type Webhook struct {
 	// PEM certificates of the CAs to trust for the URL; empty means the controllers' system CAs.
 	CaPem string `protobuf:"bytes,5,opt,name=ca_pem,json=caPem,proto3" json:"ca_pem,omitempty"`
 	// Most events that wait for delivery, from 10 to 100,000; 0 means 10,000. Further events are dropped and counted.
-	MaxBacklog    uint32 `protobuf:"varint,6,opt,name=max_backlog,json=maxBacklog,proto3" json:"max_backlog,omitempty"`
+	MaxBacklog uint32 `protobuf:"varint,6,opt,name=max_backlog,json=maxBacklog,proto3" json:"max_backlog,omitempty"`
+	// Post each event as a message for an incoming webhook of Slack or Mattermost, instead of as a WebhookEvent. Lists then
+	// leave out the URL's path, which is a credential (feature level 11).
+	Chat          bool `protobuf:"varint,7,opt,name=chat,proto3" json:"chat,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -113,6 +116,13 @@ func (x *Webhook) GetMaxBacklog() uint32 {
 		return x.MaxBacklog
 	}
 	return 0
+}
+
+func (x *Webhook) GetChat() bool {
+	if x != nil {
+		return x.Chat
+	}
+	return false
 }
 
 // WebhookStatus describes the deliveries to one webhook.
@@ -1182,7 +1192,7 @@ var File_muster_api_v1_webhook_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/api/v1/webhook.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\"\xa0\x01\n" +
+	"\x1bmuster/api/v1/webhook.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\"\xb4\x01\n" +
 	"\aWebhook\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03url\x18\x02 \x01(\tR\x03url\x12\x1f\n" +
@@ -1191,7 +1201,8 @@ const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"\x06secret\x18\x04 \x01(\tR\x06secret\x12\x15\n" +
 	"\x06ca_pem\x18\x05 \x01(\tR\x05caPem\x12\x1f\n" +
 	"\vmax_backlog\x18\x06 \x01(\rR\n" +
-	"maxBacklog\"\xf0\x02\n" +
+	"maxBacklog\x12\x12\n" +
+	"\x04chat\x18\a \x01(\bR\x04chat\"\xf0\x02\n" +
 	"\rWebhookStatus\x12\x18\n" +
 	"\abacklog\x18\x01 \x01(\rR\abacklog\x12\x1c\n" +
 	"\tdelivered\x18\x02 \x01(\x04R\tdelivered\x12\x18\n" +
