@@ -327,6 +327,8 @@ const (
 	InheritedGres = 11
 	// UnreadyGPUs requeues a job that is about to start on GPUs without a driver or a fabric.
 	UnreadyGPUs = 11
+	// FoundDirectories records the checkpoints of a job that declares no directory.
+	FoundDirectories = 11
 	// ObservedProtection measures a job's step rate, and warns in its output of what it would not survive.
 	ObservedProtection = 11
 )

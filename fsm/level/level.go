@@ -573,6 +573,8 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.ResumePoint.branch":               LocalBranches,
 	"muster.log.v1.TaskReport.local_replicated":      LocalBranches,
 
+	"muster.api.v1.Checkpoint.found_directory":      FoundDirectories,
+	"muster.api.v1.ResumePoint.found":               FoundDirectories,
 	"muster.api.v1.Checkpoint.weights":              SampledWeights,
 	"muster.api.v1.Checkpoint.finite_loss_followed": SampledWeights,
 	"muster.api.v1.CheckpointOptions.accept_nan":    SampledWeights,

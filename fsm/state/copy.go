@@ -375,6 +375,7 @@ func CopyCheckpoint(from *apiv1.Checkpoint) *apiv1.Checkpoint {
 		AsideMessage:       from.AsideMessage,
 		Restored:           from.Restored,
 		EarlierSaves:       from.EarlierSaves,
+		FoundDirectory:     from.FoundDirectory,
 		VerifiedNumber:     from.VerifiedNumber,
 		Evaluation:         from.Evaluation,
 	}

@@ -484,6 +484,9 @@ type Checkpoint struct {
 	// Saves that were set aside before the job saved at this path again, oldest first, at most 8. Set by the controllers
 	// (feature level 11).
 	EarlierSaves []*EarlierSave `protobuf:"bytes,31,rep,name=earlier_saves,json=earlierSaves,proto3" json:"earlier_saves,omitempty"`
+	// The directory in which Muster has found the job saving, if the job declares none. Such a checkpoint is only read: it is
+	// not renamed, deleted or passed to the program (feature level 11).
+	FoundDirectory string `protobuf:"bytes,32,opt,name=found_directory,json=foundDirectory,proto3" json:"found_directory,omitempty"`
 	// Its place among the job's verified checkpoints, from 1; 0 if it is not counted. Set by the controllers (feature level 11).
 	VerifiedNumber uint32 `protobuf:"varint,40,opt,name=verified_number,json=verifiedNumber,proto3" json:"verified_number,omitempty"`
 	// Unset if no evaluation was due. Set by the controllers (feature level 11).
@@ -738,6 +741,13 @@ func (x *Checkpoint) GetEarlierSaves() []*EarlierSave {
 		return x.EarlierSaves
 	}
 	return nil
+}
+
+func (x *Checkpoint) GetFoundDirectory() string {
+	if x != nil {
+		return x.FoundDirectory
+	}
+	return ""
 }
 
 func (x *Checkpoint) GetVerifiedNumber() uint32 {
@@ -1184,7 +1194,9 @@ type ResumePoint struct {
 	// When it was saved: the newest modification time of its files, but no later than its commit_time.
 	SaveTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=save_time,json=saveTime,proto3" json:"save_time,omitempty"`
 	// For a local checkpoint: how often its attempt had gone back to a lower step before (feature level 10).
-	Branch        uint32 `protobuf:"varint,6,opt,name=branch,proto3" json:"branch,omitempty"`
+	Branch uint32 `protobuf:"varint,6,opt,name=branch,proto3" json:"branch,omitempty"`
+	// It is in a found directory, so the program is expected to load it without being told (feature level 11).
+	Found         bool `protobuf:"varint,7,opt,name=found,proto3" json:"found,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1260,6 +1272,13 @@ func (x *ResumePoint) GetBranch() uint32 {
 		return x.Branch
 	}
 	return 0
+}
+
+func (x *ResumePoint) GetFound() bool {
+	if x != nil {
+		return x.Found
+	}
+	return false
 }
 
 // ListCheckpointsRequest asks for a job's ledger.
@@ -1746,7 +1765,8 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\n" +
 	"FiniteLoss\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12.\n" +
-	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xf3\t\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x9c\n" +
+	"\n" +
 	"\n" +
 	"Checkpoint\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
@@ -1785,6 +1805,7 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\raside_message\x18\x1d \x01(\tR\fasideMessage\x12\x1a\n" +
 	"\brestored\x18\x1e \x01(\bR\brestored\x12?\n" +
 	"\rearlier_saves\x18\x1f \x03(\v2\x1a.muster.api.v1.EarlierSaveR\fearlierSaves\x12'\n" +
+	"\x0ffound_directory\x18  \x01(\tR\x0efoundDirectory\x12'\n" +
 	"\x0fverified_number\x18( \x01(\rR\x0everifiedNumber\x12C\n" +
 	"\n" +
 	"evaluation\x18) \x01(\v2#.muster.api.v1.CheckpointEvaluationR\n" +
@@ -1832,14 +1853,15 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\n" +
 	"accept_nan\x18\n" +
 	" \x01(\bR\tacceptNan\x12$\n" +
-	"\x0eleave_in_place\x18\v \x01(\bR\fleaveInPlace\"\xc5\x01\n" +
+	"\x0eleave_in_place\x18\v \x01(\bR\fleaveInPlace\"\xdb\x01\n" +
 	"\vResumePoint\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\x04R\x04step\x12#\n" +
 	"\rmanifest_hash\x18\x03 \x01(\tR\fmanifestHash\x12\x18\n" +
 	"\aattempt\x18\x04 \x01(\rR\aattempt\x127\n" +
 	"\tsave_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\bsaveTime\x12\x16\n" +
-	"\x06branch\x18\x06 \x01(\rR\x06branch\"_\n" +
+	"\x06branch\x18\x06 \x01(\rR\x06branch\x12\x14\n" +
+	"\x05found\x18\a \x01(\bR\x05found\"_\n" +
 	"\x16ListCheckpointsRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12.\n" +
 	"\x04read\x18\x02 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\"\x96\x02\n" +

@@ -1968,33 +1968,37 @@ const (
 	AttemptWarning_KIND_UNCAUGHT_ERROR AttemptWarning_Kind = 8
 	// The step rate has fallen, and stayed low.
 	AttemptWarning_KIND_SLOW_STEPS AttemptWarning_Kind = 9
+	// The program may load a checkpoint that is torn or has diverged, which Muster sets aside only in a declared directory.
+	AttemptWarning_KIND_NEEDS_CHECKPOINT_DIR AttemptWarning_Kind = 20
 )
 
 // Enum value maps for AttemptWarning_Kind.
 var (
 	AttemptWarning_Kind_name = map[int32]string{
-		0: "KIND_UNSPECIFIED",
-		1: "KIND_FAILED_STEP",
-		2: "KIND_RESUMED_EARLIER",
-		3: "KIND_RESUMED_LATER",
-		4: "KIND_SEVERAL_TRAININGS",
-		5: "KIND_DIVERGED_WEIGHTS",
-		6: "KIND_UNREAD_OUTPUT",
-		7: "KIND_LIKELY_DIVERGED",
-		8: "KIND_UNCAUGHT_ERROR",
-		9: "KIND_SLOW_STEPS",
+		0:  "KIND_UNSPECIFIED",
+		1:  "KIND_FAILED_STEP",
+		2:  "KIND_RESUMED_EARLIER",
+		3:  "KIND_RESUMED_LATER",
+		4:  "KIND_SEVERAL_TRAININGS",
+		5:  "KIND_DIVERGED_WEIGHTS",
+		6:  "KIND_UNREAD_OUTPUT",
+		7:  "KIND_LIKELY_DIVERGED",
+		8:  "KIND_UNCAUGHT_ERROR",
+		9:  "KIND_SLOW_STEPS",
+		20: "KIND_NEEDS_CHECKPOINT_DIR",
 	}
 	AttemptWarning_Kind_value = map[string]int32{
-		"KIND_UNSPECIFIED":       0,
-		"KIND_FAILED_STEP":       1,
-		"KIND_RESUMED_EARLIER":   2,
-		"KIND_RESUMED_LATER":     3,
-		"KIND_SEVERAL_TRAININGS": 4,
-		"KIND_DIVERGED_WEIGHTS":  5,
-		"KIND_UNREAD_OUTPUT":     6,
-		"KIND_LIKELY_DIVERGED":   7,
-		"KIND_UNCAUGHT_ERROR":    8,
-		"KIND_SLOW_STEPS":        9,
+		"KIND_UNSPECIFIED":          0,
+		"KIND_FAILED_STEP":          1,
+		"KIND_RESUMED_EARLIER":      2,
+		"KIND_RESUMED_LATER":        3,
+		"KIND_SEVERAL_TRAININGS":    4,
+		"KIND_DIVERGED_WEIGHTS":     5,
+		"KIND_UNREAD_OUTPUT":        6,
+		"KIND_LIKELY_DIVERGED":      7,
+		"KIND_UNCAUGHT_ERROR":       8,
+		"KIND_SLOW_STEPS":           9,
+		"KIND_NEEDS_CHECKPOINT_DIR": 20,
 	}
 )
 
@@ -15282,10 +15286,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04step\x18\x02 \x01(\x04R\x04step\x12$\n" +
 	"\vloss_micros\x18\x03 \x01(\x12H\x00R\n" +
 	"lossMicros\x88\x01\x01B\x0e\n" +
-	"\f_loss_micros\"\xe0\x02\n" +
+	"\f_loss_micros\"\xff\x02\n" +
 	"\x0eAttemptWarning\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".muster.api.v1.AttemptWarning.KindR\x04kind\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"\xfb\x01\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\x9a\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10KIND_FAILED_STEP\x10\x01\x12\x18\n" +
@@ -15296,7 +15300,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x12KIND_UNREAD_OUTPUT\x10\x06\x12\x18\n" +
 	"\x14KIND_LIKELY_DIVERGED\x10\a\x12\x17\n" +
 	"\x13KIND_UNCAUGHT_ERROR\x10\b\x12\x13\n" +
-	"\x0fKIND_SLOW_STEPS\x10\t\"{\n" +
+	"\x0fKIND_SLOW_STEPS\x10\t\x12\x1d\n" +
+	"\x19KIND_NEEDS_CHECKPOINT_DIR\x10\x14\"{\n" +
 	"\tBadOutput\x12\x1b\n" +
 	"\tgood_step\x18\x01 \x01(\x04R\bgoodStep\x127\n" +
 	"\tgood_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bgoodTime\x12\x18\n" +

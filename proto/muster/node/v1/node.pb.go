@@ -1878,9 +1878,11 @@ type DesiredAttempt struct {
 	// With wants_evidence: the nodes are tested in pairs, and confirm cleanup only once this is unset (feature level 11).
 	PairTest *DesiredPairTest `protobuf:"bytes,50,opt,name=pair_test,json=pairTest,proto3" json:"pair_test,omitempty"`
 	// The node's part in hang detection; unset if the controllers do not watch the attempt (feature level 11).
-	Watch         *DesiredWatch `protobuf:"bytes,51,opt,name=watch,proto3" json:"watch,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Watch *DesiredWatch `protobuf:"bytes,51,opt,name=watch,proto3" json:"watch,omitempty"`
+	// The directories in which the job was found saving; only on its first node (feature level 11).
+	FoundDirectories []string `protobuf:"bytes,60,rep,name=found_directories,json=foundDirectories,proto3" json:"found_directories,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *DesiredAttempt) Reset() {
@@ -2273,6 +2275,13 @@ func (x *DesiredAttempt) GetPairTest() *DesiredPairTest {
 func (x *DesiredAttempt) GetWatch() *DesiredWatch {
 	if x != nil {
 		return x.Watch
+	}
+	return nil
+}
+
+func (x *DesiredAttempt) GetFoundDirectories() []string {
+	if x != nil {
+		return x.FoundDirectories
 	}
 	return nil
 }
@@ -4588,7 +4597,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x04rank\x18\x04 \x01(\rR\x04rank\x12%\n" +
 	"\x0emaster_address\x18\x05 \x01(\tR\rmasterAddress\x12\x1f\n" +
 	"\vmaster_port\x18\x06 \x01(\rR\n" +
-	"masterPort\"\xf5\x12\n" +
+	"masterPort\"\xa2\x13\n" +
 	"\x0eDesiredAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12-\n" +
@@ -4652,7 +4661,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x06ledger\x180 \x01(\v2\x15.muster.log.v1.LedgerR\x06ledger\x126\n" +
 	"\tlast_save\x181 \x01(\v2\x19.muster.api.v1.CheckpointR\blastSave\x12<\n" +
 	"\tpair_test\x182 \x01(\v2\x1f.muster.node.v1.DesiredPairTestR\bpairTest\x122\n" +
-	"\x05watch\x183 \x01(\v2\x1c.muster.node.v1.DesiredWatchR\x05watch\"\xf5\x01\n" +
+	"\x05watch\x183 \x01(\v2\x1c.muster.node.v1.DesiredWatchR\x05watch\x12+\n" +
+	"\x11found_directories\x18< \x03(\tR\x10foundDirectories\"\xf5\x01\n" +
 	"\fDesiredWatch\x12@\n" +
 	"\x0elast_sign_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\flastSignTime\x12#\n" +
 	"\rmeasures_work\x18\x02 \x01(\bR\fmeasuresWork\x12.\n" +
