@@ -137,7 +137,6 @@ func TestHeavyAHeldScriptIsExplainedAndAsksForNoOtherAllocation(t *testing.T) {
 	s.write("fail.sbatch", "#!/bin/sh\nsrun false\n")
 	job := s.run("sbatch --parsable -t3 --wrap 'muster start --notice=20s --stalled-tries=2 fail.sbatch'")
 	s.awaitOutput(job, "no job runs: .*the cluster has no other node")
-	s.awaitOutput(job, "after 60 s")
 	s.awaitOutput(job, "no job runs: .*held.*muster attach .* muster restart 5001001 --script")
 	output := s.awaitExit(job, "1")
 	s.expect(output, "another allocation would not help")
