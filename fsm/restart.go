@@ -10,7 +10,6 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/silence"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/resumecheck"
 )
 
@@ -121,7 +120,5 @@ func (m *Machine) noteUnusedCheckpoint(a *apiv1.Attempt, step uint64) {
 		return
 	}
 	a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.UnusedCheckpointStep = &step })
-	if job := m.s.Job(a.JobId); job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH {
-		_ = m.signal(&logv1.CancelJobs{Notification: resumecheck.DescribeUnused(step)}, job) // The record says it also if there were too many signals.
-	}
+	m.writeWarning(m.s.Job(a.JobId), resumecheck.DescribeUnused(step))
 }

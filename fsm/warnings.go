@@ -4,8 +4,10 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // warn records the first warning of a kind with an attempt, and writes it into the output of a script that still runs.
@@ -17,12 +19,23 @@ func (m *Machine) warn(a *apiv1.Attempt, kind apiv1.AttemptWarning_Kind, message
 	m.changeAttempt(a, func(a *apiv1.Attempt) {
 		a.Warnings = append(slices.Clone(a.Warnings), &apiv1.AttemptWarning{Kind: kind, Message: message})
 	})
-	job := m.s.Job(a.JobId)
-	mayMatchPattern := job.Spec.Recovery.GetHang().GetFailurePattern() != ""
-	if a.State == attemptRunning && job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH && !mayMatchPattern {
-		_ = m.signal(&logv1.CancelJobs{Notification: message}, job) // The record says it also if there were too many signals.
+	if a.State == attemptRunning {
+		m.writeWarning(m.s.Job(a.JobId), message)
 	}
 	return m.s.Attempt(a.JobId, a.Number)
+}
+
+// writeWarning writes into the output of a running batch job, unless the job's failure pattern could match the text.
+func (m *Machine) writeWarning(job *apiv1.Job, message string) {
+	if m.s.Level() >= level.ObservedProtection {
+		if job.Spec.Recovery.GetHang().GetFailurePattern() != "" {
+			return
+		}
+		message = notation.WarningPrefix + message
+	}
+	if job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH {
+		_ = m.signal(&logv1.CancelJobs{Notification: message}, job) // The record says it also if there were too many signals.
+	}
 }
 
 // takeWarning records what a node has observed of an attempt, which may be nil.

@@ -113,7 +113,7 @@ func (w *progressWatcher) hearReport(node uint32, p *logv1.Progressed) {
 	if speaksForAll && (watch.Reporter == 0 || bringsFirstLoss) {
 		watch.Reporter, watch.ReporterHasLoss = node, hasLoss
 	}
-	w.store()
+	w.storeSign(cmp.Or(p.LastStep, p.Step), cmp.Or(p.LastTime, w.m.now()))
 }
 
 // hearSave takes in a checkpoint of the attempt. Its time comes from a file server's clock, and so counts only within
@@ -129,7 +129,10 @@ func (w *progressWatcher) hearSave(at *timestamppb.Timestamp, step uint64) {
 	}
 	earliest := max(now.Seconds-maxAgeS, w.attempt.StartTime.Seconds)
 	w.judge.HearSave(min(max(cmp.Or(at, now).Seconds, earliest), now.Seconds), step)
-	w.store()
+	if w.attempt.Progress.GetStep() > 0 { // The reported steps give the rate, and saves may count differently.
+		step = 0
+	}
+	w.storeSign(step, cmp.Or(at, now))
 }
 
 // review answers the leader's review: it opens an inspection that is due, or concludes one that is overdue.
@@ -269,9 +272,8 @@ func (w *progressWatcher) announce() {
 	}
 	// The progress file may be the output, and a job's own pattern may match any line.
 	hasOwnPattern := !slices.Contains([]string{"", "auto", "none"}, hang.GetProgressPattern())
-	mayBeMisread := hasOwnPattern || hang.GetFailurePattern() != "" || hang.GetFile() != ""
-	if w.job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH && !mayBeMisread {
-		_ = w.m.signal(&logv1.CancelJobs{Notification: message}, w.job) // The watch says it also after too many signals.
+	if mayBeMisread := hasOwnPattern || hang.GetFile() != ""; !mayBeMisread {
+		w.m.writeWarning(w.job, message)
 	}
 }
 

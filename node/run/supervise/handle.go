@@ -208,7 +208,11 @@ func (s *supervisor) signal(q *supervisorv1.Signal) (refusal string) {
 	case number != 0:
 		s.deliverOrdered(q.GetSignal(), q.GetScriptSignal(), q.GetTree())
 	case s.tasks[0].plan.GetRank() == 0:
-		s.print(0, s.voice()+notation.Printable(q.GetNotification()))
+		text := notation.Printable(q.GetNotification())
+		if !strings.HasPrefix(text, notation.WarningPrefix) {
+			text = s.voice() + text
+		}
+		s.print(0, text)
 	}
 	return ""
 }

@@ -88,6 +88,15 @@ func Attempt(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job, attempt *a
 	return shown
 }
 
+// Protection returns what a job would survive, without its loss unless the caller may read the job's data.
+func Protection(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job) *apiv1.Protection {
+	protection := fsm.ProtectionOf(view, job)
+	if protection != nil && !mayReadJobData(view, caller, job) {
+		protection.LossMicros = nil
+	}
+	return protection
+}
+
 func withoutStacks(report *apiv1.HangReport) *apiv1.HangReport {
 	shown := proto.CloneOf(report)
 	for _, group := range shown.GetGroups() {

@@ -19,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
+	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -223,6 +224,18 @@ func changedDirectives(table *option.Table, name string, oldScript, newScript []
 	return changed, ignored, nil
 }
 
+// describeWait promises a save only if the running code has made one at an earlier notice.
+func describeWait(protection *apiv1.Protection, left time.Duration) string {
+	switch check := jobreport.FindCheck(protection, apiv1.ProtectionCheck_QUESTION_NOTICE); check.GetAnswer() {
+	case apiv1.ProtectionCheck_ANSWER_YES:
+		return fmt.Sprintf(" when it has saved, or in %s", left)
+	case apiv1.ProtectionCheck_ANSWER_NO:
+		return fmt.Sprintf(" within %s; it did not save and exit at its last notice, so it may lose work; %s", left, check.Remedy)
+	default:
+		return fmt.Sprintf(" when it exits, or in %s; it has not yet been seen to save at a notice", left)
+	}
+}
+
 func (r *restart) describeResult(ctx context.Context, api *client.Client, before *apiv1.GetJobResponse, spec *apiv1.JobSpec) {
 	id, out := before.Job.Id, r.app.Out
 	if slices.ContainsFunc(before.Attempts, func(at *apiv1.Attempt) bool {
@@ -241,7 +254,7 @@ func (r *restart) describeResult(ctx context.Context, api *client.Client, before
 			continue
 		}
 		if left := describe.NoticeTimeLeft(at.Notice, time.Now()); left > time.Second {
-			text += fmt.Sprintf(" when it has saved, or in %s", left.Round(time.Second))
+			text += describeWait(before.Protection, left.Round(time.Second))
 		}
 	}
 	fmt.Fprintln(out, text)

@@ -105,6 +105,12 @@ func printJob(ctx context.Context, a *cli.App, c *client.Client, text string, id
 			return err
 		}
 	}
+	f.Add("Step rate", "%s", jobreport.StepRate(answer.Protection))
+	label := "Protection"
+	for _, line := range jobreport.ProtectionLines(answer.Protection) {
+		f.Add(label, "%s", line)
+		label = ""
+	}
 	for _, advice := range advise(ctx, c, answer.Job) {
 		f.Add("Advice", "%s", advice)
 	}

@@ -41,7 +41,8 @@ func showJob(r *page.Request) (page.Response, error) {
 	title := strings.TrimSpace("Job " + job.name + " " + job.Job.Spec.Name)
 	body := g.Group{ui.Heading(title, v.stateBadge(), v.buttons()), v.arrayNotice(), v.notices(), v.warnings(), v.tiles(), v.waiting()}
 	if len(job.Attempts) > 0 {
-		body = append(body, v.timeline(), v.progress(), v.attempts(), v.nodeChanges(), ui.Columns(v.goodputSplit(), v.gpus()), v.output())
+		body = append(body, v.timeline(), v.protection(), v.progress(), v.attempts(), v.nodeChanges())
+		body = append(body, ui.Columns(v.goodputSplit(), v.gpus()), v.output())
 	}
 	body = append(body, v.dependencies(), v.steps(), v.details())
 	return page.Response{Title: title, Body: body}, nil

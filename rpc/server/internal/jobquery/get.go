@@ -50,6 +50,7 @@ func (s *Service) GetJob(ctx context.Context, request *apiv1.GetJobRequest) (*ap
 	if attempt := view.Attempt(job.Id, job.Status.Attempt); attempt != nil {
 		response.Shares = jobview.NodeShares(view, attempt.Placement)
 	}
+	response.Protection = privacy.Protection(view, rpc.PrincipalOf(ctx), job)
 	return response, nil
 }
 

@@ -1,0 +1,94 @@
+package protection
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// This file judges whether a program goes on from its checkpoint. That package resumes has found no fault is not enough
+// for a yes: the first step must be one that a start from nothing would not show.
+
+func (e *evidence) checkResume() *check { return e.askNewest(e.judgeResume) }
+
+func wasWarnedOfResume(a *apiv1.Attempt) bool {
+	return hasWarning(a, apiv1.AttemptWarning_KIND_RESUMED_EARLIER) || hasWarning(a, apiv1.AttemptWarning_KIND_RESUMED_LATER)
+}
+
+func (e *evidence) judgeResume(a *apiv1.Attempt) *check {
+	named, isLater := cmp.Or(a.LocalResume, a.Resume), hasWarning(a, apiv1.AttemptWarning_KIND_RESUMED_LATER)
+	switch {
+	case named == nil && isLater:
+		return yes("attempt %d went on at step %d, from a save that Muster has not found", a.Number, a.FirstTrainingStep)
+	case named == nil:
+		return nil
+	case isLater:
+		return noWithRemedy("the program loaded a later checkpoint than Muster had chosen",
+			"give --checkpoint-dir, so that Muster can set bad checkpoints aside, or load $MUSTER_CHECKPOINT_PATH")
+	case wasWarnedOfResume(a):
+		return no("attempt %d went back to step %d, although step %d was saved", a.Number, a.FirstTrainingStep, named.Step)
+	}
+	c := e.judgeFirstReport(a, named)
+	if c == nil {
+		c = e.judgeFirstSave(a, named)
+	}
+	if c.GetAnswer() == apiv1.ProtectionCheck_ANSWER_NO && e.runsOtherTraining(a) {
+		return nil
+	}
+	return c
+}
+
+func (e *evidence) judgeFirstReport(a *apiv1.Attempt, named *apiv1.ResumePoint) *check {
+	first, fresh := a.FirstTrainingStep, e.findFreshStart()
+	// A program that reports every 500th step shows 500 first, with or without a checkpoint of step 100.
+	isBeyondFreshStart := first <= 2*named.Step
+	if fresh != nil {
+		isBeyondFreshStart = first > fresh.FirstTrainingStep
+	}
+	switch {
+	case first == 0:
+		return nil
+	case isBeyondFreshStart && first+1 >= named.Step:
+		return yes("attempt %d went on at step %d", a.Number, first)
+	case named.Step == 0 && fresh.GetProgress() != nil && records.Later(named.SaveTime, fresh.Progress.FirstTime):
+		return no("attempt %d began at step %d again, although it had a checkpoint", a.Number, first)
+	}
+	return nil
+}
+
+// findFreshStart returns the oldest attempt that has reported steps without a checkpoint; nil if there is none.
+func (e *evidence) findFreshStart() *apiv1.Attempt {
+	for _, a := range slices.Backward(e.attempts) {
+		if a.Resume == nil && a.LocalResume == nil && a.FirstTrainingStep > 0 {
+			return a
+		}
+	}
+	return nil
+}
+
+func (e *evidence) judgeFirstSave(a *apiv1.Attempt, named *apiv1.ResumePoint) *check {
+	saved := slices.DeleteFunc(e.listSaves(a), func(p *apiv1.ResumePoint) bool { return p.Step == 0 })
+	if named.Step == 0 || len(saved) == 0 {
+		return nil
+	}
+	switch first := saved[0]; {
+	case first.Step > named.Step:
+		return yes("attempt %d got step %d, and next saved step %d", a.Number, named.Step, first.Step)
+	case first.Step == named.Step && a.Notice != nil && records.Later(first.SaveTime, a.Notice.Time):
+		return nil // The notice may have come before its first step.
+	default:
+		return no("attempt %d got step %d, but next saved step %d", a.Number, named.Step, first.Step)
+	}
+}
+
+// runsOtherTraining reports whether an attempt's steps may be those of a training that its resume point is not for.
+func (e *evidence) runsOtherTraining(a *apiv1.Attempt) bool {
+	for step := range e.view.AttemptSteps(a.JobId, a.Number) {
+		if step.Resume != nil {
+			return true
+		}
+	}
+	return hasWarning(a, apiv1.AttemptWarning_KIND_SEVERAL_TRAININGS)
+}
