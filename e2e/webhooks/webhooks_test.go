@@ -132,6 +132,7 @@ func submit(c *cluster.Cluster, jobs int, flags ...string) (ids []string) {
 func TestWebhooks(t *testing.T) {
 	c := cluster.Up(t, "--nodes", "1")
 	t.Run("an admin can test a webhook and never sees its secret again", func(t *testing.T) { testCommands(t, c.For(t)) })
+	t.Run("a chat hears of a job that needs a person", func(t *testing.T) { testChat(t, c.For(t)) })
 	t.Run("an overflow is reported to the receiver and to operators", func(t *testing.T) { testOverflow(t, c.For(t)) })
 	t.Run("no event is lost when the leader is killed during a delivery", func(t *testing.T) { testFailover(t, c.For(t)) })
 }

@@ -80,7 +80,7 @@ func (s webhookService) ListWebhooks(ctx context.Context, request *apiv1.ListWeb
 			continue
 		}
 		settings := proto.CloneOf(record.Webhook)
-		settings.Secret = ""
+		settings.Secret, settings.Url = "", webhook.HideCredential(settings)
 		response.Webhooks = append(response.Webhooks, &apiv1.WebhookInfo{Webhook: settings, Status: record.Status, Owner: record.Owner})
 	}
 	return response, nil
@@ -104,7 +104,7 @@ func (s webhookService) TestWebhook(ctx context.Context, request *apiv1.TestWebh
 		return nil, err
 	}
 	defer endpoint.Close()
-	message, err := webhook.NewTestMessage(view, request.Name)
+	message, err := webhook.NewTestMessage(view, record.Webhook)
 	if err != nil {
 		return nil, err
 	}

@@ -33,6 +33,11 @@ type addedWebhook struct {
 	Secret string `json:"secret,omitempty"`
 }
 
+// chatEvents are those that a person wants to hear of. All events would exceed Slack's one message per second.
+var chatEvents = []string{
+	"job.needs_intervention", "job.restarted", "job.quiet", "job.group_stopped", "node.needs_intervention",
+}
+
 func addWebhookCommand(a *cli.App) *cobra.Command {
 	settings := &apiv1.Webhook{}
 	var secretFile, caFile string
@@ -45,7 +50,11 @@ Event types:
   job.submitted, job.placed, job.started, job.completing, job.ended, job.requeued, job.restarted,
   job.suspended, job.resumed, job.held, job.released, job.nodes_changed, job.straggler, job.gpus_idle,
   job.array_ended, job.blocked, job.needs_intervention, job.group_stopped, job.quiet,
-  node.joined, node.down, node.released, node.drained, node.resumed, node.removed, node.needs_intervention`,
+  node.joined, node.down, node.released, node.drained, node.resumed, node.removed, node.needs_intervention,
+  checkpoint.verified (only if it is named)
+
+The default with --chat:
+  ` + strings.Join(chatEvents, ", "),
 		Example: "  muster webhook add pipeline --url https://ci.example.org/muster --events job.ended,'node.*'",
 		RunE: func(c *cobra.Command, args []string) error {
 			settings.Name = args[0]
@@ -63,6 +72,12 @@ Event types:
 				added.Secret = newWebhookSecret()
 				settings.Secret = added.Secret
 			}
+			if settings.Chat {
+				added.Secret = "" // A chat checks no signature.
+				if len(settings.EventTypes) == 0 {
+					settings.EventTypes = chatEvents
+				}
+			}
 			return a.WithClient(c.Context(), func(api *client.Client) error {
 				request := &apiv1.AddWebhookRequest{RequestId: client.NewRequestID(), Webhook: settings, Replace: replace}
 				if _, err := api.Webhooks().AddWebhook(c.Context(), request); err != nil {
@@ -75,6 +90,7 @@ Event types:
 	flags := c.Flags()
 	flags.StringVar(&settings.Url, "url", "", "http or https `URL` to post events to")
 	flags.StringSliceVar(&settings.EventTypes, "events", nil, "event `types` to deliver, or job.* or node.* (default: all)")
+	flags.BoolVar(&settings.Chat, "chat", false, "post readable messages to an incoming webhook of Slack or Mattermost")
 	flags.StringVar(&secretFile, "secret-file", "", "`file` with the signing secret, whsec_BASE64 (default: generate one)")
 	flags.StringVar(&caFile, "ca-file", "", "PEM `file` with the receiver's CA (default: the controllers' system CAs)")
 	flags.Uint32Var(&settings.MaxBacklog, "max-backlog", 0, "`number` of events that may wait before new ones are dropped (default: 10000)")

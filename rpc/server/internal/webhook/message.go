@@ -18,19 +18,24 @@ import (
 type Message struct {
 	// ID is the same in every delivery of the event to one webhook, and differs for every other.
 	ID string
-	// Body is a WebhookEvent in JSON.
+	// Body is a WebhookEvent or a chat message, in JSON.
 	Body []byte
 }
 
 // NewTestMessage returns a "webhook.test" event, which is in no backlog.
-func NewTestMessage(view *fsm.View, name string) (Message, error) {
+func NewTestMessage(view *fsm.View, settings *apiv1.Webhook) (Message, error) {
 	event := &apiv1.WebhookEvent{Type: "webhook.test", Timestamp: timestamppb.Now(), Data: &apiv1.WebhookEventData{Revision: view.Revision()}}
-	return newMessage(view.ClusterID(), name, 0, event)
+	return newMessage(view.ClusterID(), settings, 0, event)
 }
 
-func newMessage(clusterID, name string, sequence uint64, stored *apiv1.WebhookEvent) (Message, error) {
+func newMessage(clusterID string, settings *apiv1.Webhook, sequence uint64, stored *apiv1.WebhookEvent) (Message, error) {
 	event := proto.CloneOf(stored)
 	event.Data.ClusterId, event.Data.Sequence = clusterID, sequence
+	id := eventID(settings.Name, event)
+	if settings.Chat {
+		body, err := encodeChat(event)
+		return Message{ID: id, Body: body}, err
+	}
 	text, err := protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(event)
 	if err != nil {
 		return Message{}, fmt.Errorf("encode event %d: %w", sequence, err)
@@ -39,7 +44,7 @@ func newMessage(clusterID, name string, sequence uint64, stored *apiv1.WebhookEv
 	if err := json.Compact(&body, text); err != nil { // protojson varies its blanks between builds.
 		return Message{}, fmt.Errorf("encode event %d: %w", sequence, err)
 	}
-	return Message{ID: eventID(name, event), Body: body.Bytes()}, nil
+	return Message{ID: id, Body: body.Bytes()}, nil
 }
 
 // eventID derives an id from replicated values, so that every leader sends the same one. A restore uses sequence numbers again,

@@ -112,7 +112,7 @@ func (s *sender) post(ctx context.Context, view *fsm.View, event *apiv1.WebhookE
 		}
 		s.endpoint = endpoint
 	}
-	message, err := newMessage(view.ClusterID(), s.record.Webhook.Name, s.delivered+1, event)
+	message, err := newMessage(view.ClusterID(), s.record.Webhook, s.delivered+1, event)
 	if err != nil {
 		return err
 	}
