@@ -97,6 +97,7 @@ func Advanced(ledger []*apiv1.Checkpoint, attempt uint32) bool {
 func Point(c *apiv1.Checkpoint) *apiv1.ResumePoint {
 	return &apiv1.ResumePoint{
 		Path: c.GetPath(), Step: c.GetStep(), ManifestHash: c.GetManifestHash(), Attempt: c.GetFence().GetAttempt(), SaveTime: saveTime(c),
+		Found: c.GetFoundDirectory() != "",
 	}
 }
 

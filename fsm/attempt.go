@@ -133,6 +133,7 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 	if m.s.Level() >= level.TrainingSteps && trainings.CannotBeToldApart(&m.s.View, next) {
 		m.warn(m.s.Attempt(a.JobId, a.Number), apiv1.AttemptWarning_KIND_SEVERAL_TRAININGS, severalTrainingsMessage)
 	}
+	m.warnOfBadSave(next)
 	m.touchPlacement(a.Placement)
 	return &logv1.Result{Attempt: a.Number}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
+	"github.com/muster-hpc/muster/fsm/internal/resumes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -35,8 +36,9 @@ func (m *Machine) noteWeights(e *apiv1.Checkpoint) {
 	if isOwn {
 		a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.DivergedStep = new(e.Step) })
 	}
-	if !isOwn || !ledger.RejectsNaN(m.s.Job(a.JobId)) {
+	if !isOwn || !ledger.RejectsNaN(m.s.Job(a.JobId)) || e.FoundDirectory != "" {
 		m.warn(a, apiv1.AttemptWarning_KIND_DIVERGED_WEIGHTS, fmt.Sprintf("%s; see muster checkpoint list %d", message, a.JobId))
+		m.warnOfBadSave(a)
 		return
 	}
 	a = m.warn(a, apiv1.AttemptWarning_KIND_DIVERGED_WEIGHTS, message+"; if that is intended, submit with --checkpoint-accept=nan")
@@ -52,6 +54,13 @@ func (m *Machine) noteWeights(e *apiv1.Checkpoint) {
 			s.Sentence = fmt.Sprintf("held, because for the second time in a row %s; fix the cause, then run: muster release %d", message, a.JobId)
 			m.noteHeldByMuster(s)
 		})
+	}
+}
+
+// warnOfBadSave tells a job how to get rid of a save that Muster may not set aside, if it has one.
+func (m *Machine) warnOfBadSave(a *apiv1.Attempt) {
+	if message := resumes.DescribeBadSave(&m.s.View, a.JobId); message != "" {
+		m.warn(m.s.Attempt(a.JobId, a.Number), apiv1.AttemptWarning_KIND_NEEDS_CHECKPOINT_DIR, message)
 	}
 }
 

@@ -72,6 +72,8 @@ func beginsAgain(order *nodev1.DesiredAttempt) string {
 	switch from := order.GetResume(); {
 	case order.GetLocalResume() != nil:
 		line += fmt.Sprintf("; it resumes from the local checkpoint of step %d", order.GetLocalResume().GetStep())
+	case from.GetFound():
+		line += fmt.Sprintf("; its newest complete checkpoint is %s (step %d)", from.GetPath(), from.GetStep())
 	case from != nil:
 		line += fmt.Sprintf("; it resumes from %s (step %d)", from.GetPath(), from.GetStep())
 	case len(order.GetJob().GetSpec().GetCheckpoint().GetDirectories()) > 0:

@@ -26,6 +26,7 @@ func openCheckpoints(a *Agent) (*checkpoints.Manager, error) {
 	return checkpoints.New(checkpoints.Config{
 		Ledger: keeper, LocalSets: localSets, Node: a.cfg.Spec, Block: &a.block,
 		UserOf: a.userOf, CheckStorage: a.checkCheckpointStorage, Directories: a.paths.checkpointDirs,
+		Processes: a.listProcesses,
 		UserError: func(err error) error { return userError(err) },
 		Unprepared: func(ctx context.Context, order *nodev1.DesiredAttempt, why error) {
 			a.wg.Go(func() { a.unprepared(ctx, order, why) })

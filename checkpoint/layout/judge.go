@@ -39,6 +39,8 @@ type Options struct {
 	Format apiv1.CheckpointFormat
 	// Since leaves out checkpoints whose newest file is older; zero leaves out none.
 	Since time.Time
+	// IsShallow looks only at the directory's own entries, and not into directories that are older than Since.
+	IsShallow bool
 	// Spared are the absolute paths that Since does not leave out.
 	Spared []string
 	// Now is the time by the file system's clock.
@@ -138,6 +140,9 @@ func (l *look) walk(d *dir, level int) {
 		l.add(&candidate{look: l, path: d.path, name: d.name, dir: true, parent: d.parent, layout: y})
 		return
 	}
+	if l.o.IsShallow && level > 0 {
+		return
+	}
 	l.singles(d)
 	if level == maxLevels {
 		return
@@ -159,6 +164,11 @@ func (l *look) walk(d *dir, level int) {
 func (l *look) skips(d *dir, e entry) bool {
 	for _, prefix := range []string{".", "models--", "ft-replica"} {
 		if strings.HasPrefix(e.name, prefix) {
+			return true
+		}
+	}
+	if l.o.IsShallow && !slices.Contains(l.o.Spared, path.Join(l.o.Root, e.name)) {
+		if info, err := fs.Stat(l.fsys, e.name); err != nil || info.ModTime().Before(l.o.Since) {
 			return true
 		}
 	}

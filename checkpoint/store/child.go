@@ -50,6 +50,7 @@ type order struct {
 	Memory      json.RawMessage     `json:",omitempty"`
 	Entries     []entered           `json:",omitempty"`
 	Remove      []removal           `json:",omitempty"`
+	Places      []Place             `json:",omitempty"`
 	Subjects    []subject           `json:",omitempty"`
 	Ledger      []*apiv1.Checkpoint `json:",omitempty"`
 }
@@ -64,6 +65,7 @@ type known struct {
 	LikelyRanks int
 
 	SamplesWeights bool
+	IsShallow      bool
 }
 
 // entered is an entry of the ledger.
@@ -136,6 +138,8 @@ func (o *order) carryOut() (a answer) {
 	switch o.Verb {
 	case verbScan:
 		a, err = o.scan()
+	case verbSearch:
+		a.Found = o.search()
 	case verbInspect:
 		a.Found, err = o.inspect(o.Path, "")
 	case verbVerify:
@@ -160,7 +164,7 @@ func (o *order) carryOut() (a answer) {
 func (o *order) options(root string) layout.Options {
 	return layout.Options{
 		Each: several, Root: root, Format: o.Known.Format, Since: o.Known.Since, Spared: o.Known.Spared, Writing: o.Known.Writing, Ranks: o.Known.Ranks,
-		LikelyRanks: o.Known.LikelyRanks, SamplesWeights: o.Known.SamplesWeights,
+		LikelyRanks: o.Known.LikelyRanks, SamplesWeights: o.Known.SamplesWeights, IsShallow: o.Known.IsShallow,
 	}
 }
 

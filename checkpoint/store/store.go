@@ -33,6 +33,8 @@ type Request struct {
 	Format apiv1.CheckpointFormat
 	// Since leaves out checkpoints that are older by the cluster's time; zero leaves out none.
 	Since time.Time
+	// IsShallow looks only for checkpoints that are directly in the directories.
+	IsShallow bool
 	// Writing tells that tasks live that may write there: what has just changed is not complete.
 	Writing bool
 	// Settled has, by path, the manifest hashes of checkpoints that were complete before. Unchanged, they are complete while tasks write.
@@ -190,6 +192,6 @@ func (r *Request) declared() (dirs []string) {
 func (r *Request) known() known {
 	return known{
 		Format: r.Format, Since: r.Since, Spared: slices.Collect(maps.Keys(r.Settled)), Writing: r.Writing, Ranks: r.Ranks, LikelyRanks: r.LikelyRanks,
-		SamplesWeights: r.SamplesWeights,
+		SamplesWeights: r.SamplesWeights, IsShallow: r.IsShallow,
 	}
 }

@@ -95,7 +95,8 @@ func Progressed(c Case) bool {
 	if timed(c) {
 		return hasRunLong
 	}
-	return checkpoint.Advanced(c.Ledger, c.Attempt) || (hasRunLong && c.Spec.GetCheckpoint().GetLocalDirMb() > 0)
+	maySaveUnseen := c.Spec.GetCheckpoint().GetLocalDirMb() > 0 || checkpoint.IsFound(c.Ledger)
+	return checkpoint.Advanced(c.Ledger, c.Attempt) || hasRunLong && maySaveUnseen
 }
 
 func timed(c Case) bool {

@@ -169,7 +169,7 @@ func Late(order *nodev1.DesiredAttempt, step *nodev1.DesiredStep) []string {
 	v := newVars(nil)
 	status := order.GetJob().GetStatus()
 	v.setPositive("SLURM_RESTART_COUNT", uint64(status.GetRestarts()))
-	if from := cmp.Or(step.GetStep().GetResume(), order.GetResume()); from.GetPath() != "" {
+	if from := cmp.Or(step.GetStep().GetResume(), order.GetResume()); from.GetPath() != "" && !from.GetFound() {
 		v.set("MUSTER_CHECKPOINT_PATH", from.GetPath())
 		v.setNumber("MUSTER_CHECKPOINT_STEP", from.GetStep())
 	}

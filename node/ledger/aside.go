@@ -38,7 +38,7 @@ func (Disk) bringBack(ctx context.Context, r store.Request, ledger []*apiv1.Chec
 // setsAside reports whether checkpoints may be set aside now. Controllers send the ledger only from feature level 11, and only when
 // every earlier attempt is cleaned up.
 func (a Attempt) setsAside() bool {
-	return a.Order.GetLedger() != nil && !a.options().GetLeaveInPlace()
+	return a.declared() && a.Order.GetLedger() != nil && !a.options().GetLeaveInPlace()
 }
 
 // recorded returns the entry of a path in the order's ledger, or nil.
@@ -104,7 +104,7 @@ func (a Attempt) outlastRejectedSaves(ctx context.Context) {
 // move has files moved, and returns when the ledger says where they are. Its error is a storage fault, for which the job waits.
 func (b *book) move(ctx context.Context, a Attempt, how moveFunc, ledger []*apiv1.Checkpoint) error {
 	files, canMove := b.k.cfg.Files.(mover)
-	if !canMove || len(ledger) == 0 {
+	if !canMove || !a.declared() || len(ledger) == 0 {
 		return nil
 	}
 	for _, dir := range a.Directories {

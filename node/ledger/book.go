@@ -42,7 +42,7 @@ type book struct {
 	before map[string]sight
 	looked bool
 	said   string
-	memory store.Memory
+	memory *store.Memory
 	// lookedAlone is set once a scan has begun after all earlier attempts were cleaned up.
 	lookedAlone bool
 	// found is the last scan, other jobs' checkpoints included. kept is what retention did not remove though the controllers named it.
@@ -53,6 +53,7 @@ type book struct {
 	scanTook time.Duration
 	// samples has, by path, the checkpoints whose weights were sampled.
 	samples map[string]checkpoint.Found
+	search  search
 }
 
 // sight is a checkpoint as it was seen, and since when it has been so.
@@ -88,12 +89,16 @@ func (b *book) tend(ctx context.Context) {
 		switch {
 		case !a.Started:
 			b.prepare(ctx)
-		case due && a.declared():
+		case due && a.isScanned():
 			b.lookNow(ctx, a)
 		}
-		if a.Started && a.declared() && started.IsZero() {
+		if a.Started && a.isScanned() && started.IsZero() {
 			started, due = time.Now(), due || a.rejectsNaN()
-			b.reportUnused(ctx, a)
+			if a.declared() {
+				b.reportUnused(ctx, a)
+			} else {
+				b.startWatch(ctx, a)
+			}
 		}
 		if a.Started && a.declared() {
 			b.prune(ctx, b.attempt())
@@ -145,12 +150,17 @@ func (b *book) scan(limited context.Context, a Attempt, writing bool) ([]*apiv1.
 	if err != nil {
 		return nil, err
 	}
-	r.Writing, r.Memory, r.Settled = writing, &b.memory, b.listComplete()
+	r.Writing, r.Memory, r.Settled = writing, b.memory, b.listComplete()
+	var searchErr error
+	if a.isSearched() {
+		r.IsShallow = true
+		r.Directories, searchErr = b.search.directories(limited, a, r)
+	}
 	began := time.Now()
 	found, err := b.k.cfg.Files.Scan(limited, r)
 	b.settling, b.scanTook = map[string]bool{}, time.Since(began)
 	found, outage := a.withoutOutages(limited, found)
-	err = errors.Join(err, outage)
+	err = errors.Join(err, outage, searchErr)
 	var all []*apiv1.Checkpoint
 	otherUsers := map[string]bool{}
 	for i := range found {
@@ -159,6 +169,9 @@ func (b *book) scan(limited context.Context, a Attempt, writing bool) ([]*apiv1.
 		}
 		b.settling[found[i].Path] = found[i].Settling
 		entry := found[i].Entry()
+		if a.isSearched() && !b.search.claim(entry, found[i], !writing) && !b.isTold(entry) {
+			continue
+		}
 		if found[i].Unread {
 			entry.Verdict = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNSPECIFIED
 		}

@@ -13,6 +13,7 @@
 //   - Nothing is removed that is not below a declared directory, that has changed since the controllers decided, or that they did not name.
 //   - Checkpoints are set aside only by an order that has the ledger. The attempt is prepared only when the controllers know where they are.
 //   - Absence proves a removal only where other checkpoints are still seen: a file system that is not mounted has lost nothing.
+//   - A directory that was found, and not declared, is only read. An attempt starts even if it cannot be read.
 //
 // It is called by package node, which says what the controllers want. It never decides what a job resumes from, nor what is kept: that is
 // package checkpoint's, with the whole ledger before it.

@@ -72,6 +72,8 @@ type Attempt struct {
 	Order *nodev1.DesiredAttempt
 	// Directories are those that the job declared, with their patterns filled in.
 	Directories []string
+	// Processes lists its processes on this node, by step.
+	Processes func() map[uint32][]int
 	// User finds out whose rights count, which may take long.
 	User func() (rights.User, error)
 	// Storage returns an error if a directory cannot be reached on this node; nil means that all can.
@@ -154,6 +156,8 @@ type Keeper struct {
 
 	mu    sync.Mutex
 	books map[string]*book
+	// forgotten is the book of the attempt that ended last. See inheritMemory.
+	forgotten *book
 }
 
 // New returns a Keeper that knows of nothing.
@@ -170,7 +174,7 @@ func (k *Keeper) Wait() { k.wg.Wait() }
 // Tend takes in what the controllers want of an attempt that prepares or runs, and looks after it until its Last or until the context
 // ends. It does not block, and is called again whenever something may have changed.
 func (k *Keeper) Tend(ctx context.Context, a Attempt) {
-	if !a.declared() && len(a.Order.GetResumeCandidates()) == 0 {
+	if !a.isScanned() && len(a.Order.GetResumeCandidates()) == 0 {
 		return
 	}
 	k.mu.Lock()
@@ -196,8 +200,9 @@ func (k *Keeper) open(a Attempt) *book {
 	if b := k.books[a.Name]; b != nil {
 		return b
 	}
-	b := &book{k: k, now: a, news: wake.NewSignal(), before: map[string]sight{}}
+	b := &book{k: k, now: a, news: wake.NewSignal(), before: map[string]sight{}, memory: new(store.Memory)}
 	b.known = k.load(a)
+	b.inheritMemory(k.forgotten)
 	k.books[a.Name] = b
 	return b
 }
@@ -224,7 +229,7 @@ func (k *Keeper) Checked(a Attempt) (check *logv1.ResumeCheck, ready bool, faile
 // Last makes the last look at the checkpoints of an attempt of which no process is left. It returns when everything is in the journal, or
 // when the time for it is over; false if ctx ended.
 func (k *Keeper) Last(ctx context.Context, a Attempt) bool {
-	if !a.declared() {
+	if !a.isScanned() {
 		return ctx.Err() == nil
 	}
 	k.mu.Lock()
@@ -239,7 +244,11 @@ func (k *Keeper) Last(ctx context.Context, a Attempt) bool {
 	if !a.Started {
 		return ctx.Err() == nil
 	}
-	limited, cancel := context.WithTimeout(ctx, lastTimeout)
+	timeout := lastTimeout
+	if a.isSearched() {
+		timeout = foundTimeout
+	}
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err := b.look(ctx, limited, a, true); err != nil && ctx.Err() == nil {
 		k.cfg.Log.Warn("the final scan of a job's checkpoints failed: its latest save may be missing from its ledger", "job", a.job(), "err", err)
@@ -259,6 +268,9 @@ func (k *Keeper) Retell() {
 // Forget drops what is remembered of an attempt, once it is reported as reaped.
 func (k *Keeper) Forget(name string) {
 	k.mu.Lock()
+	if b := k.books[name]; b != nil {
+		k.forgotten = b
+	}
 	delete(k.books, name)
 	k.mu.Unlock()
 	k.remove(name)

@@ -90,7 +90,7 @@ func (b *book) remove(ctx context.Context, a Attempt, entries []*apiv1.Checkpoin
 	if err != nil {
 		return nil, err
 	}
-	r.Keep, r.Writing, r.Memory = max(a.options().GetKeep(), 1), true, &b.memory
+	r.Keep, r.Writing, r.Memory = max(a.options().GetKeep(), 1), true, b.memory
 	r.Settled = b.listComplete()
 	err = b.k.cfg.Files.Remove(ctx, r, entries)
 	if kept, ok := errors.AsType[*store.KeptError](err); ok {

@@ -21,7 +21,7 @@ import (
 // looksBefore reports whether there may be checkpoints that the controllers do not know: the first node of the attempt before may have been
 // lost with what it had not told, and older ones were never told.
 func (a Attempt) looksBefore() bool {
-	return a.declared() && (a.Order.GetFence().GetAttempt() > 1 || a.options().GetAcceptOlder())
+	return a.hasFoundDirectories() || a.declared() && (a.Order.GetFence().GetAttempt() > 1 || a.options().GetAcceptOlder())
 }
 
 // prepare finds out what the attempt can resume from. It does so once for the same candidates, and once more when nobody is left who
@@ -109,10 +109,15 @@ func (b *book) verify(ctx context.Context, a Attempt, candidates []*apiv1.Checkp
 	if len(candidates) == 0 {
 		return nil, nil
 	}
+	ctx, stop := a.limitIfFound(ctx)
+	defer stop()
 	found, err := b.compare(ctx, a, candidates)
 	if err == nil && len(found.Torn) > 0 && a.Storage != nil {
 		// Torn is final, and a mount may have come back between the comparison and the check of the storage.
 		found, err = b.compare(ctx, a, candidates)
+	}
+	if err != nil && a.hasFoundDirectories() { // The job does not wait for a directory that it may not need.
+		return &logv1.ResumeCheck{Path: candidates[0].GetPath(), ManifestHash: candidates[0].GetManifestHash()}, nil
 	}
 	if err != nil {
 		return nil, asFault(err)
@@ -158,6 +163,8 @@ func signature(order *nodev1.DesiredAttempt) string {
 
 // catchUp scans, and tells what the controllers must know before the attempt starts.
 func (b *book) catchUp(ctx context.Context, a Attempt) error {
+	ctx, stop := a.limitIfFound(ctx)
+	defer stop()
 	limited, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	found, err := b.scan(limited, a, false)
@@ -166,7 +173,8 @@ func (b *book) catchUp(ctx context.Context, a Attempt) error {
 	}
 	ledger := b.attempt().Order.GetLedger().GetCheckpoints()
 	found = slices.DeleteFunc(found, func(c *apiv1.Checkpoint) bool { return resumecheck.IsStandIn(c, ledger) })
-	if err := b.tellBetter(ctx, a, found); err != nil || !a.setsAside() {
+	needsBadSaves := a.setsAside() || a.hasFoundDirectories() && a.Order.GetLedger() != nil
+	if err := b.tellBetter(ctx, a, found); err != nil || !needsBadSaves {
 		return err
 	}
 	return b.tellUnrecorded(ctx, found)

@@ -44,7 +44,8 @@ func OfAttempt(v *state.View, a *apiv1.Attempt, found *apiv1.Diagnosis) Case {
 	c.FailedToResume = resumed > 0 && resumed == c.SavedStep && a.Progress.GetStep() <= resumed
 	isOlder := func(e *apiv1.Checkpoint) bool {
 		savesOnlyWeights := v.Level() >= level.OutlastedOutages && candidates[0].WeightsOnly && a.LocalResume == nil
-		return e.Step < resumed && (!e.WeightsOnly || savesOnlyWeights)
+		canBeChosen := e.FoundDirectory == ""
+		return canBeChosen && e.Step < resumed && (!e.WeightsOnly || savesOnlyWeights)
 	}
 	if i := slices.IndexFunc(candidates, isOlder); i >= 0 {
 		c.Older = candidates[i]
@@ -73,7 +74,7 @@ func suspectsOfLate(v *state.View, found *apiv1.Diagnosis) map[string]bool {
 
 func progressOfAttempt(v *state.View, job *apiv1.Job, a *apiv1.Attempt) Progress {
 	ledger, options := v.Ledger(job.Id), job.Spec.Checkpoint
-	maySaveUnseen := len(ledger)+len(options.GetDirectories()) == 0 || options.GetLocalDirMb() > 0
+	maySaveUnseen := len(ledger)+len(options.GetDirectories()) == 0 || options.GetLocalDirMb() > 0 || checkpoint.IsFound(ledger)
 	switch {
 	case a.StartTime == nil:
 		return NoProgress

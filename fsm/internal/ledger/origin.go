@@ -68,7 +68,7 @@ func otherWriters(v *state.View, job *apiv1.Job, paths []string) []checkpoint.Wr
 			return
 		}
 		declares := slices.ContainsFunc(paths, func(p string) bool { return checkpoint.DeclaredAbove(other, p) != "" })
-		if declares || commitsCheckpoints(other, v.Ledger(id)) {
+		if declares || !checkpoint.IsFound(v.Ledger(id)) && commitsCheckpoints(other, v.Ledger(id)) {
 			writers = append(writers, writerOfJob(v, other))
 		}
 	}
@@ -98,6 +98,10 @@ func commitsCheckpoints(job *apiv1.Job, ledger []*apiv1.Checkpoint) bool {
 // attribute sets the origin of a checkpoint that is about to be entered, and marks it as shared in the ledgers of other jobs that have it.
 // The result is stored because it rests on jobs that leave the state after they have ended.
 func attribute(tx txn.Tx, e *apiv1.Checkpoint, committed bool) {
+	if e.FoundDirectory != "" { // admit has judged it, and a guess must not change the ledgers of other jobs.
+		setOrigin(e, checkpoint.Attribution{Origin: originOwn}, false)
+		return
+	}
 	v := tx.View()
 	job := v.Job(e.JobId)
 	others := otherWriters(v, job, []string{e.Path})

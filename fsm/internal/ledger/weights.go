@@ -54,7 +54,7 @@ func FindLastIfDiverged(entries []*apiv1.Checkpoint) *apiv1.Checkpoint {
 		isOwn := c.Origin == originOwn || c.Origin == originCommitted
 		switch {
 		case !isOwn || c.Pruned || c.Torn || c.AsidePath != "":
-		case HasDiverged(c) && c.Skipped:
+		case HasDiverged(c) && c.Skipped && c.FoundDirectory == "":
 			return c
 		default:
 			return nil

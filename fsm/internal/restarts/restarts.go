@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/access"
 	"github.com/muster-hpc/muster/fsm/internal/blobs"
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
@@ -82,7 +83,19 @@ func Check(tx txn.Tx, job *apiv1.Job, last *apiv1.Attempt, r *apiv1.RestartReque
 	if refusal := cmp.Or(checkJob(job, last), checkFields(r), checkChanges(tx, job, r)); refusal != nil || r.FromStep == nil {
 		return refusal
 	}
-	return ledger.CheckRollback(tx.View(), job, r.GetFromStep())
+	return cmp.Or(ledger.CheckRollback(tx.View(), job, r.GetFromStep()), checkDeclared(tx.View(), job, last, r))
+}
+
+// checkDeclared refuses a rollback in a found directory, where the program would load its newest save all the same.
+func checkDeclared(v *state.View, job *apiv1.Job, last *apiv1.Attempt, r *apiv1.RestartRequest) *apiv1.ErrorDetail {
+	target := ledger.RollbackTarget(v, job, r.GetFromStep())
+	changed := &apiv1.Job{Id: job.Id, Owner: job.Owner, Status: job.Status, Spec: Changed(job.Spec, last.GetRestart().GetPending(), r)}
+	if target.GetFoundDirectory() == "" || checkpoint.DeclaredAbove(changed, target.Path) != "" {
+		return nil
+	}
+	return txn.Refuse("RECOVERY_INVALID", txn.JobSubject(job.Id),
+		"a rollback sets the later saves aside, and Muster moves no files without --checkpoint-dir; "+
+			"run: muster restart %d --from-step %d %s", job.Id, target.Step, checkpoint.DeclaringOptions(v.Ledger(job.Id)))
 }
 
 func checkJob(job *apiv1.Job, last *apiv1.Attempt) *apiv1.ErrorDetail {

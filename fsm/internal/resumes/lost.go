@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -17,6 +18,10 @@ func ReasonToHold(v *state.View, a *apiv1.Attempt) string {
 	var cause string
 	switch {
 	case wasReleased:
+	case checkpoint.IsFound(v.Ledger(job.Id)): // The program may have saves that were not found.
+		if badSave := DescribeBadSave(v, job.Id); badSave != "" && hasFailedOnBadSave(v, lastRun) {
+			return "held: it has failed without getting further; " + badSave
+		}
 	case rollback != nil && (a.Resume == nil || a.Resume.Step != *rollback):
 		cause = fmt.Sprintf("the checkpoint of step %d, to which it was rolled back, is gone or damaged; "+
 			"to choose another, run: muster restart %d --from-step STEP", *rollback, job.Id)

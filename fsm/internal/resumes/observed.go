@@ -10,7 +10,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-const loadAdvice = "make it load its newest checkpoint, or the one in $MUSTER_CHECKPOINT_PATH"
+const loadAdvice = "make it load its newest checkpoint, or with --checkpoint-dir the one in $MUSTER_CHECKPOINT_PATH"
 
 // CompareReported compares the first one or two steps that a restarted program has reported with the step that Muster
 // named. It returns nil if they agree, or cannot be compared.
@@ -34,7 +34,7 @@ func CompareReported(v *state.View, a *apiv1.Attempt, steps []uint64) *apiv1.Att
 	case named == nil && before > 0 && earliest >= before:
 		return resumedLater("Muster named no checkpoint, but the program resumed by itself: its first step was %d; "+
 			"with --checkpoint-dir, Muster verifies what it loads", first)
-	case named != nil && slices.ContainsFunc(v.Ledger(a.JobId), isPassedOver):
+	case named != nil && !named.Found && slices.ContainsFunc(v.Ledger(a.JobId), isPassedOver):
 		return resumedLater("the program did not resume from step %d, but from a later one: its first step was %d; "+
 			"make it load $MUSTER_CHECKPOINT_PATH", named.Step, first)
 	}

@@ -17,7 +17,7 @@ const maxCompared = 16
 // another training has saved that one, the step gets its own newest instead, or none. It reports whether the step's
 // command still names the other's checkpoint.
 func GiveOwnCheckpoint(v *state.View, a *apiv1.Attempt, record *apiv1.Step) (namesOthers bool) {
-	if a.Resume == nil || record.Spec.Group != nil || record.Id >= maxSteps {
+	if a.Resume == nil || a.Resume.Found || record.Spec.Group != nil || record.Id >= maxSteps {
 		return false
 	}
 	job := v.Job(a.JobId)

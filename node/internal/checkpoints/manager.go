@@ -27,6 +27,8 @@ type Config struct {
 	CheckStorage func(ctx context.Context, order *nodev1.DesiredAttempt, dir string, need storage.Need) error
 	// Directories returns a job's checkpoint directories as they are named on this node.
 	Directories func(*nodev1.DesiredAttempt) []string
+	// Processes lists a job's processes on this node, by step. It takes Agent.mu.
+	Processes func(job uint32) map[uint32][]int
 	// Unprepared reports, without blocking, that the node cannot take part in an attempt.
 	Unprepared func(ctx context.Context, order *nodev1.DesiredAttempt, why error)
 	// UserError marks an error as the fault of the job's user.

@@ -20,6 +20,7 @@ func (m *Manager) describe(at hook.Attempt) ledger.Attempt {
 		Interval:    time.Duration(at.Settings.GetCheckpointScanS()) * time.Second,
 		User:        func() (rights.User, error) { return m.cfg.UserOf(order.GetJob().GetOwner()) },
 		Directories: m.cfg.Directories(order),
+		Processes:   func() map[uint32][]int { return m.cfg.Processes(at.Job) },
 		Storage: func(ctx context.Context, dir string, need storage.Need) error {
 			return m.cfg.CheckStorage(ctx, order, dir, need)
 		},

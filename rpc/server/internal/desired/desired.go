@@ -179,6 +179,7 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 func lookAfter(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.Attempt) {
 	options := d.Job.Spec.GetCheckpoint()
 	orderRetention(view, d, attempt)
+	d.FoundDirectories = checkpoint.FoundDirectories(view.Ledger(d.Job.Id))
 	switch d.Want {
 	case nodev1.WorkState_WORK_STATE_PREPARED:
 		// All are listed, or the first unlisted one would be used unverified. The node stops at the first that is intact.
@@ -192,7 +193,7 @@ func lookAfter(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.Attemp
 		for before := range view.Unconcluded(d.Job.Id) {
 			d.Alone = d.Alone && before.Number >= attempt.Number
 		}
-		if d.Alone && view.Level() >= level.SetAside && len(options.GetDirectories()) > 0 {
+		if d.Alone && view.Level() >= level.SetAside && len(options.GetDirectories())+len(d.FoundDirectories) > 0 {
 			d.Ledger = &logv1.Ledger{JobId: d.Job.Id, Checkpoints: view.Ledger(d.Job.Id)}
 		}
 	case nodev1.WorkState_WORK_STATE_RUNNING:

@@ -18,7 +18,7 @@ func lastSave(view desiredView, job *apiv1.Job) *apiv1.Checkpoint {
 			last = c
 		}
 	}
-	if last == nil {
+	if last == nil || last.FoundDirectory != "" { // The test for space would write there.
 		return nil
 	}
 	return &apiv1.Checkpoint{Path: last.Path, Bytes: last.Bytes, Fence: last.Fence}

@@ -1,0 +1,54 @@
+package resumes
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// DescribeBadSave returns the fault and the remedy if a job's newest save should be set aside, but is in a found
+// directory. Otherwise it returns nothing.
+func DescribeBadSave(v *state.View, job uint32) string {
+	if !checkpoint.IsFound(v.Ledger(job)) {
+		return ""
+	}
+	var sound *apiv1.Checkpoint
+	outcome := "start from the beginning"
+	if candidates := checkpoint.Candidates(v.Ledger(job), nil); len(candidates) > 0 {
+		sound, outcome = candidates[0], fmt.Sprintf("resume from step %d", candidates[0].Step)
+	}
+	for _, c := range slices.Backward(v.Ledger(job)) {
+		isReplaced := sound != nil && records.Later(sound.ModifyTime, c.ModifyTime) && sound.Step >= c.Step
+		// No program loads a save that still has its temporary name.
+		isTorn := isPartial(c) && !strings.Contains(strings.TrimPrefix(c.Path, c.FoundDirectory), "tmp")
+		if c.Pruned || isReplaced || !isTorn && !c.Skipped {
+			continue
+		}
+		fault := "is incomplete"
+		if c.Skipped {
+			fault = "may have diverged"
+		}
+		return fmt.Sprintf("the newest save %s, and Muster moves no files without --checkpoint-dir; "+
+			"to set it aside and %s, run: muster restart %d --now %s", fault, outcome, job, checkpoint.DeclaringOptions(v.Ledger(job)))
+	}
+	return ""
+}
+
+// hasFailedOnBadSave reports whether an attempt, which may be nil, has got nowhere beside a bad save.
+// Only that shows that the program does not pass over such a save by itself.
+func hasFailedOnBadSave(v *state.View, a *apiv1.Attempt) bool {
+	wasWarned := slices.ContainsFunc(a.GetWarnings(), func(w *apiv1.AttemptWarning) bool {
+		return w.Kind == apiv1.AttemptWarning_KIND_NEEDS_CHECKPOINT_DIR
+	})
+	if !wasWarned || a.Failure != apiv1.FailureClass_FAILURE_CLASS_USER_CODE || a.Restart != nil {
+		return false
+	}
+	hasRunLong := a.EndTime.GetSeconds()-a.StartTime.GetSeconds() >= int64(v.Settings().ProgressAfterS)
+	hasTrained := a.Progress.GetStep() > a.Resume.GetStep() || hasRunLong
+	return !checkpoint.Advanced(v.Ledger(a.JobId), a.Number) && (a.BadOutput != nil || !hasTrained)
+}

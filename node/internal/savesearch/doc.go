@@ -1,0 +1,8 @@
+// Package savesearch watches the processes of a job that declares no checkpoint directory. It says where their saves
+// may be, and whether a checkpoint there is theirs.
+//
+// Files do not tell who wrote them. So a checkpoint counts only if a process of the job had one of its files open for
+// writing, or if the job wrote enough bytes at the time of the save.
+//
+// It is called by package ledger on an attempt's first node. It reads only /proc, and never the job's files.
+package savesearch

@@ -1,0 +1,121 @@
+package savesearch
+
+import (
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/muster-hpc/muster/checkpoint"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// Evidence says how well a checkpoint is tied to the job.
+type Evidence int
+
+// The kinds of evidence, weakest first.
+const (
+	// Foreign is an input, or was written while the job wrote too little.
+	Foreign Evidence = iota
+	// Unwatched was written while no samples were taken.
+	Unwatched
+	// Copied was written while a tool such as cp wrote enough.
+	Copied
+	// Simultaneous was written while a program of the job wrote enough. Another job may have done so too.
+	Simultaneous
+	// Certain was seen open for writing, or is Simultaneous and just where the program was told to save.
+	Certain
+)
+
+const (
+	// clockSlack is by how much a file's time may differ from that of its write calls.
+	clockSlack = 2 * time.Second
+	// unevenness is by what factor this node may write less than an equal share of a checkpoint.
+	unevenness = 4
+)
+
+var (
+	inCache   = regexp.MustCompile(`/(\.cache|models--[^/]*|datasets--[^/]*)/|/(pretrained[^/]*|downloads?|cache)/[^/]*$`)
+	temporary = regexp.MustCompile(`\.(orbax-checkpoint-)?tmp[^/]*`)
+)
+
+// Weigh returns the evidence that the job has saved a checkpoint. hasEnded says that no further sample will come.
+func (w *Watch) Weigh(f checkpoint.Found, hasEnded bool) Evidence {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.isInput(f.Path) {
+		return Foreign
+	}
+	if slices.ContainsFunc(w.written, func(file string) bool { return isWithin(temporary.ReplaceAllString(file, ""), f.Path) }) {
+		return Certain
+	}
+	share := f.Bytes / (unevenness * w.nodes)
+	// A file's time is that of its last write, and a large one was begun long before.
+	const slowestBytesPerSecond = 10 << 20
+	from := f.First.Add(-clockSlack - time.Duration(share/slowestBytesPerSecond)*time.Second)
+	var byPrograms, byTools uint64
+	for _, s := range w.spans {
+		if s.to.After(from) && s.from.Before(f.Last.Add(clockSlack)) {
+			byPrograms, byTools = byPrograms+s.byPrograms, byTools+s.byTools
+		}
+	}
+	dir := filepath.Dir(f.Path)
+	isTold := w.names[f.Path] == output || w.names[dir] == output || w.names[strings.TrimSuffix(dir, "/checkpoints")] == output
+	switch {
+	case f.Last.Before(w.spans[0].from):
+		return Unwatched
+	case byPrograms > share && isTold:
+		return Certain
+	case byPrograms > share:
+		return Simultaneous
+	case byTools > share:
+		return Copied
+	case hasEnded && f.Last.After(w.programSeen.Add(-clockSlack)): // A process takes its last count with it.
+		return Unwatched
+	}
+	return Foreign
+}
+
+// isInput goes by the nearest directory whose role is known.
+func (w *Watch) isInput(path string) bool {
+	dir := path
+	for dir != "/" && w.names[dir] <= mentioned {
+		dir = filepath.Dir(dir)
+	}
+	return w.names[dir] == input || inCache.MatchString("/"+strings.TrimPrefix(path, dir))
+}
+
+// Choose returns the directories in which the job saves, given what a search has found.
+//
+// One full training state that a program has written is enough. Weights alone and copies may be a model that the job
+// has fetched, so they count only when a later step follows.
+func (w *Watch) Choose(found []checkpoint.Found) []string {
+	var certain, likely []string
+	earlier := map[string]checkpoint.Found{}
+	slices.SortFunc(found, func(a, b checkpoint.Found) int { return a.Last.Compare(b.Last) })
+	for _, f := range found {
+		evidence, dir := w.Weigh(f, false), filepath.Dir(f.Path)
+		isOthers := evidence < Copied || f.OtherUser && evidence != Certain
+		if isOthers || f.Verdict != apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE {
+			continue
+		}
+		first, hasFirst := earlier[dir]
+		if !hasFirst {
+			earlier[dir] = f
+		}
+		continues := hasFirst && f.Step > first.Step && f.First.Sub(first.Last) >= time.Second
+		switch {
+		case (f.WeightsOnly || evidence == Copied) && !continues:
+		case evidence == Certain:
+			certain = append(certain, dir)
+		default:
+			likely = append(likely, dir)
+		}
+	}
+	if len(certain) > 0 {
+		likely = certain
+	}
+	slices.Sort(likely)
+	return slices.Compact(likely)
+}

@@ -1,0 +1,122 @@
+package ledger
+
+import (
+	"context"
+	"maps"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/checkpoint/store"
+	"github.com/muster-hpc/muster/node/internal/savesearch"
+	"github.com/muster-hpc/muster/node/rights"
+	"github.com/muster-hpc/muster/ops/wake"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+)
+
+// This file finds the directories of a job that declares none. They never become Attempt.Directories, which is all that
+// is pruned, rearranged or waited for.
+
+const (
+	// searchLevel is the feature level from which controllers accept checkpoints in found directories.
+	searchLevel = 11
+	// Samples and searches each pause for costFactor times as long as they took, within these limits.
+	costFactor                           = 100
+	leastSamplePause, longestSamplePause = time.Second / 2, 2 * time.Second
+	longestSearchPause                   = 10 * time.Minute
+	// foundTimeout is how long a restart waits for each answer from a found directory, which the job may not need.
+	foundTimeout = 5 * time.Second
+	maxChosen    = 8
+)
+
+// search is the state of the search for one attempt's directories.
+type search struct {
+	// watch is nil until the attempt has started.
+	watch  *savesearch.Watch
+	chosen []string
+	next   time.Time
+}
+
+func (a Attempt) isSearched() bool {
+	job := a.Order.GetJob()
+	isEvaluation := job.GetStatus().GetEvaluatedJobId() != 0
+	return a.Order.GetFeatureLevel() >= searchLevel && checkpoint.IsSearched(job.GetSpec()) && !isEvaluation
+}
+
+func (a Attempt) isScanned() bool { return a.declared() || a.isSearched() }
+
+func (a Attempt) hasFoundDirectories() bool { return len(a.Order.GetFoundDirectories()) > 0 }
+
+// limitIfFound bounds a part of an attempt's preparation.
+func (a Attempt) limitIfFound(ctx context.Context) (context.Context, context.CancelFunc) {
+	if a.hasFoundDirectories() {
+		return context.WithTimeout(ctx, foundTimeout)
+	}
+	return context.WithCancel(ctx)
+}
+
+// startWatch has the attempt's processes sampled until ctx ends.
+func (b *book) startWatch(ctx context.Context, a Attempt) {
+	nodes, _ := notation.Count(a.Order.GetNodeList()) // The controllers have written the list.
+	watch := savesearch.NewWatch(nodes)
+	b.search.watch = watch
+	b.k.wg.Go(func() {
+		for ctx.Err() == nil {
+			began := time.Now()
+			pids := slices.Concat(slices.Collect(maps.Values(a.Processes()))...)
+			// Only the agent itself may look into a user namespace. A sample that blocks is left behind.
+			_ = rights.User{}.Within(ctx, func() error {
+				watch.Sample(a.Order.GetJob().GetOwner().GetUid(), pids)
+				return nil
+			})
+			wake.Sleep(ctx, min(max(costFactor*time.Since(began), leastSamplePause), longestSamplePause))
+		}
+	})
+}
+
+// directories returns where the job is known to save, after a search if one is due.
+func (s *search) directories(ctx context.Context, a Attempt, r store.Request) (dirs []string, err error) {
+	isDue := time.Now().After(s.next)
+	if !r.Writing { // This is the last chance, but a restart waits for it.
+		isDue, r.Limit = len(s.chosen) == 0, foundTimeout
+	}
+	if s.watch != nil && isDue {
+		err = s.run(ctx, a, r)
+	}
+	dirs = slices.Concat(s.chosen, a.Order.GetFoundDirectories())
+	slices.Sort(dirs)
+	return slices.Compact(dirs), err
+}
+
+func (s *search) run(ctx context.Context, a Attempt, r store.Request) error {
+	began := time.Now()
+	r.Writing = false
+	found, err := store.Search(ctx, r, s.watch.Places())
+	if chosen := s.watch.Choose(found); len(chosen) > 0 {
+		s.chosen = chosen[:min(len(chosen), maxChosen)]
+	}
+	// A young job is searched more often, so that its first save is soon confirmed.
+	age := began.Sub(a.Order.GetJob().GetStatus().GetStartTime().AsTime())
+	pause := min(costFactor*time.Since(began), age/4)
+	if len(s.chosen) > 0 { // Only a later stage of the job would save elsewhere.
+		pause = age
+	}
+	s.next = time.Now().Add(min(pause, longestSearchPause))
+	return err
+}
+
+// claim marks an entry of a found directory, and reports whether the job may have saved it. Unless that is certain, the
+// controllers decide, who know what other jobs ran.
+func (s *search) claim(entry *apiv1.Checkpoint, f checkpoint.Found, hasEnded bool) bool {
+	evidence := savesearch.Unwatched
+	if s.watch != nil {
+		evidence = s.watch.Weigh(f, hasEnded)
+	}
+	entry.FoundDirectory = path.Dir(f.Path)
+	if evidence == savesearch.Certain {
+		entry.Origin = apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_OWN
+	}
+	return evidence != savesearch.Foreign
+}
