@@ -220,6 +220,10 @@ bench: build ## measure the figures of docs/benchmarks.md
 bench-slurm: build ## compare with Debian's Slurm on this machine (needs root); ARGS='--rounds 1 sinfo sbatch' selects
 	bin/muster bench slurm $(ARGS)
 
+.PHONY: bench-recovery
+bench-recovery: build ## time from a failure to the next training step, beside torchrun and Slurm (needs root); CELLS='muster.*crash' selects
+	$(GO) test -tags integration -count 1 -timeout 1h -v ./e2e/nextstep -run '/($(CELLS))' -rounds 5
+
 .PHONY: profile
 profile: build ## record the CPU profile for profile-guided builds anew (about 3 minutes); commit the result
 	GO='$(GO)' ops/deploy/pgo/record.sh $(PROFILE)
@@ -248,7 +252,7 @@ lint: ## formatting, vet, staticcheck, protos, generated code, go.mod, compatibi
 
 # Older examples and test programs are checked for errors only.
 TYPED_PYTHON = examples/ray/count.py examples/pytorch/groups.py rpc/python/muster_client e2e/pytorch/testdata/faulty.py $(addprefix ops/deploy/site/,power-fence check-dcgm check-nccl)
-TYPED_PYTHON += $(wildcard e2e/programs/testdata/*.py)
+TYPED_PYTHON += $(wildcard e2e/nextstep/testdata/*.py e2e/programs/testdata/*.py)
 PYTHON_LINT = $(or $(MUSTER_FRAMEWORKS),/opt/muster-frameworks)/lint/bin
 
 .PHONY: lint-python
