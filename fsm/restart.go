@@ -106,6 +106,7 @@ func (m *Machine) applyRestart(job *apiv1.Job, requested *apiv1.RequestedRestart
 		s.Streak, s.StalledRestarts = nil, 0
 		forgetRemedies(m.s.Level(), s, requested)
 	})
+	ledger.FollowOptions(m.tx(), m.s.Job(job.Id))
 	if restarts.ChangesCode(requested.Pending) {
 		ledger.UnskipForNewCode(m.tx(), m.s.Job(job.Id))
 	}
