@@ -315,6 +315,8 @@ const (
 	PairSearches = 11
 	// FirstErrors records the first error in a program's output, and takes it as evidence for the diagnosis.
 	FirstErrors = 11
+	// Drills lets a job's owner test its recovery with a crash or a notice that counts towards no limit.
+	Drills = 11
 	// ExitRules lets an exit code choose what follows a failure.
 	ExitRules = 11
 	// ChatWebhooks posts events as messages for Slack and Mattermost.

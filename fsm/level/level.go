@@ -547,6 +547,10 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Checkpoint.verified_number":     Evaluations,
 	"muster.api.v1.Checkpoint.evaluation":          Evaluations,
 
+	"muster.api.v1.RestartRequest.drill":    Drills,
+	"muster.api.v1.Attempt.drill":           Drills,
+	"muster.api.v1.SignalOrder.victim_rank": Drills,
+
 	"muster.api.v1.HangReport.lags":   CollectiveCounts,
 	"muster.log.v1.HangInspected.lag": CollectiveCounts,
 

@@ -224,6 +224,7 @@ func CopyAttempt(from *apiv1.Attempt) *apiv1.Attempt {
 		Watch:                from.Watch,
 		Inspection:           from.Inspection,
 		LastInspection:       from.LastInspection,
+		Drill:                from.Drill,
 	}
 }
 

@@ -6646,7 +6646,9 @@ type SignalOrder struct {
 	// The batch shell and all steps.
 	Full bool `protobuf:"varint,5,opt,name=full,proto3" json:"full,omitempty"`
 	// Text to write to the job's standard error, instead of a signal (feature level 9).
-	Notification  string `protobuf:"bytes,6,opt,name=notification,proto3" json:"notification,omitempty"`
+	Notification string `protobuf:"bytes,6,opt,name=notification,proto3" json:"notification,omitempty"`
+	// With step: only the program of this task is killed, for a drill (feature level 11).
+	VictimRank    *uint32 `protobuf:"varint,7,opt,name=victim_rank,json=victimRank,proto3,oneof" json:"victim_rank,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6722,6 +6724,13 @@ func (x *SignalOrder) GetNotification() string {
 		return x.Notification
 	}
 	return ""
+}
+
+func (x *SignalOrder) GetVictimRank() uint32 {
+	if x != nil && x.VictimRank != nil {
+		return *x.VictimRank
+	}
+	return 0
 }
 
 // Attempt is one run of a job. Each restart or requeue begins a new attempt.
@@ -6857,8 +6866,10 @@ type Attempt struct {
 	Inspection *HangReport `protobuf:"bytes,61,opt,name=inspection,proto3" json:"inspection,omitempty"`
 	// The last complete inspection of its present silence; unset while it makes progress (feature level 11).
 	LastInspection *HangReport `protobuf:"bytes,62,opt,name=last_inspection,json=lastInspection,proto3" json:"last_inspection,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The failure that its owner has ordered as a test; unset if none (feature level 11).
+	Drill         *Drill `protobuf:"bytes,70,opt,name=drill,proto3" json:"drill,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Attempt) Reset() {
@@ -7329,6 +7340,13 @@ func (x *Attempt) GetInspection() *HangReport {
 func (x *Attempt) GetLastInspection() *HangReport {
 	if x != nil {
 		return x.LastInspection
+	}
+	return nil
+}
+
+func (x *Attempt) GetDrill() *Drill {
+	if x != nil {
+		return x.Drill
 	}
 	return nil
 }
@@ -9663,8 +9681,10 @@ type RestartRequest struct {
 	Reason string `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`
 	// A name of the caller's choice, at most 256 bytes. A request with a key that the job has had changes nothing.
 	IdempotencyKey string `protobuf:"bytes,12,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Restart the job by a drill. Only for its owner, and with no other field (feature level 11).
+	Drill         Drill_Kind `protobuf:"varint,13,opt,name=drill,proto3,enum=muster.api.v1.Drill_Kind" json:"drill,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestartRequest) Reset() {
@@ -9780,6 +9800,13 @@ func (x *RestartRequest) GetIdempotencyKey() string {
 		return x.IdempotencyKey
 	}
 	return ""
+}
+
+func (x *RestartRequest) GetDrill() Drill_Kind {
+	if x != nil {
+		return x.Drill
+	}
+	return Drill_KIND_UNSPECIFIED
 }
 
 // ScriptArguments are the arguments of a batch script.
@@ -14604,7 +14631,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04port\x18\x03 \x01(\rR\x04port\x12\x19\n" +
 	"\bpmi_port\x18\x04 \x01(\rR\apmiPort\x12\x1d\n" +
 	"\n" +
-	"alive_port\x18\x05 \x01(\rR\talivePort\"\xb8\x01\n" +
+	"alive_port\x18\x05 \x01(\rR\talivePort\"\xee\x01\n" +
 	"\vSignalOrder\x12\x18\n" +
 	"\aordinal\x18\x01 \x01(\rR\aordinal\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\rR\x06signal\x12\x17\n" +
@@ -14612,8 +14639,11 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"batch_only\x18\x04 \x01(\bR\tbatchOnly\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04full\x12\"\n" +
-	"\fnotification\x18\x06 \x01(\tR\fnotificationB\a\n" +
-	"\x05_step\"\xe8\x19\n" +
+	"\fnotification\x18\x06 \x01(\tR\fnotification\x12$\n" +
+	"\vvictim_rank\x18\a \x01(\rH\x01R\n" +
+	"victimRank\x88\x01\x01B\a\n" +
+	"\x05_stepB\x0e\n" +
+	"\f_victim_rank\"\x94\x1a\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -14698,7 +14728,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"inspection\x18= \x01(\v2\x19.muster.api.v1.HangReportR\n" +
 	"inspection\x12B\n" +
-	"\x0flast_inspection\x18> \x01(\v2\x19.muster.api.v1.HangReportR\x0elastInspectionB\x19\n" +
+	"\x0flast_inspection\x18> \x01(\v2\x19.muster.api.v1.HangReportR\x0elastInspection\x12*\n" +
+	"\x05drill\x18F \x01(\v2\x14.muster.api.v1.DrillR\x05drillB\x19\n" +
 	"\x17_unused_checkpoint_stepB\x10\n" +
 	"\x0e_diverged_step\"\xbc\x01\n" +
 	"\fObservations\x12.\n" +
@@ -14904,7 +14935,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"NodeReport\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12 \n" +
-	"\vimmediately\x18\x03 \x01(\bR\vimmediately\"\xaa\x04\n" +
+	"\vimmediately\x18\x03 \x01(\bR\vimmediately\"\xdb\x04\n" +
 	"\x0eRestartRequest\x12\x16\n" +
 	"\x06script\x18\x01 \x01(\fR\x06script\x12\x1f\n" +
 	"\vscript_blob\x18\x02 \x01(\tR\n" +
@@ -14921,7 +14952,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\agrace_s\x18\n" +
 	" \x01(\rH\x01R\x06graceS\x88\x01\x01\x12\x16\n" +
 	"\x06reason\x18\v \x01(\tR\x06reason\x12'\n" +
-	"\x0fidempotency_key\x18\f \x01(\tR\x0eidempotencyKeyB\f\n" +
+	"\x0fidempotency_key\x18\f \x01(\tR\x0eidempotencyKey\x12/\n" +
+	"\x05drill\x18\r \x01(\x0e2\x19.muster.api.v1.Drill.KindR\x05drillB\f\n" +
 	"\n" +
 	"_from_stepB\n" +
 	"\n" +
@@ -15703,12 +15735,14 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(*Fence)(nil),                  // 149: muster.api.v1.Fence
 	(*ResumePoint)(nil),            // 150: muster.api.v1.ResumePoint
 	(*FiniteLoss)(nil),             // 151: muster.api.v1.FiniteLoss
-	(*ErrorDetail)(nil),            // 152: muster.api.v1.ErrorDetail
-	(*ReadOptions)(nil),            // 153: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 154: muster.api.v1.ReadInfo
-	(*Protection)(nil),             // 155: muster.api.v1.Protection
-	(*Page)(nil),                   // 156: muster.api.v1.Page
-	(*TaskExit)(nil),               // 157: muster.api.v1.TaskExit
+	(*Drill)(nil),                  // 152: muster.api.v1.Drill
+	(*ErrorDetail)(nil),            // 153: muster.api.v1.ErrorDetail
+	(Drill_Kind)(0),                // 154: muster.api.v1.Drill.Kind
+	(*ReadOptions)(nil),            // 155: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 156: muster.api.v1.ReadInfo
+	(*Protection)(nil),             // 157: muster.api.v1.Protection
+	(*Page)(nil),                   // 158: muster.api.v1.Page
+	(*TaskExit)(nil),               // 159: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
@@ -15846,172 +15880,174 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	29,  // 132: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
 	133, // 133: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
 	133, // 134: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
-	144, // 135: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
-	68,  // 136: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
-	144, // 137: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
-	73,  // 138: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
-	71,  // 139: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
-	72,  // 140: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
-	70,  // 141: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
-	144, // 142: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
-	20,  // 143: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	144, // 144: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	144, // 145: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	144, // 146: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
-	144, // 147: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
-	74,  // 148: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
-	13,  // 149: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	144, // 150: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	62,  // 151: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	79,  // 152: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	51,  // 153: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	140, // 154: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	79,  // 155: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
-	81,  // 156: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	148, // 157: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	152, // 158: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	85,  // 159: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	152, // 160: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	148, // 161: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 162: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	144, // 163: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	144, // 164: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	84,  // 165: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	94,  // 166: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	144, // 167: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	144, // 168: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	41,  // 169: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	87,  // 170: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	93,  // 171: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	88,  // 172: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	89,  // 173: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
-	90,  // 174: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
-	138, // 175: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
-	84,  // 176: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	51,  // 177: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	91,  // 178: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
-	33,  // 179: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	147, // 180: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	90,  // 181: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
-	144, // 182: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
-	54,  // 183: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	152, // 184: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	148, // 185: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	153, // 186: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	59,  // 187: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	66,  // 188: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	106, // 189: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	154, // 190: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	98,  // 191: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	155, // 192: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
-	141, // 193: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	85,  // 194: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	156, // 195: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	153, // 196: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	59,  // 197: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	106, // 198: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	154, // 199: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	85,  // 200: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	148, // 201: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	59,  // 202: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	106, // 203: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	148, // 204: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	41,  // 205: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	44,  // 206: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	103, // 207: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	50,  // 208: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	104, // 209: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	148, // 210: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	103, // 211: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	14,  // 212: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	63,  // 213: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	157, // 214: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	144, // 215: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	144, // 216: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	144, // 217: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	64,  // 218: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	14,  // 219: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	105, // 220: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	144, // 221: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	144, // 222: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	40,  // 223: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	60,  // 224: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	45,  // 225: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	150, // 226: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
-	119, // 227: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
-	37,  // 228: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
-	38,  // 229: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
-	103, // 230: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	106, // 231: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	98,  // 232: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	148, // 233: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	153, // 234: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	106, // 235: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	98,  // 236: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	154, // 237: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	148, // 238: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	153, // 239: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	154, // 240: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	144, // 241: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	144, // 242: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	144, // 243: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	144, // 244: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	3,   // 245: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
-	120, // 246: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
-	144, // 247: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
-	3,   // 248: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
-	4,   // 249: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
-	21,  // 250: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
-	123, // 251: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
-	22,  // 252: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
-	142, // 253: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
-	143, // 254: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
-	143, // 255: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
-	23,  // 256: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
-	144, // 257: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
-	144, // 258: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
-	125, // 259: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
-	144, // 260: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
-	24,  // 261: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
-	25,  // 262: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
-	144, // 263: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
-	144, // 264: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
-	26,  // 265: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
-	144, // 266: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
-	144, // 267: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
-	144, // 268: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
-	135, // 269: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
-	136, // 270: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
-	134, // 271: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
-	144, // 272: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
-	137, // 273: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
-	122, // 274: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
-	23,  // 275: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
-	78,  // 276: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	82,  // 277: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	86,  // 278: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	96,  // 279: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	99,  // 280: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	101, // 281: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	107, // 282: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	109, // 283: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	111, // 284: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	113, // 285: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	80,  // 286: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	83,  // 287: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	95,  // 288: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	97,  // 289: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	100, // 290: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	102, // 291: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	108, // 292: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	110, // 293: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	112, // 294: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	114, // 295: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	286, // [286:296] is the sub-list for method output_type
-	276, // [276:286] is the sub-list for method input_type
-	276, // [276:276] is the sub-list for extension type_name
-	276, // [276:276] is the sub-list for extension extendee
-	0,   // [0:276] is the sub-list for field type_name
+	152, // 135: muster.api.v1.Attempt.drill:type_name -> muster.api.v1.Drill
+	144, // 136: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	68,  // 137: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
+	144, // 138: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	73,  // 139: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
+	71,  // 140: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
+	72,  // 141: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
+	70,  // 142: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
+	144, // 143: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	20,  // 144: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
+	144, // 145: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	144, // 146: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	144, // 147: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	144, // 148: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	74,  // 149: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
+	13,  // 150: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	144, // 151: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	62,  // 152: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	79,  // 153: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	51,  // 154: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	140, // 155: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	79,  // 156: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
+	81,  // 157: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	148, // 158: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	153, // 159: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	85,  // 160: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	153, // 161: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	148, // 162: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 163: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	144, // 164: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	144, // 165: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	84,  // 166: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	94,  // 167: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	144, // 168: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	144, // 169: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	41,  // 170: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	87,  // 171: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	93,  // 172: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	88,  // 173: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	89,  // 174: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	90,  // 175: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
+	138, // 176: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
+	84,  // 177: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	51,  // 178: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	91,  // 179: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
+	33,  // 180: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	147, // 181: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	154, // 182: muster.api.v1.RestartRequest.drill:type_name -> muster.api.v1.Drill.Kind
+	90,  // 183: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
+	144, // 184: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
+	54,  // 185: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	153, // 186: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	148, // 187: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	155, // 188: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	59,  // 189: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	66,  // 190: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	106, // 191: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	156, // 192: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	98,  // 193: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	157, // 194: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
+	141, // 195: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	85,  // 196: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	158, // 197: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	155, // 198: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	59,  // 199: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	106, // 200: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	156, // 201: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	85,  // 202: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	148, // 203: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	59,  // 204: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	106, // 205: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	148, // 206: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	41,  // 207: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	44,  // 208: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	103, // 209: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	50,  // 210: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	104, // 211: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	148, // 212: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	103, // 213: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	14,  // 214: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	63,  // 215: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	159, // 216: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	144, // 217: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	144, // 218: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	144, // 219: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	64,  // 220: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	14,  // 221: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	105, // 222: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	144, // 223: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	144, // 224: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	40,  // 225: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	60,  // 226: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	45,  // 227: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	150, // 228: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	119, // 229: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
+	37,  // 230: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
+	38,  // 231: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
+	103, // 232: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	106, // 233: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	98,  // 234: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	148, // 235: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	155, // 236: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	106, // 237: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	98,  // 238: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	156, // 239: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	148, // 240: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	155, // 241: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	156, // 242: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	144, // 243: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	144, // 244: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	144, // 245: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	144, // 246: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	3,   // 247: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
+	120, // 248: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
+	144, // 249: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	3,   // 250: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
+	4,   // 251: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
+	21,  // 252: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
+	123, // 253: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
+	22,  // 254: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
+	142, // 255: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
+	143, // 256: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
+	143, // 257: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
+	23,  // 258: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
+	144, // 259: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
+	144, // 260: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
+	125, // 261: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
+	144, // 262: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
+	24,  // 263: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
+	25,  // 264: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
+	144, // 265: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	144, // 266: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
+	26,  // 267: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
+	144, // 268: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
+	144, // 269: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
+	144, // 270: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
+	135, // 271: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
+	136, // 272: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
+	134, // 273: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
+	144, // 274: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
+	137, // 275: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
+	122, // 276: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
+	23,  // 277: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
+	78,  // 278: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	82,  // 279: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	86,  // 280: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	96,  // 281: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	99,  // 282: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	101, // 283: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	107, // 284: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	109, // 285: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	111, // 286: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	113, // 287: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	80,  // 288: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	83,  // 289: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	95,  // 290: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	97,  // 291: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	100, // 292: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	102, // 293: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	108, // 294: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	110, // 295: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	112, // 296: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	114, // 297: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	288, // [288:298] is the sub-list for method output_type
+	278, // [278:288] is the sub-list for method input_type
+	278, // [278:278] is the sub-list for extension type_name
+	278, // [278:278] is the sub-list for extension extendee
+	0,   // [0:278] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }

@@ -10,6 +10,7 @@ import (
 	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -150,6 +151,61 @@ func (x ProtectionCheck_Answer) Number() protoreflect.EnumNumber {
 // Deprecated: Use ProtectionCheck_Answer.Descriptor instead.
 func (ProtectionCheck_Answer) EnumDescriptor() ([]byte, []int) {
 	return file_muster_api_v1_protection_proto_rawDescGZIP(), []int{1, 1}
+}
+
+// Kind is what happens to the attempt.
+type Drill_Kind int32
+
+const (
+	// No drill.
+	Drill_KIND_UNSPECIFIED Drill_Kind = 0
+	// One rank is killed.
+	Drill_KIND_CRASH Drill_Kind = 1
+	// The attempt gets a notice.
+	Drill_KIND_NOTICE Drill_Kind = 2
+)
+
+// Enum value maps for Drill_Kind.
+var (
+	Drill_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "KIND_CRASH",
+		2: "KIND_NOTICE",
+	}
+	Drill_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED": 0,
+		"KIND_CRASH":       1,
+		"KIND_NOTICE":      2,
+	}
+)
+
+func (x Drill_Kind) Enum() *Drill_Kind {
+	p := new(Drill_Kind)
+	*p = x
+	return p
+}
+
+func (x Drill_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Drill_Kind) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_protection_proto_enumTypes[2].Descriptor()
+}
+
+func (Drill_Kind) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_protection_proto_enumTypes[2]
+}
+
+func (x Drill_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Drill_Kind.Descriptor instead.
+func (Drill_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_protection_proto_rawDescGZIP(), []int{3, 0}
 }
 
 // Protection says what a job would survive, by what its present code has shown. It is derived for each read.
@@ -392,11 +448,103 @@ func (x *StepRate) GetNodes() uint32 {
 	return 0
 }
 
+// Drill is a failure that a job's owner has ordered. The job then restarts in place, and is held if its program starts over.
+type Drill struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What happens to the attempt.
+	Kind Drill_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=muster.api.v1.Drill_Kind" json:"kind,omitempty"`
+	// When it was ordered.
+	Time *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
+	// For KIND_CRASH: when the attempt is ended if it still runs.
+	Deadline *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	// What was done, for people.
+	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	// Set if the job has restarted only because the crash was a drill.
+	Crash *ProtectionCheck `protobuf:"bytes,5,opt,name=crash,proto3" json:"crash,omitempty"`
+	// Whether the program has gone on from its checkpoint afterwards; unset until that is known.
+	Resume        *ProtectionCheck `protobuf:"bytes,6,opt,name=resume,proto3" json:"resume,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Drill) Reset() {
+	*x = Drill{}
+	mi := &file_muster_api_v1_protection_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Drill) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Drill) ProtoMessage() {}
+
+func (x *Drill) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_protection_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Drill.ProtoReflect.Descriptor instead.
+func (*Drill) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_protection_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Drill) GetKind() Drill_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Drill_KIND_UNSPECIFIED
+}
+
+func (x *Drill) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *Drill) GetDeadline() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Deadline
+	}
+	return nil
+}
+
+func (x *Drill) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *Drill) GetCrash() *ProtectionCheck {
+	if x != nil {
+		return x.Crash
+	}
+	return nil
+}
+
+func (x *Drill) GetResume() *ProtectionCheck {
+	if x != nil {
+		return x.Resume
+	}
+	return nil
+}
+
 var File_muster_api_v1_protection_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_protection_proto_rawDesc = "" +
 	"\n" +
-	"\x1emuster/api/v1/protection.proto\x12\rmuster.api.v1\"\xa7\x01\n" +
+	"\x1emuster/api/v1/protection.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa7\x01\n" +
 	"\n" +
 	"Protection\x126\n" +
 	"\x06checks\x18\x01 \x03(\v2\x1e.muster.api.v1.ProtectionCheckR\x06checks\x12\x12\n" +
@@ -430,7 +578,19 @@ const file_muster_api_v1_protection_proto_rawDesc = "" +
 	"\astep_us\x18\x03 \x03(\x04R\x06stepUs\x12\x14\n" +
 	"\x05spans\x18\x04 \x01(\rR\x05spans\x12\"\n" +
 	"\rusual_step_us\x18\x05 \x01(\x04R\vusualStepUs\x12\x14\n" +
-	"\x05nodes\x18\x06 \x01(\rR\x05nodesB8Z6github.com/muster-hpc/muster/proto/muster/api/v1;apiv1b\x06proto3"
+	"\x05nodes\x18\x06 \x01(\rR\x05nodes\"\xe5\x02\n" +
+	"\x05Drill\x12-\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x19.muster.api.v1.Drill.KindR\x04kind\x12.\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x126\n" +
+	"\bdeadline\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x124\n" +
+	"\x05crash\x18\x05 \x01(\v2\x1e.muster.api.v1.ProtectionCheckR\x05crash\x126\n" +
+	"\x06resume\x18\x06 \x01(\v2\x1e.muster.api.v1.ProtectionCheckR\x06resume\"=\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0e\n" +
+	"\n" +
+	"KIND_CRASH\x10\x01\x12\x0f\n" +
+	"\vKIND_NOTICE\x10\x02B8Z6github.com/muster-hpc/muster/proto/muster/api/v1;apiv1b\x06proto3"
 
 var (
 	file_muster_api_v1_protection_proto_rawDescOnce sync.Once
@@ -444,24 +604,32 @@ func file_muster_api_v1_protection_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_protection_proto_rawDescData
 }
 
-var file_muster_api_v1_protection_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_muster_api_v1_protection_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_muster_api_v1_protection_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_muster_api_v1_protection_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_muster_api_v1_protection_proto_goTypes = []any{
 	(ProtectionCheck_Question)(0), // 0: muster.api.v1.ProtectionCheck.Question
 	(ProtectionCheck_Answer)(0),   // 1: muster.api.v1.ProtectionCheck.Answer
-	(*Protection)(nil),            // 2: muster.api.v1.Protection
-	(*ProtectionCheck)(nil),       // 3: muster.api.v1.ProtectionCheck
-	(*StepRate)(nil),              // 4: muster.api.v1.StepRate
+	(Drill_Kind)(0),               // 2: muster.api.v1.Drill.Kind
+	(*Protection)(nil),            // 3: muster.api.v1.Protection
+	(*ProtectionCheck)(nil),       // 4: muster.api.v1.ProtectionCheck
+	(*StepRate)(nil),              // 5: muster.api.v1.StepRate
+	(*Drill)(nil),                 // 6: muster.api.v1.Drill
+	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
 }
 var file_muster_api_v1_protection_proto_depIdxs = []int32{
-	3, // 0: muster.api.v1.Protection.checks:type_name -> muster.api.v1.ProtectionCheck
+	4, // 0: muster.api.v1.Protection.checks:type_name -> muster.api.v1.ProtectionCheck
 	0, // 1: muster.api.v1.ProtectionCheck.question:type_name -> muster.api.v1.ProtectionCheck.Question
 	1, // 2: muster.api.v1.ProtectionCheck.answer:type_name -> muster.api.v1.ProtectionCheck.Answer
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	2, // 3: muster.api.v1.Drill.kind:type_name -> muster.api.v1.Drill.Kind
+	7, // 4: muster.api.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	7, // 5: muster.api.v1.Drill.deadline:type_name -> google.protobuf.Timestamp
+	4, // 6: muster.api.v1.Drill.crash:type_name -> muster.api.v1.ProtectionCheck
+	4, // 7: muster.api.v1.Drill.resume:type_name -> muster.api.v1.ProtectionCheck
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_protection_proto_init) }
@@ -475,8 +643,8 @@ func file_muster_api_v1_protection_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_protection_proto_rawDesc), len(file_muster_api_v1_protection_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   3,
+			NumEnums:      3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2393,7 +2393,9 @@ type Signal struct {
 	// In place of signal, for a batch script: a signal for the programs that it runs without srun, if they handle it.
 	ScriptSignal uint32 `protobuf:"varint,5,opt,name=script_signal,json=scriptSignal,proto3" json:"script_signal,omitempty"`
 	// With tree: no process is spared.
-	SparesNone    bool `protobuf:"varint,6,opt,name=spares_none,json=sparesNone,proto3" json:"spares_none,omitempty"`
+	SparesNone bool `protobuf:"varint,6,opt,name=spares_none,json=sparesNone,proto3" json:"spares_none,omitempty"`
+	// Only the program of this task is killed, if the task runs here.
+	VictimRank    *uint32 `protobuf:"varint,7,opt,name=victim_rank,json=victimRank,proto3,oneof" json:"victim_rank,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2468,6 +2470,13 @@ func (x *Signal) GetSparesNone() bool {
 		return x.SparesNone
 	}
 	return false
+}
+
+func (x *Signal) GetVictimRank() uint32 {
+	if x != nil && x.VictimRank != nil {
+		return *x.VictimRank
+	}
+	return 0
 }
 
 // Terminate ends the tree.
@@ -3625,7 +3634,7 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\x04args\x18\x03 \x03(\tR\x04args\x12\x14\n" +
 	"\x05lines\x18\x04 \x03(\tR\x05lines\"2\n" +
 	"\x06Extend\x12(\n" +
-	"\x10deadline_boot_ns\x18\x01 \x01(\x03R\x0edeadlineBootNs\"\xb8\x01\n" +
+	"\x10deadline_boot_ns\x18\x01 \x01(\x03R\x0edeadlineBootNs\"\xee\x01\n" +
 	"\x06Signal\x12\x18\n" +
 	"\aordinal\x18\x01 \x01(\rR\aordinal\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\rR\x06signal\x12\x12\n" +
@@ -3633,7 +3642,10 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\fnotification\x18\x04 \x01(\tR\fnotification\x12#\n" +
 	"\rscript_signal\x18\x05 \x01(\rR\fscriptSignal\x12\x1f\n" +
 	"\vspares_none\x18\x06 \x01(\bR\n" +
-	"sparesNone\"\xb1\x01\n" +
+	"sparesNone\x12$\n" +
+	"\vvictim_rank\x18\a \x01(\rH\x00R\n" +
+	"victimRank\x88\x01\x01B\x0e\n" +
+	"\f_victim_rank\"\xb1\x01\n" +
 	"\tTerminate\x12\x19\n" +
 	"\bgrace_ms\x18\x01 \x01(\rR\agraceMs\x12\x1a\n" +
 	"\bsentence\x18\x02 \x01(\tR\bsentence\x12\x19\n" +
@@ -3853,6 +3865,7 @@ func file_muster_supervisor_v1_supervisor_proto_init() {
 		(*Request_Suspend)(nil),
 		(*Request_Grace)(nil),
 	}
+	file_muster_supervisor_v1_supervisor_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
