@@ -63,7 +63,7 @@ func (w *Watch) Weigh(f checkpoint.Found, hasEnded bool) Evidence {
 	dir := filepath.Dir(f.Path)
 	isTold := w.names[f.Path] == output || w.names[dir] == output || w.names[strings.TrimSuffix(dir, "/checkpoints")] == output
 	switch {
-	case f.Last.Before(w.spans[0].from):
+	case f.Last.Before(w.began):
 		return Unwatched
 	case byPrograms > share && isTold:
 		return Certain
@@ -97,16 +97,17 @@ func (w *Watch) Choose(found []checkpoint.Found) []string {
 	for _, f := range found {
 		evidence, dir := w.Weigh(f, false), filepath.Dir(f.Path)
 		isOthers := evidence < Copied || f.OtherUser && evidence != Certain
-		if isOthers || f.Verdict != apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE {
+		if isOthers || f.Unread || f.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL {
 			continue
 		}
 		first, hasFirst := earlier[dir]
 		if !hasFirst {
 			earlier[dir] = f
 		}
+		isState := f.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE && !f.WeightsOnly
 		continues := hasFirst && f.Step > first.Step && f.First.Sub(first.Last) >= time.Second
 		switch {
-		case (f.WeightsOnly || evidence == Copied) && !continues:
+		case (!isState || evidence == Copied) && !continues:
 		case evidence == Certain:
 			certain = append(certain, dir)
 		default:

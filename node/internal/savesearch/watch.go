@@ -31,6 +31,7 @@ type span struct {
 
 // Watch is what the processes of one attempt have shown. It is safe for concurrent use, with one caller of Sample.
 type Watch struct {
+	began     time.Time
 	nodes     uint64
 	processes map[int]process
 
@@ -46,7 +47,7 @@ type Watch struct {
 // NewWatch begins to watch one of an attempt's nodes.
 func NewWatch(nodes int) *Watch {
 	now := clustertime.Now()
-	return &Watch{nodes: uint64(max(nodes, 1)), names: map[string]role{}, spans: []span{{from: now, to: now}}}
+	return &Watch{began: now, nodes: uint64(max(nodes, 1)), names: map[string]role{}, spans: []span{{from: now, to: now}}}
 }
 
 // Sample reads the processes. It may block while one of them waits for a file system.
