@@ -35,3 +35,36 @@ func TestTheRayRecipeResumesAfterANodeFailure(t *testing.T) {
 		t.Errorf("the output:\n%s", output)
 	}
 }
+
+func TestTheRayRecipeForRLReplacesAWorkerAndKeepsTheTrainer(t *testing.T) {
+	python := cluster.Python(t, "ray", false)
+	script, program := cluster.Files(t, "../../examples/ray/rl.sbatch")[0], cluster.Files(t, "../../examples/ray/rl.py")[0]
+	if !cluster.OwnNetwork(t) {
+		return
+	}
+	cluster.IP(t, "link set lo up")
+	c := cluster.Up(t, "--controllers=1", "--nodes=4")
+	// As on real hosts, each worker has its own copy of Ray's directory in /tmp.
+	ray := c.Script("ray", `#!/bin/sh
+PATH=`+filepath.Dir(python)+`:$PATH
+[ "$2" = --block ] || exec ray "$@"
+exec unshare --mount sh -c 'mount -t tmpfs own /tmp/ray-$SLURM_JOB_ID-1 && exec ray "$@"' ray "$@"
+`)
+	export := "--export=ALL,RAY_OPTIONS=--object-store-memory=80000000,PATH=" + filepath.Dir(ray) + ":" + cluster.Bin(t) + "/slurm:/usr/bin:/bin"
+	job := c.Must(c.Dir, "sbatch", "--parsable", export, script, python, program, "120", "2")
+	read := func() string {
+		text, _ := os.ReadFile(filepath.Join(c.Dir, "rl-"+job+".out"))
+		return string(text)
+	}
+	c.Eventually(cluster.Slack(time.Minute), "both workers deliver", func() bool {
+		return strings.Contains(read(), "rollout from n2") && strings.Contains(read(), "rollout from n3")
+	})
+	c.Dev("kill", "n2")
+	c.WaitState(cluster.Slack(2*time.Minute), job, "COMPLETED")
+	output := read()
+	trainer := regexp.MustCompile(`trainer \d+ `).FindString(output)
+	learnsMeanwhile := regexp.MustCompile(`(.*rollout from n3\n){3}(?s:.*)rollout from n4`).MatchString(output)
+	if !learnsMeanwhile || strings.Count(output, trainer) != 120 || strings.Contains(output, "attempt 2") {
+		t.Errorf("the output:\n%s", output)
+	}
+}
