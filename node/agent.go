@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/blobs"
 	"github.com/muster-hpc/muster/node/internal/blockname"
 	"github.com/muster-hpc/muster/node/internal/checkpoints"
+	"github.com/muster-hpc/muster/node/internal/compilecache"
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/contact"
 	"github.com/muster-hpc/muster/node/internal/containers"
@@ -180,6 +181,7 @@ type Agent struct {
 	firstErrors firsterror.Finder
 	checkpoints *checkpoints.Manager
 	containers  *containers.Manager
+	compiled    *compilecache.Caches
 	hooks       hook.List
 
 	// work wakes the loop that reconciles; reconciled is notified after each of its rounds; news asks for a Sync.
@@ -340,6 +342,7 @@ func (a *Agent) serve(ctx context.Context) error {
 		start(a.health.repairs.Run)
 		start(a.containers.ExpireNamed)
 		start(a.containers.SweepJobs)
+		start(a.compiled.Run)
 		start(a.checkpoints.Local().Run)
 		a.wg.Go(func() { a.health.retest.Run(ctx, a.health.checkAfterFailure, a.news.Notify) })
 	}

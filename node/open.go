@@ -16,6 +16,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/internal/binding"
 	"github.com/muster-hpc/muster/node/internal/blobs"
+	"github.com/muster-hpc/muster/node/internal/compilecache"
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/contact"
 	"github.com/muster-hpc/muster/node/internal/handover"
@@ -135,6 +136,7 @@ func (a *Agent) open() error {
 	if a.containers, err = openContainers(a); err != nil {
 		return err
 	}
+	a.compiled = compilecache.Open(a.cfg.Dir, a.rebooted, a.log)
 	a.watcher = newWatcher(a)
 	a.hooks = a.listHooks()
 	return nil

@@ -236,6 +236,9 @@ func (a *Agent) prepare(ctx context.Context, s *step) (*run.Handle, error) {
 	if err := a.planIsolation(plan, order, src.options, l); err != nil {
 		return nil, err
 	}
+	if err := a.compiled.AddToPlan(plan, order); err != nil {
+		a.log.Warn("a step runs without its job's compile cache", "step", label(s.key, s.id), "err", err)
+	}
 	a.mu.Lock()
 	defaultMPI := mpi.DefaultType(a.control.settings, order.GetFeatureLevel())
 	a.mu.Unlock()

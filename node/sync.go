@@ -88,7 +88,7 @@ func (a *Agent) newSync(address string) contact.Sync {
 	req.Inventory = a.inventoryIfDue()
 	req.Activities = a.activities()
 	if a.control.joinLevel >= containersLevel {
-		req.ImageJobs = a.containers.ImageJobs()
+		req.ImageJobs = append(a.containers.ImageJobs(), a.compiled.IdleJobs(a.hasUnreapedAttempt)...)
 	}
 	req.LocalDirJobs = a.checkpoints.Local().IdleJobs(a.hasUnreapedAttempt)
 	a.health.addTo(req)
@@ -180,6 +180,7 @@ func (a *Agent) applyOrders(res *nodev1.SyncResponse) (changed bool) {
 	c.seen = revision
 	a.hostAccess.update(res.GetHostAccess(), res.GetControllerTime().AsTime())
 	a.containers.ReleaseImages(res.GetEndedImageJobs())
+	a.releaseCompileCaches(res.GetEndedImageJobs())
 	a.releaseLocalDirs(res.GetReleasedJobs())
 	if !wasOvertaken(res) {
 		a.followRestore(res.GetRestore(), res.GetPosition())

@@ -24,6 +24,8 @@ func TestHeavyEveryKindOfImageRunsUnderApptainerAndUnderAnOCIRuntime(t *testing.
 			run(t, apptainer, "build", sif, definition)
 			pushed, _ := s.pushMarked(t, "team/train:v1", "registry")
 
+			compileCaches(t, s, alice)
+
 			const step = `A=job B=job C=job srun -Q --container-env=B --container-image="$@" sh -c 'echo $(cat /mark) $A $B $C'`
 			alice.prints("registry job job job", step, pushed)
 			alice.prints("file job job job", step, sqsh)

@@ -37,6 +37,7 @@ func TestContainerJobs(t *testing.T) {
 		{"heartbeats and requeue work inside", heartbeatAndRequeue},
 		{"a log inside is read", logInside},
 		{"a local checkpoint is committed inside", localCheckpoint},
+		{"compile caches outlive an attempt", compileCaches},
 		{"a restart and a later step wait for the registry", registryOutage},
 		{"a restart leaves a node whose cache is full", restartWithFullCache},
 		{"saving over the job's image gives a warning", saveOverImage},
@@ -59,6 +60,19 @@ func localCheckpoint(t *testing.T, s *site, user *account) {
 	user.prints("replicated\nreplicated", `sbatch -Q -W -N2 --local-dir=1M -o local.out --wrap "srun -Q --container-image=$1 sh -c '
 		cd \$MUSTER_LOCAL_DIR && mkdir part && cat /mark >part/shard &&
 		muster checkpoint commit --local part --step 1 --wait >/dev/null && echo replicated'"; cat local.out`, image)
+}
+
+func compileCaches(t *testing.T, s *site, user *account) {
+	image, _ := s.pushMarked(t, "compile/job:v1", "job")
+	user.must(`mkdir own-tmp; cat >compile.sh <<'END'
+#!/bin/sh
+run="srun -Q --no-container-mount-home --container-image=$1"
+$run sh -c 'for file in /tmp/torchinductor_$LOGNAME/kernel $TRITON_HOME/triton; do echo $MUSTER_ATTEMPT >>$file; cat $file; done'
+[ $MUSTER_ATTEMPT = 2 ] || exit 1
+TRITON_HOME=/own $run --container-mounts=./own-tmp:/tmp sh -c 'echo $TRITON_HOME /tmp/torch*'
+END`)
+	user.prints("1 1 1 2 1 2 /own /tmp/torch*",
+		`sbatch -Q -W --on-failure=user-code:in-place:1 --requeue -o compile.out compile.sh $1; grep -v ^muster compile.out | xargs`, image)
 }
 
 func stepsInherit(t *testing.T, s *site, user *account) {

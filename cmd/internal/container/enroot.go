@@ -27,6 +27,7 @@ var fstabEscaper = strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, 
 
 func (e enroot) planMounts() (mountList, error) {
 	var list mountList
+	e.addCompileCache(&list, e.image)
 	err := e.addJobMounts(&list, nil) // enroot reads the image's fstab itself.
 	return list, err
 }

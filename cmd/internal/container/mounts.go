@@ -55,6 +55,7 @@ func (s *session) planMounts(image *supervisorv1.ContainerImage, devices *device
 		return nil, err
 	}
 	list = append(list, devices.mounts...)
+	s.addCompileCache(&list, image)
 	err := s.addJobMounts(&list, image.GetMounts())
 	return list, err
 }

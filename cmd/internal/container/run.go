@@ -58,6 +58,8 @@ type instance struct {
 	Env     [][]byte    `json:"env"`
 	// WorkDir is the default working directory.
 	WorkDir string `json:"work_dir"`
+	// CompileCache is that of the job that started the container, if it has one.
+	CompileCache string `json:"compile_cache,omitempty"`
 }
 
 // Run makes or joins a container, and keeps it until the supervisor releases it.
@@ -83,6 +85,7 @@ func Run([]string) error {
 	if err != nil {
 		return run.WriteFrame(supervisor, &supervisorv1.ContainerReady{Error: validText(err.Error())})
 	}
+	s.holdCompileCache(running)
 	err = run.WriteFrame(supervisor, &supervisorv1.ContainerReady{
 		Enter: s.enterCommand(running.Tasks), WorkDir: validText(s.workDir(running)), Env: running.Env, Commands: commandsDir,
 	})
@@ -117,7 +120,7 @@ func (s *session) open() (*instance, error) {
 
 // start builds a container on a layer, and runs its entrypoint.
 func (s *session) start(image *supervisorv1.ContainerImage, top layer) (*instance, error) {
-	running := &instance{Root: top.root(), WorkDir: filepath.Join("/", image.GetWorkDir())}
+	running := &instance{Root: top.root(), WorkDir: filepath.Join("/", image.GetWorkDir()), CompileCache: s.compileCache()}
 	var err error
 	runtime := s.siteRuntime(image, top)
 	if runtime != nil {
@@ -128,6 +131,7 @@ func (s *session) start(image *supervisorv1.ContainerImage, top layer) (*instanc
 	if err != nil {
 		return nil, err
 	}
+	s.redirectTriton(running, image)
 	if _, isApptainer := runtime.(apptainer); isSIF(image) && !isApptainer {
 		if err := s.runEntrypoint(running, sifEnvCommand); err != nil {
 			return nil, fmt.Errorf("running the image's scripts in %s: %w", sifEnvDir, err)
