@@ -17,7 +17,7 @@ import (
 func keepNested(saves []*save, resumed []*apiv1.Checkpoint) {
 	protected := map[string]bool{}
 	for _, s := range saves {
-		if s.entry.GetPinned() || (len(resumed) > 0 && s.entry == resumed[0]) {
+		if s.entry.GetPinned() || AwaitsEvaluation(s.entry) || (len(resumed) > 0 && s.entry == resumed[0]) {
 			protected[s.entry.GetPath()] = true
 		}
 	}
@@ -83,6 +83,8 @@ func CheckNesting(ledger []*apiv1.Checkpoint, entry, needed *apiv1.Checkpoint) e
 		}
 		switch {
 		case !isInner && !isOuter:
+		case AwaitsEvaluation(other):
+			return fmt.Errorf("%s %s %s, whose evaluation has not ended: wait for that", entry.GetPath(), relation, other.GetPath())
 		case other.GetPinned():
 			return fmt.Errorf("%s %s %s, which is pinned: unpin that first", entry.GetPath(), relation, other.GetPath())
 		case other == needed:

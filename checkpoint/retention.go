@@ -119,6 +119,8 @@ func (s *save) protection(policy Policy) string {
 	switch {
 	case c.GetPinned():
 		return "it is pinned"
+	case AwaitsEvaluation(c):
+		return "it is pinned until its evaluation has ended"
 	case c.GetAbandoned():
 		return "a rollback has abandoned it; prune it by its path"
 	case c.GetSkipped():

@@ -208,6 +208,10 @@ func (m *Machine) enterLostJob(c *logv1.AdoptAttempt) *apiv1.Job {
 	if elements, err := indexes.Read(spec.Array); err == nil && elements.Count() > 1 {
 		m.warnAfterRestore(job.Status, warnElementsLost)
 	}
+	if spec.Evaluation != nil { // Nodes do not have its script.
+		spec.Evaluation = nil
+		m.warnAfterRestore(job.Status, warnEvaluationLost)
+	}
 	spec.ScriptBlob, spec.EnvironmentBlob = script, environment
 	blobs.Hold(m.tx(), script, environment)
 	m.s.PutJob(job)

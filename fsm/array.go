@@ -32,7 +32,7 @@ func (m *Machine) part(job *apiv1.Job, some indexes.Set) (*apiv1.Job, *apiv1.Err
 func (m *Machine) parted(from uint32, rest indexes.Set) {
 	m.s.TakeJobID()
 	job := m.s.Job(from)
-	blobs.Hold(m.tx(), job.Spec.ScriptBlob, job.Spec.EnvironmentBlob)
+	blobs.Hold(m.tx(), blobs.OfSpec(job.Spec)...)
 	blobs.Hold(m.tx(), outputs.OfStatus(job)...)
 	var high indexes.Set
 	if rest.Runs() > admission.MaxRuns {
@@ -44,7 +44,7 @@ func (m *Machine) parted(from uint32, rest indexes.Set) {
 	}
 	if more, refusal := m.part(job, high); refusal == nil {
 		m.s.TakeJobID()
-		blobs.Hold(m.tx(), job.Spec.ScriptBlob, job.Spec.EnvironmentBlob)
+		blobs.Hold(m.tx(), blobs.OfSpec(job.Spec)...)
 		blobs.Hold(m.tx(), outputs.OfStatus(job)...)
 		m.s.PutJob(more)
 	}

@@ -84,6 +84,7 @@ func (m *Machine) enterCheckpoint(a *apiv1.Attempt, writer *apiv1.Fence, e *apiv
 		m.noteSave(m.s.Attempt(a.JobId, writer.Attempt), e)
 	}
 	m.noteWeights(e)
+	m.reviewEvaluations(a.JobId)
 }
 
 // checkpointSeen takes in what the agent of a node found. What comes when the node has accounted for the attempt is history.
@@ -103,6 +104,7 @@ func (m *Machine) checkpointSeen(node uint32, line *logv1.TaskReport, seen *logv
 		return nil
 	}
 	if e.Pruned || e.Torn {
+		defer m.reviewEvaluations(line.JobId)
 		return ledger.ChangeEntry(m.tx(), m.s.Job(line.JobId), e.Path, func(c *apiv1.Checkpoint) {
 			c.Pruned, c.Torn = c.Pruned || e.Pruned, c.Torn || e.Torn
 		}, e.Pruned)

@@ -172,7 +172,7 @@ func (m *Machine) prune(p *logv1.Prune) *logv1.Result {
 		if job == nil || !state.Ended(job.Status.State) || job.Status.Completing {
 			continue
 		}
-		blobs.Release(m.tx(), job.Spec.ScriptBlob, job.Spec.EnvironmentBlob)
+		blobs.Release(m.tx(), blobs.OfSpec(job.Spec)...)
 		for step := range m.s.Steps(id) {
 			blobs.Release(m.tx(), step.Spec.EnvironmentBlob)
 		}

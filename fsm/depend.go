@@ -79,6 +79,7 @@ func (m *Machine) releaseWaiting() {
 			m.releaseAfter(now, m.moved[i].first)
 		}
 		m.releaseSingletons(m.moved[i].old)
+		m.followEvaluations(now)
 	}
 	clear(m.moved)
 	m.moved = m.moved[:0]

@@ -11,8 +11,9 @@ const (
 	warnInputsLost = "it cannot be requeued, because outputs of its dependencies are lost; submit it again if it fails"
 	warnUnverified = "it cannot be requeued, because the restored state would refuse it from its first node; " +
 		"check it, then run `scontrol update JobId=ID Requeue=1`"
-	warnElementsLost = "only the running elements of its array are kept; submit the others again"
-	warnMayHaveRun   = "it may have been released and run since the restored state; check its output before you release it"
+	warnEvaluationLost = "its checkpoints are no longer evaluated, because the script of --evaluate is lost"
+	warnElementsLost   = "only the running elements of its array are kept; submit the others again"
+	warnMayHaveRun     = "it may have been released and run since the restored state; check its output before you release it"
 )
 
 // warnAfterRestore adds a warning to those of a job.

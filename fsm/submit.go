@@ -97,17 +97,32 @@ func (m *Machine) submitJobs(c *logv1.SubmitJobs) *logv1.Result {
 }
 
 func (m *Machine) submit(spec *apiv1.JobSpec, owner *apiv1.JobOwner, key string) *apiv1.SubmitResult {
-	if refusal := access.CheckDependencyAccess(&m.s.View, m.cmd.Principal, spec.Dependencies); refusal != nil {
+	job, warnings, refusal := m.admitJob(spec, owner)
+	if refusal == nil {
+		refusal = m.admitEvaluation(spec.Evaluation, owner)
+	}
+	if refusal != nil {
 		return &apiv1.SubmitResult{Refusal: refusal}
 	}
+	if m.s.Level() >= level.PipelineEvents {
+		job.Status.IdempotencyKey = key
+	}
+	return m.enqueueJob(job, warnings)
+}
+
+// admitJob completes a specification, which must belong to the caller, and checks it. It stores nothing.
+func (m *Machine) admitJob(spec *apiv1.JobSpec, owner *apiv1.JobOwner) (job *apiv1.Job, warnings []string, refusal *apiv1.ErrorDetail) {
+	if refusal := access.CheckDependencyAccess(&m.s.View, m.cmd.Principal, spec.Dependencies); refusal != nil {
+		return nil, nil, refusal
+	}
 	if refusal := ledger.AwaitPredecessor(m.tx(), spec); refusal != nil {
-		return &apiv1.SubmitResult{Refusal: refusal}
+		return nil, nil, refusal
 	}
 	admission.FillAccount(&m.s.View, spec, m.cmd.Principal)
 	hasOwnTimeout := silence.HasOwnTimeout(spec.Recovery)
 	diagnosis.FillAutoResume(spec, firstPartitionOf(&m.s.View, spec))
 	chooseHangDetection(&m.s.View, spec, hasOwnTimeout)
-	refusal, warnings := admission.ValidateSpec(&m.s.View, spec, m.cmd.Principal)
+	refusal, warnings = admission.ValidateSpec(&m.s.View, spec, m.cmd.Principal)
 	if refusal == nil {
 		refusal = cmp.Or(checkOutcomesKnown(&m.s.View, spec.Dependencies), admission.CheckSiteOptions(&m.s.View, spec.TaskOptions))
 	}
@@ -120,27 +135,26 @@ func (m *Machine) submit(spec *apiv1.JobSpec, owner *apiv1.JobOwner, key string)
 	if refusal == nil {
 		refusal = admission.CheckUserJobs(m.tx(), owner)
 	}
-	var job *apiv1.Job
-	if refusal == nil {
-		if spec.Nice < 0 && !access.IsOperator(&m.s.View, m.cmd.Principal) {
-			spec.Nice = 0 // the specification was decoded from the entry a moment ago and belongs to nobody else
-		}
-		job = &apiv1.Job{Revision: m.rev, Spec: spec, Owner: owner, Status: m.firstStatus(spec)}
-		job.Status.ArrayIndexes = spec.Array
-		if m.s.Level() >= level.PipelineEvents {
-			job.Status.IdempotencyKey = key
-		}
-		refusal = admission.CheckSubmission(&m.s.View, job)
-	}
 	if refusal != nil {
-		return &apiv1.SubmitResult{Refusal: refusal}
+		return nil, nil, refusal
 	}
+	if spec.Nice < 0 && !access.IsOperator(&m.s.View, m.cmd.Principal) {
+		spec.Nice = 0
+	}
+	job = &apiv1.Job{Revision: m.rev, Spec: spec, Owner: owner, Status: m.firstStatus(spec)}
+	job.Status.ArrayIndexes = spec.Array
+	return job, warnings, admission.CheckSubmission(&m.s.View, job)
+}
+
+// enqueueJob gives an admitted job its id and stores it.
+func (m *Machine) enqueueJob(job *apiv1.Job, warnings []string) *apiv1.SubmitResult {
+	spec := job.Spec
 	id := m.s.TakeJobID()
 	if id == 0 {
 		return &apiv1.SubmitResult{Refusal: txn.Refuse("JOB_IDS_EXHAUSTED", "jobs", "all job ids have been used")}
 	}
 	job.Id, job.Trace = id, traceOf(m.cmd, spec)
-	blobs.Hold(m.tx(), spec.ScriptBlob, spec.EnvironmentBlob)
+	blobs.Hold(m.tx(), blobs.OfSpec(spec)...)
 	if spec.Array != "" {
 		job.Status.ArrayJobId = id
 	}

@@ -53,7 +53,9 @@ func Enter(ledger []*apiv1.Checkpoint, e *apiv1.Checkpoint) ([]*apiv1.Checkpoint
 // are set aside, which nothing else lists.
 func findForgettable(ledger []*apiv1.Checkpoint) int {
 	newest, sound := Newest(ledger), newestSound(ledger)
-	mayForget := func(c *apiv1.Checkpoint) bool { return !c.Pinned && c != newest && c != sound }
+	mayForget := func(c *apiv1.Checkpoint) bool {
+		return !c.Pinned && !checkpoint.AwaitsEvaluation(c) && c != newest && c != sound
+	}
 	isPlain := func(c *apiv1.Checkpoint) bool { return mayForget(c) && c.AsidePath == "" && len(c.EarlierSaves) == 0 }
 	if i := slices.IndexFunc(ledger[:MaxEntries/2], isPlain); i >= 0 {
 		return i

@@ -126,6 +126,8 @@ func (v *View) checkChanges(want map[changeKey]bool) error {
 	for j := range v.Jobs(0) {
 		references[j.Spec.ScriptBlob]++
 		references[j.Spec.EnvironmentBlob]++
+		references[j.Spec.Evaluation.GetJob().GetScriptBlob()]++
+		references[j.Spec.Evaluation.GetJob().GetEnvironmentBlob()]++
 		references[j.Status.OutputsBlob]++
 		for _, in := range j.Status.Inputs {
 			references[in.Blob]++

@@ -34,7 +34,7 @@ func ValidateSpec(v *state.View, spec *apiv1.JobSpec, owner *apiv1.Principal) (*
 	if refusal := CheckFields(spec); refusal != nil {
 		return refusal, nil
 	}
-	if refusal := cmp.Or(checkTimeMin(spec), notify.CheckMail(spec)); refusal != nil {
+	if refusal := cmp.Or(checkTimeMin(spec), notify.CheckMail(spec), checkEvaluation(spec.Evaluation)); refusal != nil {
 		return refusal, nil
 	}
 	if refusal := CheckRequest(spec.Resources); refusal != nil {

@@ -52,6 +52,9 @@ func MayLeaveState(v *state.View, job *apiv1.Job) bool {
 	if status.ArrayJobId != 0 && v.ArrayUse(status.ArrayJobId).Active > 0 {
 		return false
 	}
+	if len(status.VerifiedCheckpoints.GetActiveJobIds()) > 0 { // Their ends release pins, and may submit the last evaluation.
+		return false
+	}
 	for attempt := range v.Attempts(job.Id) {
 		if attempt.State != apiv1.AttemptState_ATTEMPT_STATE_ENDED || attempt.KeepUntil != nil {
 			return false
@@ -80,7 +83,7 @@ func BatchRecord(v *state.View, id uint32) *logv1.ArchivedJob {
 
 // BlobsOf returns the hash of each reference that a job holds to a blob. A hash may occur several times.
 func BlobsOf(record *logv1.ArchivedJob) []string {
-	hashes := append(outputs.OfStatus(record.Job), record.Job.Spec.ScriptBlob, record.Job.Spec.EnvironmentBlob)
+	hashes := append(outputs.OfStatus(record.Job), blobs.OfSpec(record.Job.Spec)...)
 	for _, attempt := range record.Attempts {
 		hashes = append(hashes, attempt.OutputsBlob, attempt.ScriptBlob)
 	}

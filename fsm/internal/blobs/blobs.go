@@ -78,6 +78,12 @@ func mayUse(b *logv1.BlobRecord, uid uint32, operator bool) bool {
 	return operator || slices.Contains(b.Uids, uid)
 }
 
+// OfSpec returns the blobs that a job's specification refers to; some may be "".
+func OfSpec(spec *apiv1.JobSpec) []string {
+	evaluation := spec.Evaluation.GetJob()
+	return []string{spec.ScriptBlob, spec.EnvironmentBlob, evaluation.GetScriptBlob(), evaluation.GetEnvironmentBlob()}
+}
+
 // Hold counts one more reference to each blob; "" is skipped.
 func Hold(tx txn.Tx, shas ...string) { countBlobs(tx, 1, shas) }
 

@@ -41,6 +41,7 @@ func Enter(tx txn.Tx, job uint32, writer *apiv1.Fence, e *apiv1.Checkpoint, comm
 	e.JobId, e.Fence, e.CommitTime, e.Revision = job, writer, tx.Now(), tx.Revision
 	e.Pinned, e.Torn, e.Pruned, e.Skipped, e.Abandoned, e.SkipMessage = false, false, false, false, false, ""
 	keepAside(tx, e)
+	keepEvaluation(tx.State.Ledger(job), e)
 	if tx.State.Level() >= level.Restarts {
 		keepPassedOver(tx.View(), e, committed)
 	}

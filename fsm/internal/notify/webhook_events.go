@@ -48,6 +48,8 @@ const (
 	eventNodeResumed     = "node.resumed"
 	eventNodeRemoved     = "node.removed"
 	eventNodeNeedsPerson = "node.needs_intervention"
+	// eventCheckpointVerified is frequent, so it goes only to the webhooks that select it.
+	eventCheckpointVerified = "checkpoint.verified"
 	// eventOverflow goes to a webhook whatever types it has selected.
 	eventOverflow = "webhook.overflow"
 )
@@ -73,6 +75,9 @@ func checkEventTypes(w *apiv1.Webhook, at uint32) *apiv1.ErrorDetail {
 	}
 	if at >= level.WatchedSilences {
 		known = append(known, eventJobQuiet)
+	}
+	if at >= level.Evaluations {
+		known = append(known, eventCheckpointVerified)
 	}
 	for _, selector := range w.EventTypes {
 		if !slices.ContainsFunc(known, func(eventType string) bool { return selectsEvent(selector, eventType) }) {
@@ -108,7 +113,8 @@ func subscribers(v *state.View, eventType string, owner *apiv1.JobOwner) []*logv
 		}
 		selectors := record.Webhook.EventTypes
 		isSelected := slices.ContainsFunc(selectors, func(selector string) bool { return selectsEvent(selector, eventType) })
-		if isSelected || len(selectors) == 0 {
+		isDefault := len(selectors) == 0 && eventType != eventCheckpointVerified
+		if isSelected || isDefault {
 			records = append(records, record)
 		}
 	}
@@ -192,6 +198,16 @@ func GroupStopped(tx txn.Tx, job *apiv1.Job, group *apiv1.StoppedGroup) {
 // JobQuiet emits the event of a running job whose progress has stopped.
 func JobQuiet(tx txn.Tx, job *apiv1.Job, message string) {
 	emitWithMessage(tx, eventJobQuiet, job, message)
+}
+
+// CheckpointVerified emits the event of a job's new verified checkpoint.
+func CheckpointVerified(tx txn.Tx, job *apiv1.Job, c *apiv1.Checkpoint) {
+	emitEvent(tx, eventCheckpointVerified, job.Owner, func() *apiv1.WebhookEventData {
+		described := describeJob(tx.View(), nil, job)
+		described.Message = fmt.Sprintf("the checkpoint of step %d is verified", c.Step)
+		described.CheckpointPath, described.CheckpointStep = c.Path, new(c.Step)
+		return &apiv1.WebhookEventData{Job: described}
+	})
 }
 
 func emitWithMessage(tx txn.Tx, eventType string, job *apiv1.Job, message string) {

@@ -1,6 +1,7 @@
 package jobinput
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
@@ -36,13 +37,9 @@ func CountKeys(jobs []*apiv1.JobSubmission, maxBytes int) (int, error) {
 
 // Key returns the idempotency key of a normalized submission, with the hashes of its work and of its request's id.
 func Key(job *apiv1.JobSubmission, requestID string) (*logv1.SubmissionKey, error) {
-	work := &apiv1.JobSubmission{Spec: withoutIncidentals(job.Spec)}
-	if len(job.Script) > 0 {
-		sum := sha256.Sum256(job.Script)
-		work.Spec.ScriptBlob = hex.EncodeToString(sum[:])
-	}
-	if job.GetApplyDirectives() {
-		work.ApplyDirectives = job.ApplyDirectives
+	work := workOf(job)
+	if job.Evaluation != nil {
+		work.Evaluation = workOf(job.Evaluation)
 	}
 	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(work)
 	if err != nil {
@@ -51,6 +48,19 @@ func Key(job *apiv1.JobSubmission, requestID string) (*logv1.SubmissionKey, erro
 	workSum := sha256.Sum256(encoded)
 	requestSum := sha256.Sum256([]byte(requestID))
 	return &logv1.SubmissionKey{Key: job.IdempotencyKey, WorkSha256: workSum[:], RequestHash: binary.BigEndian.Uint64(requestSum[:])}, nil
+}
+
+// workOf returns what a repeated submission must have in common with the first.
+func workOf(job *apiv1.JobSubmission) *apiv1.JobSubmission {
+	work := &apiv1.JobSubmission{Spec: withoutIncidentals(cmp.Or(job.Spec, &apiv1.JobSpec{})), ScriptText: job.ScriptText}
+	if len(job.Script) > 0 {
+		sum := sha256.Sum256(job.Script)
+		work.Spec.ScriptBlob = hex.EncodeToString(sum[:])
+	}
+	if job.GetApplyDirectives() {
+		work.ApplyDirectives = job.ApplyDirectives
+	}
+	return work
 }
 
 // withoutIncidentals returns a copy without what may differ when the caller is restarted, later or on another host.

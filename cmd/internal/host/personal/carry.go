@@ -185,5 +185,9 @@ func fixedOptions(s *apiv1.JobSpec) *apiv1.JobSpec {
 		OpenTruncate: s.OpenTruncate, WarnSignal: s.WarnSignal, NoKill: s.NoKill, Requeue: s.Requeue,
 		TaskOptions: &apiv1.TaskOptions{Container: s.TaskOptions.GetContainer()},
 		Recovery:    &apiv1.RecoveryPolicy{GroupSize: s.Recovery.GetGroupSize(), Elastic: s.Recovery.GetElastic()},
+		Evaluation: &apiv1.EvaluationOptions{
+			Every: s.Evaluation.GetEvery(), Backlog: s.Evaluation.GetBacklog(),
+			Job: &apiv1.JobSpec{ScriptBlob: s.Evaluation.GetJob().GetScriptBlob()}, // Its environment differs in every allocation.
+		},
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 // isSuccessor reports whether a job is a later link in the chain of the script's job, which may be nil.
 func isSuccessor(script, job *apiv1.Job) bool {
-	if script == nil || job.Id <= script.Id || job.Spec.Array != "" {
+	if script == nil || job.Id <= script.Id || job.Spec.Array != "" || job.Status.GetEvaluatedJobId() != 0 {
 		return false
 	}
 	return job.Spec.ScriptBlob == script.Spec.ScriptBlob || job.Spec.Name == script.Spec.Name

@@ -42,7 +42,7 @@ func overlayFields(lower, upper protoreflect.Message) {
 	}
 	for field, value := range upper.Range {
 		switch field.Name() {
-		case "resources", "task_options", "recovery", "checkpoint":
+		case "resources", "task_options", "recovery", "checkpoint", "evaluation":
 			overlayFields(lower.Mutable(field).Message(), value.Message())
 		default:
 			lower.Set(field, value)

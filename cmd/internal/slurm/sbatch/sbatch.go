@@ -36,9 +36,10 @@ func Run(ctx context.Context, s *session.Session) int {
 	if err != nil {
 		return request.Batch.Say(s, err)
 	}
-	if job.options.Has("get-user-env") || submit.ImpliesLoginEnvironment(job.options.Text("export")) {
-		job.env = withLoginEnvironment(ctx, s, job.env, loginTimeout(job.options.Text("get-user-env")))
+	if job.evaluation, err = readEvaluation(ctx, s, table, job); err != nil {
+		return request.Batch.Say(s, err)
 	}
+	job.addLoginEnvironment(ctx, s)
 	return send(ctx, s, job)
 }
 
@@ -68,8 +69,17 @@ type batch struct {
 	spec    *apiv1.JobSpec
 	script  []byte
 	env     []byte
+	// evaluation is the job of --evaluate, or nil.
+	evaluation *apiv1.JobSubmission
 	// stepAsksToResume is set if the job has --auto-resume only because an srun of its script has it.
 	stepAsksToResume bool
+}
+
+// addLoginEnvironment does so if the options ask for it.
+func (b *batch) addLoginEnvironment(ctx context.Context, s *session.Session) {
+	if b.options.Has("get-user-env") || submit.ImpliesLoginEnvironment(b.options.Text("export")) {
+		b.env = withLoginEnvironment(ctx, s, b.env, loginTimeout(b.options.Text("get-user-env")))
+	}
 }
 
 // Call is what a call of sbatch asks for, before any value is interpreted.

@@ -44,6 +44,7 @@ var jobRules = []rule{
 	{allCommands, bindGPUsPerTask},
 	{allCommands, warnOfEarlySignal},
 	{allCommands, fillRecovery},
+	{batchCommands, checkEvaluation},
 	{batchCommands, warnOfSharedCheckpointDirectory},
 	{batchCommands, warnOfUnusedResumeArguments},
 }

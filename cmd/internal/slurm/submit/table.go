@@ -39,7 +39,7 @@ func sections() []section {
 		{"Containers", containerRows()},
 		{"Input and output", streamRows()},
 		{"Failures", failureRows()},
-		{"Recovery and checkpoints", recoveryRows()},
+		{"Recovery and checkpoints", append(recoveryRows(), evaluationRows()...)},
 		{"Mail", mailRows()},
 		{"The command itself", commandRows()},
 		{"Ignored with a warning", adviceRows()},

@@ -110,6 +110,9 @@ func checkpointState(e *apiv1.Checkpoint, resume bool) string {
 		}
 	}
 	words = append(words, describeWeights(e)...)
+	if e.Evaluation != nil {
+		words = append(words, describeEvaluation(e.Evaluation))
+	}
 	if origin := originText(e); origin != "" {
 		words = append(words, origin)
 	}

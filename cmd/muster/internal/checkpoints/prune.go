@@ -145,6 +145,9 @@ func pruneNamed(ctx context.Context, a *cli.App, api *client.Client, of *chosen,
 	if checkpoint.IsDeclared(of.job, entry.Path) {
 		return fmt.Errorf("%s is, or contains, a --checkpoint-dir of job %d and is not removed: name a checkpoint inside it", entry.Path, of.job.Id)
 	}
+	if checkpoint.AwaitsEvaluation(entry) {
+		return fmt.Errorf("%s is %s: wait for the evaluation, or cancel its job", entry.Path, describeEvaluation(entry.Evaluation))
+	}
 	if entry.Pinned {
 		return fmt.Errorf("%s is pinned: run `muster checkpoint unpin %d %s` first", entry.Path, of.job.Id, name)
 	}

@@ -107,6 +107,9 @@ func submitScript(ctx context.Context, a *cli.App, r *request, spec *apiv1.JobSp
 	if err != nil {
 		return err
 	}
+	if err := attachEvaluation(a, job, r.Text("evaluate")); err != nil {
+		return err
+	}
 	job.IdempotencyKey = r.Text("idempotency-key")
 	if r.Has("idempotency-key") && job.IdempotencyKey == "" {
 		return cli.Usagef("--idempotency-key is empty, so a retry would submit the job again; give a key, or leave out the option")

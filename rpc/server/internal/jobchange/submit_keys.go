@@ -55,7 +55,7 @@ func (s *Service) prepareOnce(ctx context.Context, view *fsm.View, newest func()
 		return refusedSubmission(index, intake.Malformed("script", "%v", err)), nil
 	}
 	if job.IdempotencyKey == "" || job.Spec == nil {
-		return s.completeAndPrepare(ctx, view, newest, index, job, printed)
+		return s.prepareWithEvaluation(ctx, view, newest, index, job, printed)
 	}
 	if err := checkKeysLevel(view, newest); err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func (s *Service) prepareOnce(ctx context.Context, view *fsm.View, newest func()
 	if earlier := fsm.RecallSubmission(view, uid, key); earlier != nil && (ids.allKeyed || ids.validateOnly) {
 		return &submission{index: index, earlier: earlier}, nil
 	}
-	sub, err := s.completeAndPrepare(ctx, view, newest, index, job, printed)
+	sub, err := s.prepareWithEvaluation(ctx, view, newest, index, job, printed)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,75 @@
+package fsm
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/fsm/internal/evaluations"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+// admitEvaluation refuses a training whose evaluation job would be refused now. options may be nil.
+func (m *Machine) admitEvaluation(options *apiv1.EvaluationOptions, owner *apiv1.JobOwner) *apiv1.ErrorDetail {
+	if options == nil {
+		return nil
+	}
+	if options.Job == nil {
+		return txn.Refuse("SPEC_INVALID", "evaluation", "the evaluation has no job; send its script in JobSubmission.evaluation")
+	}
+	job, _, refusal := m.admitJob(proto.CloneOf(options.Job), owner)
+	if refusal != nil {
+		return txn.Refuse(refusal.Reason, refusal.Subject, "the evaluation job: %s", refusal.Sentence)
+	}
+	// The caller's token may have fewer rights than the owner, as whom the later submissions are made.
+	options.Job.Account, options.Job.Qos, options.Job.Nice = job.Spec.Account, job.Spec.Qos, job.Spec.Nice
+	return nil
+}
+
+// reviewEvaluations counts a job's new checkpoints, and submits the evaluations that are due.
+func (m *Machine) reviewEvaluations(id uint32) {
+	training := m.s.Job(id)
+	if training == nil || m.s.Level() < level.Evaluations {
+		return
+	}
+	if counts := evaluations.Review(m.tx(), evaluationQueue{m}, training); counts != nil {
+		m.changeJob(m.s.Job(id), func(s *apiv1.JobStatus) { s.VerifiedCheckpoints = counts })
+	}
+}
+
+// followEvaluations follows a job's change of state, if the job has evaluations or is one.
+func (m *Machine) followEvaluations(job *apiv1.Job) {
+	if job.Spec.Evaluation != nil {
+		m.reviewEvaluations(job.Id)
+	} else if training := job.Status.EvaluatedJobId; training != 0 {
+		m.reviewEvaluations(training)
+	}
+}
+
+// evaluationQueue is an evaluations.Queue.
+type evaluationQueue struct{ m *Machine }
+
+// Submit acts as the training's owner, whoever has sent the command that is being applied.
+func (q evaluationQueue) Submit(training *apiv1.Job, c *apiv1.Checkpoint) *apiv1.SubmitResult {
+	m, cause := q.m, q.m.cmd
+	m.cmd = &logv1.Command{Principal: records.OwnerOf(training)}
+	defer func() { m.cmd = cause }()
+
+	spec, refusal := evaluations.BuildSpec(m.tx(), training, c)
+	if refusal != nil {
+		return &apiv1.SubmitResult{Refusal: refusal}
+	}
+	job, warnings, refusal := m.admitJob(spec, training.Owner)
+	if refusal != nil {
+		return &apiv1.SubmitResult{Refusal: refusal}
+	}
+	job.Status.EvaluatedJobId = training.Id
+	return m.enqueueJob(job, warnings)
+}
+
+// Cancel ends a job that was never placed.
+func (q evaluationQueue) Cancel(pending *apiv1.Job, message string) {
+	q.m.changeJob(pending, func(s *apiv1.JobStatus) { q.m.endWaiting(s, jobCancelled, message) })
+}
