@@ -12,7 +12,7 @@ import (
 )
 
 // readEvaluation returns what `sbatch SCRIPT` would submit for the script of --evaluate; nil without that option.
-func readEvaluation(ctx context.Context, s *session.Session, table *option.Table, training *batch) (*apiv1.JobSubmission, error) {
+func readEvaluation(s *session.Session, table *option.Table, training *batch) (*batch, error) {
 	if training.spec.Evaluation == nil {
 		return nil, nil
 	}
@@ -24,9 +24,17 @@ func readEvaluation(ctx context.Context, s *session.Session, table *option.Table
 	if err != nil {
 		return nil, &submit.Error{Text: fmt.Sprintf("--evaluate=%s: %v", path, err), Code: submit.CodeRefused}
 	}
+	return b, nil
+}
+
+// completeEvaluation adds what sbatch adds to any job that it sends. b may be nil.
+func completeEvaluation(ctx context.Context, s *session.Session, b *batch) *apiv1.JobSubmission {
+	if b == nil {
+		return nil
+	}
 	b.addLoginEnvironment(ctx, s)
 	if s.Mounts != nil {
 		b.spec.SubmitMounts = s.Mounts(b.spec)
 	}
-	return &apiv1.JobSubmission{Spec: b.spec, Script: b.script, Environment: b.env, ZeroUmask: s.Umask == 0}, nil
+	return &apiv1.JobSubmission{Spec: b.spec, Script: b.script, Environment: b.env, ZeroUmask: s.Umask == 0}
 }

@@ -36,7 +36,7 @@ func Run(ctx context.Context, s *session.Session) int {
 	if err != nil {
 		return request.Batch.Say(s, err)
 	}
-	if job.evaluation, err = readEvaluation(ctx, s, table, job); err != nil {
+	if job.evaluation, err = readEvaluation(s, table, job); err != nil {
 		return request.Batch.Say(s, err)
 	}
 	job.addLoginEnvironment(ctx, s)
@@ -60,6 +60,9 @@ func Spec(s *session.Session) (*apiv1.JobSpec, error) {
 	if err != nil {
 		return nil, err
 	}
+	if _, err := readEvaluation(s, table, job); err != nil {
+		return nil, err
+	}
 	return job.spec, nil
 }
 
@@ -70,7 +73,7 @@ type batch struct {
 	script  []byte
 	env     []byte
 	// evaluation is the job of --evaluate, or nil.
-	evaluation *apiv1.JobSubmission
+	evaluation *batch
 	// stepAsksToResume is set if the job has --auto-resume only because an srun of its script has it.
 	stepAsksToResume bool
 }

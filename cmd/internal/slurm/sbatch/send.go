@@ -14,7 +14,8 @@ import (
 
 // send submits the job and prints its id; with --test-only it asks whether the cluster would take it.
 func send(ctx context.Context, s *session.Session, b *batch) int {
-	job, failure := &apiv1.JobSubmission{Spec: b.spec, Script: b.script, Environment: b.env, Evaluation: b.evaluation}, request.Batch
+	job, failure := &apiv1.JobSubmission{Spec: b.spec, Script: b.script, Environment: b.env}, request.Batch
+	job.Evaluation = completeEvaluation(ctx, s, b.evaluation)
 	if b.options.Has("test-only") {
 		failure = request.Test
 	}
