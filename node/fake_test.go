@@ -85,6 +85,7 @@ type fake struct {
 	// test: a failure was charged to the node. checks are the cluster's.
 	test   bool
 	checks []*apiv1.HealthCheck
+	epilog string
 	// around are the cluster's programs before and after each task.
 	around [2]string
 	// book and questions are about other nodes.
@@ -160,7 +161,10 @@ func (f *fake) Join(ctx context.Context, address string, req *nodev1.JoinRequest
 }
 
 func (f *fake) settings() *apiv1.Settings {
-	return &apiv1.Settings{LeaseMs: f.leaseMS, FenceWindowMs: 2000, PrepareTimeoutMs: f.prepareMS, TaskProlog: f.around[0], TaskEpilog: f.around[1], HealthChecks: f.checks}
+	return &apiv1.Settings{
+		LeaseMs: f.leaseMS, FenceWindowMs: 2000, PrepareTimeoutMs: f.prepareMS,
+		TaskProlog: f.around[0], TaskEpilog: f.around[1], Epilog: f.epilog, HealthChecks: f.checks,
+	}
 }
 
 func (f *fake) rev() *apiv1.Revision { return &apiv1.Revision{Incarnation: 1, Index: f.revision} }

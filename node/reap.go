@@ -44,8 +44,7 @@ func (a *Agent) reap(ctx context.Context, at *attempt, order *nodev1.DesiredAtte
 	if !a.reapCgroups(ctx, at) {
 		return
 	}
-	a.hooks.AfterCleanup(ctx, event)
-	if ctx.Err() != nil || !a.afterJob(ctx, at, order) {
+	if !a.scanAndCheck(ctx, at, order, event) {
 		return
 	}
 	a.testPairs(ctx, at)

@@ -58,5 +58,9 @@ func recoveryVariables(order *nodev1.DesiredAttempt, settings *apiv1.Settings) [
 	}
 	// The supervisor spares torchrun, but the job's own script may pass a signal on to it. 30 s is torchrun's default.
 	saveS := max(settings.GetPreemptGraceS(), spec.GetWarnSignal().GetLeadS(), 30) + order.GetKillGraceS()
-	return []string{"PYTHONUNBUFFERED=1", fmt.Sprint("TORCH_ELASTIC_SHUTDOWN_TIMEOUT=", saveS)}
+	variables := []string{"PYTHONUNBUFFERED=1", fmt.Sprint("TORCH_ELASTIC_SHUTDOWN_TIMEOUT=", saveS)}
+	if crashEndsStep(spec, settings) {
+		variables = append(variables, "SLURM_KILL_BAD_EXIT=1")
+	}
+	return variables
 }

@@ -117,6 +117,7 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 		s.kick.Notify()
 	case ActionEnd:
 		s := at.steps[action.Step]
+		action.GraceS = chooseGraceS(action, a.control.settings)
 		s.end = endingOf(action)
 		if action.StepOrder == nil {
 			at.ended = true

@@ -31,7 +31,7 @@ type Hook struct {
 	// exist. Agent.mu is not held.
 	BeforeCleanup func(context.Context, Attempt)
 	// AfterCleanup is called when those have been removed, before the epilog and the confirmation of the cleanup.
-	// Agent.mu is not held.
+	// The site's checks may run meanwhile. Agent.mu is not held.
 	AfterCleanup func(context.Context, Attempt)
 	// Forgotten is called each time that the confirmation has been put into the journal. Agent.mu is held.
 	Forgotten func(Attempt)
