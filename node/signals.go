@@ -46,7 +46,7 @@ func (s *step) newSignal(order *apiv1.SignalOrder) *supervisorv1.Signal {
 	}
 	return &supervisorv1.Signal{
 		Ordinal: order.GetOrdinal(), Signal: order.GetSignal(), Tree: !order.GetBatchOnly(),
-		SparesNone: order.GetFull() && s.id == environ.BatchStep,
+		SparesNone: order.GetFull() && s.id == environ.BatchStep, VictimRank: order.VictimRank,
 	}
 }
 
