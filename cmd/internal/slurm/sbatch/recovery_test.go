@@ -12,7 +12,7 @@ func TestHowAJobSurvivesFailuresIsInItsSpecification(t *testing.T) {
 	c := server(t)
 	script := "#!/bin/bash\n#SBATCH --requeue --checkpoint-dir=/data/%j --checkpoint-dir=ckpt\n#SBATCH --spares=1 --resume-args=\"--resume {path}\"\ntrue\n"
 	got := try(t, c, script, nil, "--spares=2", "--on-failure=user-code:requeue:3", "--checkpoint-format=megatron", "--checkpoint-keep=4", "--hang-timeout=10", "--stalled-tries=5")
-	if got.Code != 0 || got.Stderr != "" {
+	if got.Code != 0 || !strings.Contains(got.Stderr, "sbatch: warning: the script does not pass --resume-args on") {
 		t.Fatalf("%+v", got)
 	}
 	spec := c.Submitted[0].GetSpec()

@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/muster-hpc/muster/cmd/internal/job/scriptcheck"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/directive"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/outer"
@@ -166,6 +167,9 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	}
 	if err != nil {
 		return nil, err
+	}
+	for _, warning := range scriptcheck.Warnings(spec, string(source.text), o.Has("wrap")) {
+		caller.Warn(warning)
 	}
 	spec.Kind = apiv1.JobKind_JOB_KIND_BATCH
 	if !o.Has("job-name") {
