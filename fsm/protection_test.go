@@ -61,6 +61,11 @@ func TestProtectionFollowsTheEvidence(t *testing.T) {
 		{"it saves a later step", "saves resume hangs crash", crashAndSave("/out", 200)},
 		{"it saves the same step", "saves !resume hangs crash", crashAndSave("/out", 100, 200)},
 		{"it starts over elsewhere", "saves !resume hangs crash", crashAndSave("/out/version_1", 50, 150)},
+		{"it may have caught up elsewhere", "saves hangs crash", func(s *scriptRun) {
+			s.failAndBegin()
+			s.ms += 40_000
+			s.save("/out/version_1", 200)
+		}},
 		{"it resumes only once", "saves !resume hangs crash", func(s *scriptRun) {
 			crashAndLog(110)(s)
 			crashAndLog(10)(s)

@@ -33,7 +33,8 @@ func (g guarded) failTask() uint32 {
 	}
 	g.apply(&apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_NODE, Name: "n2"}, &logv1.Command{Op: &logv1.Command_ReportTasks{
 		ReportTasks: &logv1.ReportTasks{Node: first, Epoch: epoch, Instance: instance("n2"), Reports: []*logv1.TaskReport{
-			{JournalId: 1, JobId: job, Fence: fence, Event: &logv1.TaskReport_StepEnded{StepEnded: ended}}}}}})
+			{JournalId: 1, JobId: job, Fence: fence, Event: &logv1.TaskReport_Progressed{Progressed: &logv1.Progressed{LossMicros: new(int64(7))}}},
+			{JournalId: 2, JobId: job, Fence: fence, Event: &logv1.TaskReport_StepEnded{StepEnded: ended}}}}}})
 	return job
 }
 
@@ -63,6 +64,17 @@ func TestNoProcedureQuotesOutputToACallerWhoMayNotReadTheLogs(t *testing.T) {
 			if answer := answersAbout(t, reader, method, job); !strings.Contains(answer, secretOutput) {
 				t.Errorf("%s hides the output from %s:\n%s", method.Name(), name, answer)
 			}
+		}
+	}
+}
+
+func TestProtectionShowsTheLossOnlyToThoseWhoMayReadTheLogs(t *testing.T) {
+	g := newSecretive(t)
+	job := g.failTask()
+	for caller, want := range map[*client.Client]int64{g.ann: 7, g.otto: 7, g.bea: 0} {
+		answer, err := caller.Jobs().GetJob(t.Context(), &apiv1.GetJobRequest{JobId: job})
+		if got := answer.GetProtection(); got == nil || got.GetLossMicros() != want {
+			t.Errorf("got %v, %v; want a loss of %d", got, err, want)
 		}
 	}
 }

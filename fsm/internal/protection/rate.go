@@ -25,7 +25,7 @@ const (
 // has fallen for good, and takes the lower rate as the usual one from then on.
 func MeasureRate(memory *apiv1.ProgressMemory, status *apiv1.JobStatus, step uint64, atMs int64) (warning string) {
 	r := memory.Rate
-	isSameAttempt := r.GetTimeMs() >= status.StartTime.AsTime().UnixMilli()
+	isSameAttempt := r.GetTimeMs() > status.StartTime.AsTime().UnixMilli()
 	if step == 0 || isSameAttempt && (step == r.GetStep() || atMs-r.GetTimeMs() < leastSpanMs) {
 		return ""
 	}

@@ -2,9 +2,11 @@ package protection
 
 import (
 	"cmp"
+	"path"
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/silence"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -74,6 +76,8 @@ func (e *evidence) judgeFirstSave(a *apiv1.Attempt, named *apiv1.ResumePoint) *c
 		return nil
 	}
 	switch first := saved[0]; {
+	case first.Step > named.Step && e.mayHaveCaughtUp(a, named, first):
+		return nil
 	case first.Step > named.Step:
 		return yes("attempt %d got step %d, and next saved step %d", a.Number, named.Step, first.Step)
 	case first.Step == named.Step && a.Notice != nil && records.Later(first.SaveTime, a.Notice.Time):
@@ -81,6 +85,23 @@ func (e *evidence) judgeFirstSave(a *apiv1.Attempt, named *apiv1.ResumePoint) *c
 	default:
 		return no("attempt %d got step %d, but next saved step %d", a.Number, named.Step, first.Step)
 	}
+}
+
+// mayHaveCaughtUp reports whether a program may have started over in a new directory, and passed its checkpoint before
+// a scan found a save. Lightning does so by default, and keeps only its last save.
+func (e *evidence) mayHaveCaughtUp(a *apiv1.Attempt, named, first *apiv1.ResumePoint) bool {
+	const scansForASave = 4
+	neededS := named.SaveTime.GetSeconds() - e.view.Attempt(a.JobId, named.Attempt).GetStartTime().GetSeconds()
+	isQuick := neededS < scansForASave*silence.ScanIntervalS(e.job.Spec, e.view.Settings())
+	hadTime := first.SaveTime.Seconds-a.StartTime.Seconds >= neededS
+	return isQuick && hadTime && path.Dir(first.Path) != path.Dir(named.Path) && !e.isCommitted(first)
+}
+
+// isCommitted reports whether the program has announced a save, so that Muster has missed none before it.
+func (e *evidence) isCommitted(p *apiv1.ResumePoint) bool {
+	return slices.ContainsFunc(e.ledger, func(c *apiv1.Checkpoint) bool {
+		return c.Path == p.Path && c.Origin == apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_COMMITTED
+	})
 }
 
 // runsOtherTraining reports whether an attempt's steps may be those of a training that its resume point is not for.

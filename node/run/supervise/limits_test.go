@@ -158,6 +158,18 @@ func TestTimeLimitCanBeChanged(t *testing.T) {
 	}
 }
 
+func TestAWarningIsNotPrintedAsAnError(t *testing.T) {
+	s := launch(t, normal, shell(stubborn))
+	s.start()
+	s.ready()
+	for i, text := range []string{"muster: warning: slow", "hello"} {
+		if _, err := s.Notify(bound(t), uint32(i+1), text); err != nil {
+			t.Fatal(err)
+		}
+	}
+	eventually(t, "both are printed", func() bool { return s.file("err.0") == "muster: warning: slow\nslurmstepd-n1: error: hello\n" })
+}
+
 func TestSecondTerminateShortensTheGrace(t *testing.T) {
 	s := launch(t, normal, shell(stubborn))
 	s.start()

@@ -109,7 +109,7 @@ func withoutPath(resume *apiv1.ResumePoint) *apiv1.ResumePoint {
 	if resume == nil {
 		return nil
 	}
-	return &apiv1.ResumePoint{Step: resume.Step, Attempt: resume.Attempt, SaveTime: resume.SaveTime}
+	return &apiv1.ResumePoint{Step: resume.Step, Attempt: resume.Attempt, SaveTime: resume.SaveTime, Found: resume.Found}
 }
 
 // withoutText also drops the fingerprint, with which a guess at the text could be checked.

@@ -111,6 +111,11 @@ func printJob(ctx context.Context, a *cli.App, c *client.Client, text string, id
 		f.Add(label, "%s", line)
 		label = ""
 	}
+	if checkpoint.IsSearched(answer.Job.Spec) {
+		ledger, _ := c.Checkpoints().ListCheckpoints(ctx, &apiv1.ListCheckpointsRequest{JobId: id}) // Other users may not see it.
+		f.Add("Saves in", "%s", strings.Join(checkpoint.FoundDirectories(ledger.GetCheckpoints()), ", "))
+	}
+	f.Add("Evaluations", "%s", describeEvaluations(answer.Job))
 	for _, advice := range advise(ctx, c, answer.Job) {
 		f.Add("Advice", "%s", advice)
 	}

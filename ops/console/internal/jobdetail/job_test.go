@@ -338,6 +338,16 @@ func (c *fakeAPI) addSamples(withLoss bool) {
 	}
 }
 
+func TestProtectionIsShownWithItsRemedyAndTheStepRate(t *testing.T) {
+	c := longRun()
+	c.addSamples(true)
+	c.job.Protection = &apiv1.Protection{StepUs: 400_000, Checks: []*apiv1.ProtectionCheck{
+		{Question: apiv1.ProtectionCheck_QUESTION_CRASH, Answer: apiv1.ProtectionCheck_ANSWER_NOT_YET_SEEN},
+		{Question: apiv1.ProtectionCheck_QUESTION_NOTICE, Answer: apiv1.ProtectionCheck_ANSWER_NO, Remedy: "handle SIGTERM"},
+	}}
+	mustContain(t, c.console(t).Get("/jobs/12").Body, "2.50 steps/s", "not yet seen", "Notice saves", "handle SIGTERM")
+}
+
 func TestProgressIsPlottedOnlyFromSamplesAndStaysBounded(t *testing.T) {
 	c := longRun()
 	console := c.console(t)
