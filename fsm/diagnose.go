@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/internal/drills"
 	"github.com/muster-hpc/muster/fsm/internal/hangs"
 	"github.com/muster-hpc/muster/fsm/internal/incidents"
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
@@ -38,7 +39,7 @@ func (m *Machine) diagnoseAttempt(job *apiv1.Job, a *apiv1.Attempt, e ending) fo
 		d = diagnosis.With(d, hangs.Evidence(a.Hang, len(a.Placement.Epochs))...)
 	}
 	mayHaveExitRule := e.class == classUserCode && diagnosis.MayHaveExitRule(job.Spec, m.s.Settings(), e.exit.code)
-	needsEvidence := mayHaveExitRule || diagnosis.NeedsEvidence(job.Spec, m.s.Settings(), e.class)
+	needsEvidence := mayHaveExitRule || drills.HasKilledRank(a) || diagnosis.NeedsEvidence(job.Spec, m.s.Settings(), e.class)
 	if a.StartTime == nil || !needsEvidence {
 		return m.followDiagnosis(a, diagnosis.Diagnose(caseOf(&m.s.View, a, d)))
 	}
@@ -128,6 +129,7 @@ func (m *Machine) reviewDiagnoses() {
 		for _, key := range due {
 			m.diagnoseIfDue(m.s.Attempt(state.UnpackAttempt(key)), false)
 			m.noteOtherFailedNodes(m.s.Attempt(state.UnpackAttempt(key)))
+			m.reviewDrilledResume(m.s.Attempt(state.UnpackAttempt(key)))
 			m.reviewRemedies(m.s.Attempt(state.UnpackAttempt(key)))
 		}
 	}
@@ -162,6 +164,7 @@ func (m *Machine) reviewAttempt(c *logv1.ReviewAttempt) *logv1.Result {
 	if a = m.s.Attempt(c.JobId, c.Attempt); hangs.IsOpen(a.Hang) && !records.Later(a.Hang.Deadline, m.now()) {
 		m.endHungTasks(a)
 	}
+	m.endOverdueDrill(m.s.Attempt(c.JobId, c.Attempt))
 	m.watch(m.s.Attempt(c.JobId, c.Attempt)).review()
 	m.recordUnfencedNodes(m.s.Attempt(c.JobId, c.Attempt), c.Unfenced)
 	m.scheduleRemedyReview(m.s.Attempt(c.JobId, c.Attempt))
@@ -208,7 +211,7 @@ func (m *Machine) concludeDiagnosis(a *apiv1.Attempt) {
 		}
 	}
 	c := caseOf(&m.s.View, a, diagnosis.With(a.Diagnosis, more...))
-	d := diagnosis.Diagnose(c)
+	a, d := m.diagnoseUnlessDrilled(a, c)
 	m.closeDiagnosis(a, d)
 	if diagnosis.IsPause(c, d) {
 		m.clearSuspects(m.s.Job(a.JobId), c.Suspects)

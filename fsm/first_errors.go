@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/internal/drills"
 	"github.com/muster-hpc/muster/fsm/internal/firsterrors"
 	"github.com/muster-hpc/muster/fsm/internal/incidents"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
@@ -16,7 +17,7 @@ const uncaughtErrorMessage = "the script exited with 0, but its output ends in a
 // recordFirstError is for an attempt whose nodes have reported, or will not. It returns the attempt.
 func (m *Machine) recordFirstError(a *apiv1.Attempt) *apiv1.Attempt {
 	e := firsterrors.OfAttempt(&m.s.View, a, diagnosis.FailedStep(&m.s.View, a))
-	if e == nil {
+	if e == nil || drills.HasKilledRank(a) {
 		return a
 	}
 	return m.changeAttempt(a, func(a *apiv1.Attempt) { a.FirstError = e })

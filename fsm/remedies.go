@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/internal/drills"
 	"github.com/muster-hpc/muster/fsm/internal/restarts"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -36,7 +37,7 @@ func (m *Machine) followRemedies(s *apiv1.JobStatus) {
 
 // queueRemedyReview has an attempt reviewed at the end of the command, if a remedy depends on it.
 func (m *Machine) queueRemedyReview(a *apiv1.Attempt) {
-	if m.s.Job(a.JobId).Status.ReviewTime != nil {
+	if m.s.Job(a.JobId).Status.ReviewTime != nil || drills.FindUnjudged(&m.s.View, a) != nil {
 		m.dueForReview = append(m.dueForReview, state.PackAttempt(a.JobId, a.Number))
 	}
 }

@@ -30,6 +30,9 @@ func (m *Machine) restart(job *apiv1.Job, callersAttempt uint32, r *apiv1.Restar
 	if refusal := restarts.Check(m.tx(), job, last, r); refusal != nil {
 		return refusal
 	}
+	if r.Drill != apiv1.Drill_KIND_UNSPECIFIED {
+		return m.startDrill(job, last, r)
+	}
 	if job.Status.Held != 0 || job.Status.State == jobPending {
 		if refusal := m.release(job); refusal != nil {
 			return refusal

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/checkpoints"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/containers"
+	"github.com/muster-hpc/muster/cmd/muster/internal/drill"
 	"github.com/muster-hpc/muster/cmd/muster/internal/environment"
 	"github.com/muster-hpc/muster/cmd/muster/internal/hosts"
 	"github.com/muster-hpc/muster/cmd/muster/internal/install"
@@ -68,7 +69,7 @@ func newRoot(a *cli.App) *cobra.Command {
 		jobs.CancelCommand, jobs.HoldCommand, jobs.ReleaseCommand, jobs.RequeueCommand, containers.Command)
 	group("recovery", "Checkpoints and recovery (for users):",
 		checkpoints.Command, checkpoints.HeartbeatCommand, checkpoints.NoticeCommand, jobs.RestartCommand, jobs.ReplaceCommand,
-		reports.GoodputCommand, reports.UsageCommand, reports.PostmortemCommand, reports.FailuresCommand)
+		drill.Command, reports.GoodputCommand, reports.UsageCommand, reports.PostmortemCommand, reports.FailuresCommand)
 	group("access", "Access from outside the cluster (for users):",
 		access.ConsoleCommand, access.TokenCommand, access.LoginCommand, access.LogoutCommand, access.WhoamiCommand)
 	group("slurm", "Inside a Slurm cluster (for users):", install.StartCommand, install.AttachCommand, install.BugReportCommand, install.StartMemberCommand)

@@ -14,6 +14,8 @@ type training struct {
 	isUntold bool
 	// firstSteps has at most two steps. Their distance says how long before the first one the program has begun.
 	firstSteps []uint64
+	// hasToldFirstStep is set once a report has had one of them.
+	hasToldFirstStep bool
 	// finiteLoss is nil once it is told. stepsSinceLoss counts the signs after it.
 	finiteLoss     *apiv1.FiniteLoss
 	stepsSinceLoss int
@@ -31,8 +33,11 @@ func (t *training) hear(step uint64) {
 }
 
 // hurry reports, at most once a minute, that the losses have stopped and the last one is untold. Retention needs it before the
-// next saves replace the last sound one.
+// next saves replace the last sound one. The first step is urgent too, because a drill stops a program that starts over.
 func (t *training) hurry(now time.Duration) bool {
+	if len(t.firstSteps) > 0 && !t.hasToldFirstStep {
+		return true
+	}
 	haveLossesStopped := t.stepsSinceLoss > 1 // A step is heard before its loss.
 	if t.finiteLoss == nil || !haveLossesStopped || now < t.hurryAfter {
 		return false
@@ -42,6 +47,7 @@ func (t *training) hurry(now time.Duration) bool {
 }
 
 func (t *training) tell(p *logv1.Progressed) {
+	t.hasToldFirstStep = len(t.firstSteps) > 0
 	p.FiniteLoss, t.finiteLoss = t.finiteLoss, nil
 	p.HasTrained, p.FirstSteps, t.isUntold = t.isUntold, slices.Clone(t.firstSteps), false
 }

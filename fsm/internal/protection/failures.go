@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
@@ -93,6 +95,9 @@ func (e *evidence) checkCrash() *check {
 }
 
 func (e *evidence) judgeCrash(a *apiv1.Attempt) *check {
+	if c := a.Drill.GetCrash(); c != nil {
+		return proto.CloneOf(c)
+	}
 	// Where steps decide the outcome, a failed last step of a completed job was not its training.
 	hasIgnoredStep := hasWarning(a, apiv1.AttemptWarning_KIND_FAILED_STEP) && !trainings.DecidesOutcome(e.job.Spec)
 	if hasIgnoredStep || hasWarning(a, apiv1.AttemptWarning_KIND_UNCAUGHT_ERROR) {

@@ -203,6 +203,8 @@ func (s *supervisor) signal(q *supervisorv1.Signal) (refusal string) {
 		return ""
 	}
 	switch {
+	case q.VictimRank != nil:
+		s.killProgram(q.GetVictimRank())
 	case number != 0 && q.GetSparesNone():
 		s.tree.signal(s.groups(), unix.Signal(number))
 	case number != 0:

@@ -1,13 +1,11 @@
 package backups
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -165,23 +163,6 @@ func newConfirmation(ctx context.Context, a *cli.App, yes bool) func() error {
 		if yes {
 			return nil
 		}
-		fmt.Fprint(a.ErrOut, "This cannot be undone. Continue? [y/N] ")
-		typed := make(chan string, 1)
-		go func() { // a read cannot be interrupted; it ends with the process
-			line, _ := bufio.NewReader(a.In).ReadString('\n')
-			typed <- line
-		}()
-		select {
-		case <-ctx.Done():
-		case line := <-typed:
-			if answer := strings.ToLower(strings.TrimSpace(line)); answer == "y" || answer == "yes" {
-				return nil
-			}
-			if strings.HasSuffix(line, "\n") {
-				return errors.New("not confirmed, so nothing was changed")
-			}
-		}
-		fmt.Fprintln(a.ErrOut)
-		return errors.New("not confirmed, so nothing was changed; in a script, give --yes")
+		return a.Confirm(ctx, "This cannot be undone. Continue?")
 	}
 }

@@ -46,7 +46,8 @@ func (p *pass) reviewAttempts() {
 
 func (p *pass) hasReachedReviewTime(status *apiv1.JobStatus, a *apiv1.Attempt) bool {
 	isRunning := a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING
-	return isRunning && status.ReviewTime != nil && p.at.After(clustertime.ToLocal(status.ReviewTime.AsTime()))
+	due := cmp.Or(a.Drill.GetDeadline(), status.ReviewTime)
+	return isRunning && due != nil && p.at.After(clustertime.ToLocal(due.AsTime()))
 }
 
 // hasOverdueProgress reports whether a silence is to be inspected, or its inspection has waited long enough.

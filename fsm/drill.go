@@ -1,0 +1,116 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/internal/drills"
+	"github.com/muster-hpc/muster/fsm/internal/protection"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// This file carries out what package drills decides. No attempt has a drill below level.Drills.
+
+// startDrill kills a rank of a job's last attempt, or gives the attempt notice.
+func (m *Machine) startDrill(job *apiv1.Job, a *apiv1.Attempt, r *apiv1.RestartRequest) *apiv1.ErrorDetail {
+	if refusal := drills.Check(m.tx(), job, a, r); refusal != nil {
+		return refusal
+	}
+	drill := &apiv1.Drill{Kind: r.Drill, Time: m.now()}
+	if r.Drill == apiv1.Drill_KIND_CRASH {
+		step := drills.ChooseStep(&m.s.View, m.s.Step(job.Id, a.Number, BatchStep))
+		rank := max(step.NumTasks, 1) - 1 // The first rank is the likeliest to be writing a checkpoint.
+		drill.Deadline = &timestamppb.Timestamp{Seconds: m.now().Seconds + drills.CrashWaitS}
+		drill.Message = fmt.Sprintf("a drill killed the program in task %d of step %d.%d", rank, job.Id, step.Id)
+		if step.Id == BatchStep {
+			drill.Message = "a drill killed the program that the script runs"
+		}
+		m.orderKill(a, &apiv1.SignalOrder{Step: new(step.Id), VictimRank: &rank})
+	} else {
+		if refusal := m.restart(job, 0, &apiv1.RestartRequest{Reason: "a drill"}); refusal != nil {
+			return refusal
+		}
+		drill.Message = fmt.Sprintf("a drill gave it %d s to save", m.lastAttempt(job).Restart.GraceS)
+	}
+	m.changeAttempt(m.lastAttempt(job), func(a *apiv1.Attempt) { a.Drill = drill })
+	return nil
+}
+
+// orderKill returns the attempt. It needs no room below maxSignals, because an attempt gets at most two such orders.
+func (m *Machine) orderKill(a *apiv1.Attempt, order *apiv1.SignalOrder) *apiv1.Attempt {
+	const sigkill = 9
+	order.Ordinal, order.Signal = uint32(len(a.Signals))+1, sigkill
+	m.touchPlacement(a.Placement)
+	return m.changeAttempt(a, func(a *apiv1.Attempt) { a.Signals = append(slices.Clone(a.Signals), order) })
+}
+
+func (m *Machine) noteDrilledCrash(a *apiv1.Attempt, answer *apiv1.ProtectionCheck) *apiv1.Attempt {
+	return m.changeAttempt(a, func(a *apiv1.Attempt) {
+		a.Drill = proto.CloneOf(a.Drill)
+		a.Drill.Crash = answer
+	})
+}
+
+// exposeDrilledCrash keeps a script that has hidden the loss of its rank from completing the job.
+func (m *Machine) exposeDrilledCrash(a *apiv1.Attempt, e ending) (*apiv1.Attempt, ending) {
+	if drills.HasKilledRank(a) && e.class == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED {
+		a, e.class = m.noteDrilledCrash(a, drills.JudgeSuccess()), classUserCode
+	}
+	return a, e
+}
+
+// endOverdueDrill restarts a job that runs on without its rank, so that no later failure is taken for the drill.
+func (m *Machine) endOverdueDrill(a *apiv1.Attempt) {
+	if drills.HasKilledRank(a) && a.State == attemptRunning && !records.Later(a.Drill.Deadline, m.now()) {
+		m.finishAttempt(m.noteDrilledCrash(a, drills.JudgeSurvival(a)), ending{class: classUserCode})
+	}
+}
+
+// diagnoseUnlessDrilled returns an ended attempt and its diagnosis.
+func (m *Machine) diagnoseUnlessDrilled(a *apiv1.Attempt, c diagnosis.Case) (*apiv1.Attempt, *apiv1.Diagnosis) {
+	if drills.HasKilledRank(a) {
+		c.Error = nil // The other ranks report the loss of their peer as a fault of the network.
+	}
+	d := diagnosis.Diagnose(c)
+	if !drills.Explains(a, d) {
+		return a, d
+	}
+	d, answer := drills.Excuse(a, c, d)
+	a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.EndSentence = a.Drill.Message })
+	return m.noteDrilledCrash(a, answer), d
+}
+
+// reviewDrilledResume judges the first training after a drill, and stops a program that has started over. a may be nil.
+func (m *Machine) reviewDrilledResume(a *apiv1.Attempt) {
+	if a.GetState() != attemptRunning {
+		return
+	}
+	drilled := drills.FindUnjudged(&m.s.View, a)
+	if drilled == nil {
+		return
+	}
+	answer, hasGoneBack := protection.JudgeResume(&m.s.View, a)
+	if answer == nil {
+		return
+	}
+	m.changeAttempt(drilled, func(a *apiv1.Attempt) {
+		a.Drill = proto.CloneOf(a.Drill)
+		a.Drill.Resume = answer
+	})
+	if !hasGoneBack {
+		return
+	}
+	// The usual SIGTERM would make the program save its new weights over the trained ones.
+	a = m.orderKill(a, &apiv1.SignalOrder{Full: true})
+	m.finishAttempt(a, ending{class: classRequeued, sentence: "it did not resume after a drill", hold: true})
+	m.changeJob(m.s.Job(a.JobId), func(s *apiv1.JobStatus) {
+		s.Sentence = fmt.Sprintf("held after a drill to protect its saves: %s; fix the program, then run: muster release %d",
+			answer.Message, a.JobId)
+		m.noteHeldByMuster(s)
+	})
+}
