@@ -17,7 +17,7 @@ import (
 const countingCompiler = `#!/bin/sh
 case " $* " in
 *" -E "*) ;;
-*" -o "*) echo "$*" >>"$SLURM_SUBMIT_DIR/compiled.$MUSTER_ATTEMPT" ;;
+*" -o "*) echo "$*" >>"${0%/*}/compiled.$MUSTER_ATTEMPT" ;;
 esac
 exec g++ "$@"
 `
@@ -49,7 +49,7 @@ func TestHeavyARestartWithAPrivateTmpCompilesNothingAgain(t *testing.T) {
 	agent := filepath.Join(bin, "muster-agent")
 	fatal.On(t, os.Rename(agent, agent+".real"))
 	fatal.On(t, os.WriteFile(agent, []byte("#!/bin/bash\nexec -a \"$0\" \"$0.real\" \"$@\" --private-tmp\n"), 0o755))
-	c := cluster.Up(t, "--bin", bin, "--nodes", "1", "--controllers", "1")
+	c := cluster.Up(t, "--bin", bin, "--nodes", "2", "--controllers", "1")
 	read := func(name string) string {
 		text, _ := os.ReadFile(filepath.Join(c.Dir, name)) // The checks below report a missing file.
 		return string(text)
@@ -62,7 +62,7 @@ func TestHeavyARestartWithAPrivateTmpCompilesNothingAgain(t *testing.T) {
 
 	c.Script("g++", countingCompiler)
 	id := c.Must(c.Dir, "sbatch", "--parsable", "--auto-resume", "--on-failure=user-code:in-place:1", "-o", "out",
-		"--export=ALL,TMPDIR=/tmp", c.Script("job.sh", compilingJob), current)
+		"-w", "n2", "--export=ALL,TMPDIR=/tmp", c.Script("job.sh", compilingJob), current)
 	c.Eventually(cluster.Slack(10*time.Minute), "the third attempt has run", func() bool { return exists(c.Dir + "/done") })
 	calls := func(attempt string) int { return strings.Count(read("compiled."+attempt), "\n") }
 	t.Logf("compiler calls: %d, then %d, then %d", calls("1"), calls("2"), calls("3"))
@@ -71,11 +71,11 @@ func TestHeavyARestartWithAPrivateTmpCompilesNothingAgain(t *testing.T) {
 	}
 
 	cache := strings.TrimSpace(read("cache"))
-	c.Dev("kill", "n1")
+	c.Dev("kill", "n2")
 	c.Must(c.Dir, "scancel", id)
 	if !exists(cache) {
 		t.Fatalf("there is no cache at %q", cache)
 	}
-	c.Dev("start", "n1")
+	c.Dev("start", "n2")
 	c.Eventually(cluster.Slack(time.Minute), "the cache has ended with the job", func() bool { return !exists(cache) })
 }
