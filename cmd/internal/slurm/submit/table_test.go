@@ -100,6 +100,9 @@ func exampleOf(c Command, r *row) (word string, prerequisites []string) {
 	if strings.HasSuffix(r.name, "-pattern") {
 		prerequisites = []string{"--progress-file=log"}
 	}
+	if strings.HasPrefix(r.name, "evaluate-") {
+		prerequisites = []string{"--evaluate=evaluate.sh"}
+	}
 	if r.name == "gpus-per-task" {
 		prerequisites = []string{"--ntasks=2"}
 	}
