@@ -107,6 +107,9 @@ func startTorchrun(r *trial, size string) {
 	line += " --no-python ./rank.sh"
 	r.spawn("n1", line, output)
 	r.spawn("n2", line, output)
+	if r.fault != deadNode {
+		return // A spare would compete with two live nodes at the rendezvous, and cause one restart after another.
+	}
 	// The spare comes last, so that n1 has rank 0 and is never the victim: torchrun cannot lose its rendezvous store.
 	r.site.Eventually("rank 1 has started", func() bool { return r.read("rank1") != "" })
 	r.spawn("n3", line, output)
