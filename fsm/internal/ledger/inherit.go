@@ -52,6 +52,7 @@ func Inherit(tx txn.Tx, job *apiv1.Job) {
 	}
 	if len(entries) > 0 {
 		PutChanged(tx, job, entries)
+		FollowOptions(tx, job)
 	}
 	if best := recovery.Newest(entries); best != nil {
 		markShared(tx, writerOfJob(tx.View(), earlier), job, best)

@@ -39,6 +39,9 @@ func CheckEntry(e *apiv1.Checkpoint) *apiv1.ErrorDetail {
 // Enter enters a checked checkpoint under the fence of its writer, and reports whether that changed the ledger.
 func Enter(tx txn.Tx, job uint32, writer *apiv1.Fence, e *apiv1.Checkpoint, committed bool) bool {
 	e.JobId, e.Fence, e.CommitTime, e.Revision = job, writer, tx.Now(), tx.Revision
+	if !admit(tx, e, committed) {
+		return false
+	}
 	e.Pinned, e.Torn, e.Pruned, e.Skipped, e.Abandoned, e.SkipMessage = false, false, false, false, false, ""
 	keepAside(tx, e)
 	keepEvaluation(tx.State.Ledger(job), e)

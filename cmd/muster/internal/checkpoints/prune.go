@@ -71,7 +71,19 @@ func namesOnlyJob(args []string) bool {
 	return recovery.Find(os.Getenv).Job == 0
 }
 
+// checkDeclared refuses to delete in a directory that Muster has only found.
+func (c *chosen) checkDeclared() error {
+	if !checkpoint.IsFound(c.ledger) {
+		return nil
+	}
+	return fmt.Errorf("nothing is deleted without --checkpoint-dir; remove the files yourself, "+
+		"or while the job is active run: muster restart %d %s", c.job.Id, checkpoint.DeclaringOptions(c.ledger))
+}
+
 func pruneByRules(ctx context.Context, a *cli.App, api *client.Client, of *chosen, keep uint32, dry bool) error {
+	if err := of.checkDeclared(); err != nil {
+		return err
+	}
 	if keep == 0 && !dry {
 		return cli.Usagef("job %d has no --checkpoint-keep: give --keep N, or the path or step of a checkpoint", of.job.Id)
 	}
@@ -125,6 +137,9 @@ func (c *chosen) directories(entries []*apiv1.Checkpoint) []string {
 }
 
 func pruneNamed(ctx context.Context, a *cli.App, api *client.Client, of *chosen, name string, dry bool) error {
+	if err := of.checkDeclared(); err != nil {
+		return err
+	}
 	for _, e := range of.allSaves() {
 		if path, _ := filepath.Abs(name); isEarlierSave(e) && path == e.AsidePath {
 			decision := &apiv1.RetentionDecision{Checkpoint: e, Remove: true, Message: "the earlier save that was set aside"}
