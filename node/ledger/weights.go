@@ -23,6 +23,8 @@ const (
 	scansPerSave = 3
 	leastPause   = 2 * time.Second
 	pauseFactor  = 5
+	// settledAfter is just above the time for which package layout waits for late ranks.
+	settledAfter = 16 * time.Second
 
 	diverged = apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_NAN
 )
@@ -112,5 +114,9 @@ func (b *book) pauseBeforeScan(a Attempt, ran time.Duration) time.Duration {
 		last := saves[0].GetModifyTime().AsTime()
 		betweenSaves = min(ran, max(last.Sub(saves[before].GetModifyTime().AsTime()), clustertime.Now().Sub(last)))
 	}
-	return min(a.interval(), max(betweenSaves/scansPerSave, leastPause, pauseFactor*b.scanTook))
+	pause := betweenSaves / scansPerSave
+	if len(saves) > 0 && b.settling[saves[0].GetPath()] { // A program that keeps one save may replace it soon after.
+		pause = min(pause, settledAfter-clustertime.Now().Sub(saves[0].GetModifyTime().AsTime()))
+	}
+	return min(a.interval(), max(pause, leastPause, pauseFactor*b.scanTook))
 }
