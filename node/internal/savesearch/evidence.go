@@ -60,12 +60,10 @@ func (w *Watch) Weigh(f checkpoint.Found, hasEnded bool) Evidence {
 			byPrograms, byTools = byPrograms+s.byPrograms, byTools+s.byTools
 		}
 	}
-	dir := filepath.Dir(f.Path)
-	isTold := w.names[f.Path] == output || w.names[dir] == output || w.names[strings.TrimSuffix(dir, "/checkpoints")] == output
 	switch {
 	case f.Last.Before(w.began):
 		return Unwatched
-	case byPrograms > share && isTold:
+	case byPrograms > share && w.isOutput(f.Path):
 		return Certain
 	case byPrograms > share:
 		return Simultaneous
@@ -75,6 +73,19 @@ func (w *Watch) Weigh(f checkpoint.Found, hasEnded bool) Evidence {
 		return Unwatched
 	}
 	return Foreign
+}
+
+// isOutput reports whether the job's arguments or variables lead to a checkpoint or to its own directory.
+func (w *Watch) isOutput(path string) bool {
+	dir := filepath.Dir(path)
+	run := strings.TrimSuffix(dir, "/checkpoints")
+	for name, r := range w.names {
+		namesRun := r == label && filepath.Base(name) == filepath.Base(run)
+		if namesRun || r == output && slices.Contains([]string{path, dir, run}, name) {
+			return true
+		}
+	}
+	return false
 }
 
 // isInput goes by the nearest directory whose role is known.

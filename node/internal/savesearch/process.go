@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 	"syscall"
+	"unicode"
 )
 
 // maxDescriptors bounds the open files that are looked at in a process.
@@ -16,7 +17,9 @@ const maxDescriptors = 1024
 type role int
 
 const (
-	mentioned role = iota + 1
+	// label is a plain word, such as the name of a run. Only the last part of its path means anything.
+	label role = iota + 1
+	mentioned
 	input
 	workDir
 	output
@@ -93,8 +96,10 @@ func findNames(cwd string, args, variables []string) map[string]role {
 			r = input
 		} else if outputName.MatchString(name) {
 			r = output
+		} else if !strings.Contains(value, "/") {
+			r = label
 		}
-		if value == "" || value[0] == '-' || r == mentioned && !strings.Contains(value, "/") {
+		if value == "" || value[0] == '-' || r == label && !unicode.IsLetter(rune(value[0])) {
 			return
 		}
 		if !filepath.IsAbs(value) {

@@ -61,6 +61,7 @@ func TestOnlyTheJobsOwnSavesAreChosen(t *testing.T) {
 		"by a variable":        {variable: "OUTPUT_DIR=../x", own: "../x/ckpt.pt", want: "x"},
 		"beside another job":   {own: "a/ckpt.pt", before: "b/ckpt.pt", want: "w/a"},
 		"in step with another": {args: "--output_dir=a", own: "a/ckpt.pt", along: "b/ckpt.pt", want: "w/a"},
+		"named after its run":  {args: "t.py a", own: "runs/a/ckpt.pt", along: "runs/b/ckpt.pt", want: "w/runs/a"},
 		"an evaluation":        {args: "--checkpoint-dir b", before: "b/ckpt.pt"},
 		"a named model":        {args: "--model_name_or_path base", own: "base/ckpt.pt"},
 		"data and caches":      {own: "data/state_1.pt .cache/ckpt.pt hf_cache/ckpt.pt pretrained/last.ckpt"},

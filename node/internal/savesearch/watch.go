@@ -69,7 +69,7 @@ func (w *Watch) record(now time.Time, processes map[int]process) {
 	s := span{from: w.spans[len(w.spans)-1].to, to: now}
 	for pid, p := range processes {
 		for path, r := range p.names {
-			if len(w.names) < maxPaths || r != mentioned && len(w.names) < 2*maxPaths {
+			if len(w.names) < maxPaths || r > label && len(w.names) < 2*maxPaths {
 				w.names[path] = max(w.names[path], r)
 			}
 		}
@@ -96,7 +96,7 @@ func (w *Watch) Places() (places []store.Place) {
 	defer w.mu.Unlock()
 	byRole := func(a, b string) int { return cmp.Or(cmp.Compare(w.names[b], w.names[a]), cmp.Compare(a, b)) }
 	for _, path := range slices.SortedFunc(maps.Keys(w.names), byRole) {
-		if w.names[path] != input {
+		if w.names[path] != input && w.names[path] != label {
 			places = append(places, store.Place{Path: path, Depth: searchDepth})
 		}
 		if w.names[path] == output { // It may be the checkpoint itself.
