@@ -94,6 +94,22 @@ func (g *Guard) checkCredential(ctx context.Context, spec connect.Spec, stream c
 	return revocableStream{ServerStream: stream, check: check}, nil
 }
 
+// authorizeOnCurrentState denies a user an operator's call only after catching up, because a controller that has just
+// restarted knows no operators yet, and clients do not retry a denial.
+func (g *Guard) authorizeOnCurrentState(ctx context.Context, procedure string, p *apiv1.Principal) (operator bool, err error) {
+	operator, err = g.authorizeCaller(procedure, p)
+	if err == nil || g.CatchUp == nil {
+		return operator, err
+	}
+	if lacksOnlyTheRole := authorize(procedure, p, true, true) == nil; !lacksOnlyTheRole {
+		return false, err
+	}
+	if err := g.CatchUp(ctx); err != nil {
+		return false, Local(err)
+	}
+	return g.authorizeCaller(procedure, p)
+}
+
 // authorizeCaller looks the call up in the authorisation table, and reports whether the caller has an operator's rights.
 func (g *Guard) authorizeCaller(procedure string, principal *apiv1.Principal) (operator bool, err error) {
 	if g.Hosts != nil {

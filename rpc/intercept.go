@@ -30,6 +30,8 @@ type Guard struct {
 	Settings func() *apiv1.Settings
 	// Operator tells who else is an operator, besides those whom the settings name. Nil: nobody.
 	Operator func(*apiv1.Principal) bool
+	// CatchUp waits until Settings and Operator reflect all that is committed. Nil: they always do.
+	CatchUp func(context.Context) error
 	// Hosts knows removed and untrusted hosts. Nil: there are none.
 	Hosts HostRules
 	// IsStopping reports whether a host is the machine of a pool and is being handed back. Nil: none is.
@@ -114,7 +116,7 @@ func (g *Guard) Interceptor() connect.ServerInterceptor {
 			if stream, err = g.checkCredential(ctx, spec, stream, credential); err != nil {
 				return err
 			}
-			operator, err := g.authorizeCaller(spec.Procedure, principal)
+			operator, err := g.authorizeOnCurrentState(ctx, spec.Procedure, principal)
 			if err != nil {
 				return err
 			}

@@ -105,6 +105,10 @@ func New(config Config) *Server {
 		IsStopping: s.isPoolNodeStopping,
 		Refuse:     s.core.RefuseIfQuarantined,
 		Log:        s.log,
+		CatchUp: func(ctx context.Context) error {
+			_, err := s.core.View(ctx, nil)
+			return err
+		},
 	}
 	s.services = s.registerServices(config.Agents)
 	s.handler = growStackForSubmissions(s.exchangeLineage(s.routes()))

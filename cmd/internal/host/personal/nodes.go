@@ -101,7 +101,7 @@ func forgetHosts(ctx context.Context, api *client.Client) error {
 }
 
 // giveNotice drains all nodes, so that their jobs save and stop before the allocation ends after a time.
-// It tries until ctx ends, because Slurm's SIGTERM may have restarted the controllers, which at first know no operator.
+// It tries until ctx ends, because Slurm's SIGTERM may have restarted the controllers.
 func giveNotice(ctx context.Context, api *client.Client, left time.Duration) error {
 	end := time.Now().Add(max(left, killWait) - shutdownTime)
 	for {
