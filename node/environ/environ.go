@@ -194,7 +194,12 @@ func (r Request) submitted(user *vars) (dir, host string) {
 	if !r.batch() && user.get("SLURM_JOB_ID") == strconv.FormatUint(uint64(r.Order.GetJob().GetId()), 10) && user.has("SLURM_SUBMIT_DIR") {
 		return user.get("SLURM_SUBMIT_DIR"), user.get("SLURM_SUBMIT_HOST")
 	}
-	dir = user.get("PWD")
+	// sbatch and srun name their directory, and PWD is stale if a program has called them in another one. Other clients
+	// may pass on the variable of the job in which they run.
+	dir = user.get("SLURM_SUBMIT_DIR")
+	if mayBeInherited := user.has("SLURM_JOB_ID") && dir != spec.GetWorkDir(); dir == "" || mayBeInherited {
+		dir = user.get("PWD")
+	}
 	if !strings.HasPrefix(dir, "/") {
 		dir = spec.GetWorkDir()
 	}

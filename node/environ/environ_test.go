@@ -267,6 +267,14 @@ func TestNothingOfAnotherJobLeaksIn(t *testing.T) {
 	}
 }
 
+func TestAStalePWDIsNotTheDirectoryOfTheSubmission(t *testing.T) {
+	user := []string{"SLURM_SUBMIT_DIR=/sweep/3", "PWD=/sweep"}
+	got := environment(Tasks(Request{Node: "n1", Order: job(0), Step: parallelStep(0, 1), User: user})[0])
+	if got["SLURM_SUBMIT_DIR"] != "/sweep/3" {
+		t.Errorf("the job was submitted from %s", got["SLURM_SUBMIT_DIR"])
+	}
+}
+
 func TestTheClustersCommandsAreInThePath(t *testing.T) {
 	for _, c := range []struct{ user, commands, want string }{
 		{"PATH=/a:/b", "/opt/muster/slurm", "/a:/b:/opt/muster/slurm"},
