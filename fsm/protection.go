@@ -10,6 +10,11 @@ import (
 // ProtectionOf returns what a job would survive, as observed; nil if it asks for no recovery and shows no training.
 func ProtectionOf(v *View, job *apiv1.Job) *apiv1.Protection { return protection.Assess(v, job) }
 
+// hasGlobalSteps reports whether the reported steps can give a rate. A counter within an epoch cannot.
+func (w *progressWatcher) hasGlobalSteps() bool {
+	return w.attempt.FirstTrainingStep > 0 || groupSizeOf(w.job) > 0
+}
+
 // storeSign stores the watch after a sign of progress, and gives the warnings that are due. step may be 0. No attempt
 // has a watch below level.ObservedProtection.
 func (w *progressWatcher) storeSign(step uint64, at *timestamppb.Timestamp) {

@@ -136,6 +136,19 @@ func TestProtectionHasTheRemedyOfTheFramework(t *testing.T) {
 	}
 }
 
+func TestProtectionTakesStepAndRateFromSavesIfTheOutputCountsWithinAnEpoch(t *testing.T) {
+	s := startScript(t, level.ObservedProtection)
+	s.tell(&logv1.Progressed{Step: 4, HasTrained: true})
+	for minute := range uint64(3) {
+		s.ms += 30_000
+		s.save("/out", 120+120*minute)
+		s.tell(&logv1.Progressed{Step: 39, HasTrained: true})
+	}
+	if p := s.protection(); p.Step != 360 || p.StepUs/10_000 != 50 {
+		t.Error(text(p))
+	}
+}
+
 // countWarnings counts in the output of all attempts.
 func (w *watchedRun) countWarnings(beginning string) (count int) {
 	for a := range w.m.s.Attempts(w.job) {
@@ -152,7 +165,9 @@ func (w *watchedRun) countWarnings(beginning string) (count int) {
 func (w *watchedRun) trainAt(stepsPerMinute uint64, minutes int) {
 	for range minutes {
 		w.ms, w.step = w.ms+1000*minuteS, w.step+stepsPerMinute
-		w.report(3, w.job, w.fence, &logv1.Progressed{Step: w.step, LossMicros: new(int64(1))})
+		w.report(3, w.job, w.fence, &logv1.Progressed{
+			Step: w.step, LossMicros: new(int64(1)), HasTrained: true, FirstSteps: []uint64{1},
+		})
 	}
 }
 

@@ -105,7 +105,11 @@ func (w *progressWatcher) hearReport(node uint32, p *logv1.Progressed) {
 		return
 	}
 	at := max(cmp.Or(p.LastTime, w.m.now()).Seconds, w.attempt.StartTime.Seconds)
-	w.judge.HearStep(at, cmp.Or(p.LastStep, p.Step), p.IntervalS)
+	step := cmp.Or(p.LastStep, p.Step)
+	if isStuck := step == w.attempt.Progress.GetStep(); isStuck && step < w.judge.Watch.Step && !w.hasGlobalSteps() {
+		step = 0 // The saves have overtaken a counter that ended with the first epoch.
+	}
+	w.judge.HearStep(at, step, p.IntervalS)
 
 	watch, hasLoss := w.judge.Watch, p.LossMicros != nil
 	speaksForAll := (hasLoss || p.Step > 0) && groupSizeOf(w.job) == 0 && !silence.IsSilent(watch)
@@ -113,7 +117,10 @@ func (w *progressWatcher) hearReport(node uint32, p *logv1.Progressed) {
 	if speaksForAll && (watch.Reporter == 0 || bringsFirstLoss) {
 		watch.Reporter, watch.ReporterHasLoss = node, hasLoss
 	}
-	w.storeSign(cmp.Or(p.LastStep, p.Step), cmp.Or(p.LastTime, w.m.now()))
+	if !w.hasGlobalSteps() {
+		step = 0
+	}
+	w.storeSign(step, cmp.Or(p.LastTime, w.m.now()))
 }
 
 // hearSave takes in a checkpoint of the attempt. Its time comes from a file server's clock, and so counts only within
@@ -129,7 +136,7 @@ func (w *progressWatcher) hearSave(at *timestamppb.Timestamp, step uint64) {
 	}
 	earliest := max(now.Seconds-maxAgeS, w.attempt.StartTime.Seconds)
 	w.judge.HearSave(min(max(cmp.Or(at, now).Seconds, earliest), now.Seconds), step)
-	if w.attempt.Progress.GetStep() > 0 { // The reported steps give the rate, and saves may count differently.
+	if w.attempt.Progress.GetStep() > 0 && w.hasGlobalSteps() { // The reported steps give the rate, and saves may count differently.
 		step = 0
 	}
 	w.storeSign(step, cmp.Or(at, now))

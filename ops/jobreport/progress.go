@@ -20,7 +20,7 @@ func Progress(attempt *apiv1.Attempt, now time.Time) string {
 	if watch != nil && isRunning {
 		parts = append(parts, strings.ToLower(strings.TrimPrefix(watch.Phase.String(), "PHASE_")))
 	}
-	if reached := describeStep(step, attempt.Samples); reached != "" {
+	if reached := describeStep(step, attempt); reached != "" {
 		parts = append(parts, reached)
 	}
 	switch startup := time.Duration(watch.GetMemory().GetStartupS()) * time.Second; {
@@ -37,14 +37,19 @@ func Progress(attempt *apiv1.Attempt, now time.Time) string {
 	return strings.Join(parts, "; ")
 }
 
-func describeStep(step uint64, samples []*apiv1.ProgressSample) string {
+func describeStep(step uint64, attempt *apiv1.Attempt) string {
 	var parts []string
 	if step > 0 {
 		parts = append(parts, fmt.Sprint("step ", step))
 	}
-	for _, sample := range slices.Backward(samples) {
+	for _, sample := range slices.Backward(attempt.Samples) {
 		if sample.LossMicros != nil {
-			parts = append(parts, fmt.Sprintf("loss %.6g", float64(sample.GetLossMicros())/1e6))
+			loss := fmt.Sprintf("loss %.6g", float64(sample.GetLossMicros())/1e6)
+			// A save may have told a later step than the last report. A counter within an epoch is not comparable.
+			if hasGlobalStep := attempt.FirstTrainingStep > 0 && sample.Step > 0; hasGlobalStep && sample.Step < step {
+				loss += fmt.Sprint(" at step ", sample.Step)
+			}
+			parts = append(parts, loss)
 			break
 		}
 	}

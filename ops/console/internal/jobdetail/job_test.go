@@ -345,7 +345,9 @@ func TestProtectionIsShownWithItsRemedyAndTheStepRate(t *testing.T) {
 		{Question: apiv1.ProtectionCheck_QUESTION_CRASH, Answer: apiv1.ProtectionCheck_ANSWER_NOT_YET_SEEN},
 		{Question: apiv1.ProtectionCheck_QUESTION_NOTICE, Answer: apiv1.ProtectionCheck_ANSWER_NO, Remedy: "handle SIGTERM"},
 	}}
-	mustContain(t, c.console(t).Get("/jobs/12").Body, "2.50 steps/s", "not yet seen", "Notice saves", "handle SIGTERM")
+	console := c.console(t)
+	mustContain(t, console.Get("/jobs/12").Body, "2.50 steps/s", "not yet seen", "Notice saves", "handle SIGTERM")
+	console.Screenshot("job-protection", "/jobs/12")
 }
 
 func TestProgressIsPlottedOnlyFromSamplesAndStaysBounded(t *testing.T) {
