@@ -39,7 +39,8 @@ func (m *Machine) diagnoseAttempt(job *apiv1.Job, a *apiv1.Attempt, e ending) fo
 		d = diagnosis.With(d, hangs.Evidence(a.Hang, len(a.Placement.Epochs))...)
 	}
 	mayHaveExitRule := e.class == classUserCode && diagnosis.MayHaveExitRule(job.Spec, m.s.Settings(), e.exit.code)
-	needsEvidence := mayHaveExitRule || drills.HasKilledRank(a) || diagnosis.NeedsEvidence(job.Spec, m.s.Settings(), e.class)
+	needsEvidence := mayHaveExitRule || diagnosis.NeedsEvidence(job.Spec, m.s.Settings(), e.class) ||
+		drills.MayHaveCaused(&m.s.View, a, e.class)
 	if a.StartTime == nil || !needsEvidence {
 		return m.followDiagnosis(a, diagnosis.Diagnose(caseOf(&m.s.View, a, d)))
 	}

@@ -56,12 +56,29 @@ func (m *Machine) noteDrilledCrash(a *apiv1.Attempt, answer *apiv1.ProtectionChe
 	})
 }
 
-// exposeDrilledCrash keeps a script that has hidden the loss of its rank from completing the job.
-func (m *Machine) exposeDrilledCrash(a *apiv1.Attempt, e ending) (*apiv1.Attempt, ending) {
-	if drills.HasKilledRank(a) && e.class == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED {
-		a, e.class = m.noteDrilledCrash(a, drills.JudgeSuccess()), classUserCode
+func (m *Machine) noteDrilledResume(a *apiv1.Attempt, answer *apiv1.ProtectionCheck) {
+	m.changeAttempt(a, func(a *apiv1.Attempt) {
+		a.Drill = proto.CloneOf(a.Drill)
+		a.Drill.Resume = answer
+	})
+}
+
+// finishUnlessDrilled ends an attempt as its script has ended. But a script that hides the loss of its rank, or a
+// failure to load afterwards, must not complete the job.
+func (m *Machine) finishUnlessDrilled(a *apiv1.Attempt, e ending) {
+	hasSucceeded := e.class == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED
+	hasTrained := a.HasSaved || a.Progress != nil
+	switch drilled := drills.FindUnjudged(&m.s.View, a); {
+	case hasSucceeded && drills.HasKilledRank(a):
+		e.class = classUserCode
+		m.finishAttempt(m.noteDrilledCrash(a, drills.JudgeSuccess()), e)
+	case hasSucceeded && drilled != nil && drilled.Drill.Resume == nil && !hasTrained: // Once, for it may have been finished.
+		answer := drills.JudgeEmptyRun(a)
+		m.noteDrilledResume(drilled, answer)
+		m.holdAfterDrill(a, answer.Message)
+	default:
+		m.finishAttempt(a, e)
 	}
-	return a, e
 }
 
 // endOverdueDrill restarts a job that runs on without its rank, so that no later failure is taken for the drill.
@@ -78,6 +95,9 @@ func (m *Machine) diagnoseUnlessDrilled(a *apiv1.Attempt, c diagnosis.Case) (*ap
 	}
 	d := diagnosis.Diagnose(c)
 	if !drills.Explains(a, d) {
+		if d.Action == actionFail && drills.MayHaveCaused(&m.s.View, a, d.Failure) {
+			d.Action, d.ActionMessage = actionHold, "held instead of failed, because a drill has restarted it"
+		}
 		return a, d
 	}
 	d, answer := drills.Excuse(a, c, d)
@@ -98,19 +118,17 @@ func (m *Machine) reviewDrilledResume(a *apiv1.Attempt) {
 	if answer == nil {
 		return
 	}
-	m.changeAttempt(drilled, func(a *apiv1.Attempt) {
-		a.Drill = proto.CloneOf(a.Drill)
-		a.Drill.Resume = answer
-	})
-	if !hasGoneBack {
-		return
+	m.noteDrilledResume(drilled, answer)
+	if hasGoneBack {
+		// The usual SIGTERM would make the program save its new weights over the trained ones.
+		m.holdAfterDrill(m.orderKill(a, &apiv1.SignalOrder{Full: true}), answer.Message)
 	}
-	// The usual SIGTERM would make the program save its new weights over the trained ones.
-	a = m.orderKill(a, &apiv1.SignalOrder{Full: true})
-	m.finishAttempt(a, ending{class: classRequeued, sentence: "it did not resume after a drill", hold: true})
+}
+
+func (m *Machine) holdAfterDrill(a *apiv1.Attempt, reason string) {
+	m.finishAttempt(a, ending{class: classRequeued, sentence: drills.StopMessage, hold: true})
 	m.changeJob(m.s.Job(a.JobId), func(s *apiv1.JobStatus) {
-		s.Sentence = fmt.Sprintf("held after a drill to protect its saves: %s; fix the program, then run: muster release %d",
-			answer.Message, a.JobId)
+		s.Sentence = fmt.Sprintf("held after a drill: %s; fix the program, then run: muster release %d", reason, a.JobId)
 		m.noteHeldByMuster(s)
 	})
 }

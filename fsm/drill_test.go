@@ -74,6 +74,32 @@ func TestADrillRestartsAJobThatARealCrashWouldLose(t *testing.T) {
 	expectNo(s, "--kill-on-bad-exit")
 }
 
+func TestAJobThatCannotStartAfterADrillIsHeldInsteadOfEnded(t *testing.T) {
+	for _, code := range []uint32{0, 1} {
+		for _, hasResumed := range []bool{false, true} {
+			s := startDrilled(t, apiv1.Drill_KIND_CRASH, &apiv1.RecoveryRule{Failure: classUserCode, Action: actionFail})
+			s.failAndBegin()
+			if hasResumed {
+				s.logSteps(101)
+			}
+			s.exitScript(code)
+			status := s.status(s.job)
+			if isHeld := status.State == jobPending && status.Held != 0; isHeld == hasResumed {
+				t.Errorf("exit code %d, resumed %v: %s", code, hasResumed, text(status))
+			}
+		}
+	}
+}
+
+func TestAJobThatRequeuesItselfInADrillKeepsItsNodes(t *testing.T) {
+	s := startDrilled(t, apiv1.Drill_KIND_NOTICE)
+	s.must(alice, &logv1.UpdateJobs{Request: &apiv1.UpdateJobRequest{
+		JobIds: []uint32{s.job}, Attempt: 1, Change: &apiv1.UpdateJobRequest_Requeue{Requeue: true},
+	}})
+	s.tell(&logv1.AttemptReaped{})
+	s.expectFreeRestart()
+}
+
 func TestANodeThatFailsDuringADrillIsBlamed(t *testing.T) {
 	s := startDrilled(t, apiv1.Drill_KIND_CRASH)
 	s.must(member, &logv1.EndAttempt{JobId: s.job, Fence: s.fence, Failure: classHardware, Sentence: "n1 is dead", FaultNode: 1})
@@ -105,6 +131,22 @@ func TestADrillStopsOnlyAProgramThatStartsOver(t *testing.T) {
 				t.Errorf("%s, %v: held is %v, and the answer is %s", name, kind, isHeld, text(answer))
 			}
 		}
+	}
+}
+
+func TestAFixIsStoppedTooUntilItResumes(t *testing.T) {
+	s := startDrilled(t, apiv1.Drill_KIND_CRASH)
+	s.failAndBegin()
+	for try := range 3 {
+		if s.logSteps(1); s.status(s.job).Held == 0 {
+			t.Fatalf("try %d runs on", try)
+		}
+		s.tell(&logv1.AttemptReaped{})
+		s.mustRestart(s.job, &apiv1.RestartRequest{Arguments: &apiv1.ScriptArguments{Args: []string{"--resume"}}})
+		s.begin()
+	}
+	if s.logSteps(101); s.attempt().State != attemptRunning {
+		t.Errorf("it has resumed, and is stopped: %s", text(s.attempt()))
 	}
 }
 

@@ -279,7 +279,7 @@ func (m *Machine) stepOver(step *apiv1.Step, r stepResult) {
 	if isOwnExit && isNearTimeLimit(a, step.EndTime) {
 		end.class, end.sentence = classTimeLimit, "it exited after the notice of its time limit"
 	}
-	m.finishAttempt(m.exposeDrilledCrash(a, end))
+	m.finishUnlessDrilled(a, end)
 }
 
 // classOf returns what the end of the first step means for the attempt.

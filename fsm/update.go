@@ -231,7 +231,9 @@ func (m *Machine) requeue(job *apiv1.Job, r *apiv1.UpdateJobRequest) *apiv1.Erro
 		sentence += fmt.Sprintf("; it requeued itself soon after its start, so it waits until %s", txn.FormatTime(notBefore.Seconds))
 	}
 	if records.IsLive(attempt) {
-		m.finishAttempt(attempt, ending{class: classRequeued, sentence: sentence, hold: hold, notBefore: notBefore})
+		// Lightning answers a notice by requeueing its job. A drill must not cost the job its nodes.
+		isDrill := attempt.Drill != nil && !hold
+		m.finishAttempt(attempt, ending{class: classRequeued, sentence: sentence, hold: hold, notBefore: notBefore, isRestart: isDrill})
 		return nil
 	}
 	if m.s.Level() >= level.Recovery && attempt.FinalState == jobCancelled {

@@ -19,6 +19,9 @@ func drill(t *testing.T, p *program, script string, wantCode int, want string, o
 	t.Parallel()
 	j := newJob(t, startCluster(t, p), p, "drilled")
 	j.stepTime = time.Second
+	if p.keepsOneSave { // A save is verified only once it has stayed unchanged for 15 s.
+		j.stepTime = 2500 * time.Millisecond
+	}
 	j.submit("sed -i 's/^STEPS = 80$/STEPS = 8000/' task.py train_jax.py\n"+script, append(options, "--auto-resume")...)
 	got := j.cluster.RunWith(cluster.Command{Name: "muster", Args: []string{"drill", j.id}, Stdin: "y\n", Timeout: 5 * patience})
 	t.Log(got.Stdout, got.Stderr)
@@ -33,8 +36,8 @@ func TestHeavyDrillPassesSoundPrograms(t *testing.T) {
 	for _, p := range programs {
 		t.Run(p.name, func(t *testing.T) {
 			var options []string
-			if p.signal != "" {
-				options = []string{"--signal=" + p.signal}
+			if p.signal != "" { // Lightning takes the save of a notice for "last" only by a link, which needs the directory.
+				options = []string{"--signal=" + p.signal, "--checkpoint-dir=out"}
 			}
 			j := drill(t, p, p.command, 0, `\ncrash( +[\d.]+ s){5}\nnotice( +[\d.]+ s){5}\n`, options...)
 			if runs := readRecord(j.dir); len(runs) != 3 || runs[1].first <= 10 || runs[2].first < runs[1].last {
@@ -107,7 +110,7 @@ func TestHeavyDrillProtectsSavesWithoutItsCommandAndItsLeader(t *testing.T) {
 		cluster.IP(t, "link set lo up")
 	}
 	c := cluster.Up(t, "--nodes", "1")
-	j := newJob(t, c, nil, "forgetful")
+	j := newJob(t, c, &program{}, "forgetful")
 	j.write("train.sh", forgetful)
 	j.id = strings.TrimSpace(j.must("sbatch", "--parsable", "--auto-resume", "--wrap", "srun bash train.sh"))
 	j.awaitScan(40)

@@ -18,6 +18,8 @@ import (
 const (
 	// CrashWaitS is how long a job may run on without its rank. JAX's other ranks give up after 100 s.
 	CrashWaitS = 300
+	// StopMessage marks the end of an attempt that a drill has stopped.
+	StopMessage = "it did not resume after a drill"
 	// lastSignS is how long after the kill the other ranks may still be heard finishing their step.
 	lastSignS = 30
 	// maxFailedStarts bounds the search for a drill. It exceeds the restarts of a job that waits out an outage.
@@ -68,6 +70,12 @@ func ChooseStep(v *state.View, script *apiv1.Step) *apiv1.Step {
 // HasKilledRank reports whether a drill has killed a rank of an attempt, which may be nil.
 func HasKilledRank(a *apiv1.Attempt) bool { return a.GetDrill().GetKind() == apiv1.Drill_KIND_CRASH }
 
+// MayHaveCaused reports whether a failure is one of the program, in a drill or in the start that follows on it.
+func MayHaveCaused(v *state.View, a *apiv1.Attempt, class apiv1.FailureClass) bool {
+	isOfProgram := class == userCode || class == hang || class == apiv1.FailureClass_FAILURE_CLASS_OUT_OF_MEMORY
+	return isOfProgram && (HasKilledRank(a) || FindUnjudged(v, a) != nil)
+}
+
 // Explains reports whether a drill is all that a diagnosis has found.
 func Explains(a *apiv1.Attempt, d *apiv1.Diagnosis) bool {
 	hasDiverged := a.BadOutput != nil || a.DivergedStep != nil
@@ -95,6 +103,14 @@ func JudgeSuccess() *apiv1.ProtectionCheck {
 		"begin the script with: set -eo pipefail")
 }
 
+// JudgeEmptyRun returns Drill.resume for a restarted script that has succeeded without training.
+func JudgeEmptyRun(a *apiv1.Attempt) *apiv1.ProtectionCheck {
+	answer := answerNo(fmt.Sprintf("attempt %d exited with 0 before it trained", a.Number),
+		"look for an error in its output, and begin the script with: set -eo pipefail")
+	answer.Question = apiv1.ProtectionCheck_QUESTION_RESUME
+	return answer
+}
+
 // JudgeSurvival returns Drill.crash for an attempt that has run on without its rank.
 func JudgeSurvival(a *apiv1.Attempt) *apiv1.ProtectionCheck {
 	answer := answerNo("the rest of the job kept waiting for the killed rank",
@@ -113,16 +129,16 @@ func answerNo(message, remedy string) *apiv1.ProtectionCheck {
 	}
 }
 
-// FindUnjudged returns the drilled attempt whose resume a shows; nil if there is none, or its resume is judged.
-// Attempts that did not get to train may lie between them.
+// FindUnjudged returns the drilled attempt whose resume a is to show; nil if there is none, or a resume is confirmed.
+// Attempts that failed to start or were stopped may lie between them, so a fix that does not work is stopped too.
 func FindUnjudged(v *state.View, a *apiv1.Attempt) *apiv1.Attempt {
-	oldCode := v.Job(a.JobId).Status.OldCodeAttempt
-	for number := a.Number - 1; number > oldCode && a.Number-number <= maxFailedStarts; number-- {
+	for number := a.Number - 1; number > 0 && a.Number-number <= maxFailedStarts; number-- {
 		before := v.Attempt(a.JobId, number)
-		if before.GetDrill() != nil && before.Drill.Resume == nil {
+		if before.GetDrill() != nil && before.Drill.Resume.GetAnswer() != apiv1.ProtectionCheck_ANSWER_YES {
 			return before
 		}
-		if before.GetDrill() != nil || before.GetHasSaved() {
+		hasTrainedOn := before.GetHasSaved() && before.EndSentence != StopMessage
+		if before.GetDrill() != nil || hasTrainedOn {
 			break
 		}
 	}

@@ -15,8 +15,8 @@ import (
 )
 
 const warning = `This restarts job %d twice: by killing one of its ranks, and by a notice.
-A program that starts over may overwrite its saves. Muster stops it at the first step that it prints or saves.
-Copy any checkpoint that you cannot afford to lose.
+A program that starts over may overwrite its saves. Muster stops it at the first step that it prints,
+or else only after it has saved. Copy any checkpoint that you cannot afford to lose.
 `
 
 // Command is `muster drill`.

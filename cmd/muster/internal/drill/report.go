@@ -22,8 +22,8 @@ var kindNames = map[apiv1.Drill_Kind]string{apiv1.Drill_KIND_CRASH: "crash", api
 func (d *drill) report(stop error) error {
 	checks := d.job.Protection.GetChecks()
 	for i, c := range checks {
-		if c.Question == d.failedStart.GetQuestion() {
-			checks[i] = d.failedStart
+		if c.Question == d.failedResume.GetQuestion() {
+			checks[i] = d.failedResume
 		}
 	}
 	verdict := cmp.Or(stop, d.judgeAnswers())

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
@@ -37,8 +38,8 @@ type drill struct {
 	saved *apiv1.ResumePoint
 	// drilled has the numbers of the attempts that this run has disturbed.
 	drilled []uint32
-	// failedStart is the answer about a program that has failed instead of resuming.
-	failedStart *apiv1.ProtectionCheck
+	// failedResume is the drill's own no about a resume. The job's answers lack it if the program never got to train.
+	failedResume *apiv1.ProtectionCheck
 }
 
 // runRound causes one failure. It returns nil if the program has resumed.
@@ -47,12 +48,19 @@ func (d *drill) runRound(ctx context.Context, kind apiv1.Drill_Kind) error {
 		fmt.Fprintf(d.app.ProgressWriter(), "%s: %s\n", kindNames[kind], fmt.Sprintf(format, args...))
 	}
 	say("waiting for a verified checkpoint")
-	since := clustertime.Now().Add(-recentSave)
-	err := d.await(ctx, "a verified checkpoint (if the program does save, give --checkpoint-dir)", func() (bool, error) {
+	explain := sync.OnceFunc(func() {
+		say("still waiting; a save must stay unchanged for 15 s; "+
+			"if muster checkpoint list %d shows none, give --checkpoint-dir", d.id)
+	})
+	began := clustertime.Now()
+	err := d.await(ctx, "a verified checkpoint", func() (bool, error) {
 		if jobreport.FindCheck(d.job.Protection, apiv1.ProtectionCheck_QUESTION_SAVES).GetAnswer() == no {
 			return false, errors.New("the job has no recent checkpoint")
 		}
-		return d.hasSavedSince(since), nil
+		if clustertime.Now().Sub(began) > min(recentSave, d.patience)/2 && d.saved == nil {
+			explain()
+		}
+		return d.hasSavedSince(began.Add(-recentSave)), nil
 	})
 	if err != nil {
 		return err
@@ -73,6 +81,7 @@ func (d *drill) runRound(ctx context.Context, kind apiv1.Drill_Kind) error {
 	say("%s", a.Drill.Resume.Message)
 	switch {
 	case a.Drill.Resume.Answer != yes:
+		d.failedResume = a.Drill.Resume
 		return cmp.Or(d.checkAlive(), errors.New("the program did not resume from its checkpoint"))
 	case a.Failure != apiv1.FailureClass_FAILURE_CLASS_REQUEUED:
 		return fmt.Errorf("something else has ended attempt %d (%s); repeat the drill", number, a.EndSentence)
@@ -114,7 +123,7 @@ func (d *drill) hasResumed(drilled uint32) (bool, error) {
 		switch a.Failure {
 		case apiv1.FailureClass_FAILURE_CLASS_USER_CODE, apiv1.FailureClass_FAILURE_CLASS_OUT_OF_MEMORY,
 			apiv1.FailureClass_FAILURE_CLASS_HANG:
-			d.failedStart = &apiv1.ProtectionCheck{
+			d.failedResume = &apiv1.ProtectionCheck{
 				Question: apiv1.ProtectionCheck_QUESTION_RESUME, Answer: no,
 				Message: fmt.Sprintf("attempt %d failed: %s", a.Number, cmp.Or(a.Diagnosis.GetCauseMessage(), a.EndSentence)),
 				Remedy:  fmt.Sprintf("make the program start where it has saved before; muster postmortem %d shows its error", d.id),
