@@ -53,6 +53,9 @@ func describeEvent(event *apiv1.WebhookEvent) (headline string, facts []string) 
 	switch data := event.Data; {
 	case data.Job != nil:
 		job := data.Job
+		if event.Type == "job.restarted" { // The event comes at the end of an attempt, also if the job is then held.
+			words = "was interrupted"
+		}
 		state := job.State
 		if job.GetExitCode() != 0 {
 			state += fmt.Sprintf(" with exit code %d", job.GetExitCode())
