@@ -93,7 +93,7 @@ func (s script) checkPipes() string {
 }
 
 // outputOption matches an option that says where a program saves, and its value.
-const outputOption = `(?:\s--save|[-.\s](?:output|save|checkpoint|ckpt|default[-_]root)[-_]dir)[= ]+(\S+)`
+const outputOption = `(?:\s--(?:save|out|outdir)|[-.\s](?:out|output|save|checkpoint|ckpt|default[-_]root)[-_]dir)[= ]+(\S+)`
 
 // checkOutputName looks for a directory that has another name in each attempt.
 func (s script) checkOutputName() string {

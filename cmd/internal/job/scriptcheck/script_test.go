@@ -28,7 +28,7 @@ func TestOnlyWhatDefeatsRecoveryGetsAWarning(t *testing.T) {
 		"bash -o pipefail": {"set -o pipefail\nsrun bash -c 'torchrun a.py | tee log'"},
 		"$SLURM_JOB_ID": {
 			"srun a --output_dir runs/$(date +%s)", "T=`date +%F`\nexport OUT=\"r/${T}\"\ntorchrun a --save \"$OUT\"",
-			"python train.py --save-dir=r$RANDOM",
+			"python train.py --save-dir=r$RANDOM", "srun python t.py --out r$RANDOM",
 		},
 		"turns saving off": {`a --save_strategy "no" --b`, "a --trainer.enable_checkpointing=false"},
 		"no optimizer":     {`a --save_only_model True "$@"`, "ARGS=\"\n --no-save-optim\n --b\""},
