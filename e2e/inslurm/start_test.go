@@ -14,7 +14,7 @@ import (
 	"github.com/muster-hpc/muster/ops/slurmpeer"
 )
 
-func TestPyTorchSurvivesADeadControllerNodeAndTheTimeLimit(t *testing.T) {
+func TestHeavyPyTorchSurvivesADeadControllerNodeAndTheTimeLimit(t *testing.T) {
 	if exec.Command("/usr/bin/python3", "-c", "import torch").Run() != nil {
 		t.Skip("install python3-torch")
 	}
