@@ -51,6 +51,8 @@ type book struct {
 	// settling has the paths of the last scan that only wait for late ranks. scanTook is how long that scan took.
 	settling map[string]bool
 	scanTook time.Duration
+	// outpacesSettling is set once the program has replaced a file that only waited for late ranks.
+	outpacesSettling bool
 	// samples has, by path, the checkpoints whose weights were sampled.
 	samples map[string]checkpoint.Found
 	search  search
@@ -158,6 +160,7 @@ func (b *book) scan(limited context.Context, a Attempt, writing bool) ([]*apiv1.
 	}
 	began := time.Now()
 	found, err := b.k.cfg.Files.Scan(limited, r)
+	b.noteReplaced(found)
 	b.settling, b.scanTook = map[string]bool{}, time.Since(began)
 	found, outage := a.withoutOutages(limited, found)
 	err = errors.Join(err, outage, searchErr)

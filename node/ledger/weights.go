@@ -3,6 +3,7 @@ package ledger
 import (
 	"context"
 	"maps"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -60,10 +61,27 @@ func (b *book) sampleWeights(ctx context.Context, a Attempt, entries []*apiv1.Ch
 	for _, c := range slices.Backward(wanted) {
 		sample := b.sampleOnce(ctx, a, c)
 		c.Weights = sample.Weights
-		if c.Weights == diverged && b.settling[c.GetPath()] {
+		cannotWait := b.outpacesSettling && isOneFile(c) && sample.Verdict == complete
+		if (c.Weights == diverged || cannotWait) && b.settling[c.GetPath()] {
 			c.Verdict, c.Reason = sample.Verdict, sample.Reason
 		}
 	}
+}
+
+// noteReplaced finds out from a new scan whether the program has replaced a whole file before it had settled. Such a
+// program would never have a complete checkpoint, so its files are from then on judged by their contents alone.
+func (b *book) noteReplaced(found []checkpoint.Found) {
+	for _, c := range b.found {
+		isSame := func(f checkpoint.Found) bool { return f.Path == c.GetPath() && f.Manifest == c.GetManifestHash() }
+		if b.settling[c.GetPath()] && isOneFile(c) && len(found) > 0 && !slices.ContainsFunc(found, isSame) {
+			b.outpacesSettling = true
+		}
+	}
+}
+
+// isOneFile goes by the times too, because a directory of shards may have a file's name.
+func isOneFile(c *apiv1.Checkpoint) bool {
+	return slices.Contains([]string{".pt", ".pth", ".ckpt"}, filepath.Ext(c.GetPath())) && c.GetSaveMs() == 0
 }
 
 func (b *book) needsSample(a Attempt, c *apiv1.Checkpoint) bool {
