@@ -34,7 +34,7 @@ func TestAJobThatFailsOnAFoundSaveIsHeldWithTheCommandThatCuresIt(t *testing.T) 
 		s.findSave(10)
 		s.findSave(20, spoil)
 		s.failAndBegin()
-		command := fmt.Sprintf("resume from step 10, run: muster restart %d --now --checkpoint-dir='/w/my 5%%%%'", s.job)
+		command := fmt.Sprintf("muster restart %d --now --checkpoint-dir='/w/my 5%%%%' (to set it aside and resume from step 10)", s.job)
 		if a := s.attempt(); !a.Resume.GetFound() || !strings.HasSuffix(warningsOf(a), command) {
 			t.Fatalf("the restart lacks its warning: %v", a)
 		}

@@ -58,9 +58,12 @@ func TestHeavyATornSaveInAFoundDirectoryIsCuredByTheToldCommand(t *testing.T) {
 	if entries, _ := filepath.Glob(filepath.Join(j.dir, "out", "*")); len(entries) != 3 || filepath.Base(entries[2]) != "checkpoint-30" {
 		t.Errorf("the found directory was changed: %v", entries)
 	}
+	if report := j.must("muster", "postmortem", j.id); strings.Contains(report, "Blamed nodes") {
+		t.Errorf("a node is blamed for the torn save:\n%s", report)
+	}
 	j.followAdvice(j.must("muster", "why", j.id))
 	j.expectResumeFrom(20)
-	j.expectRightWeights()
+	j.awaitWeights()
 }
 
 func TestHeavyARollbackInAFoundDirectoryWorksByTheToldCommand(t *testing.T) {

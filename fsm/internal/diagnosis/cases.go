@@ -29,6 +29,11 @@ func OfAttempt(v *state.View, a *apiv1.Attempt, found *apiv1.Diagnosis) Case {
 		History: historyOf(diagnosesOfAttempts(v, a)), Level: v.Level(), Now: v.Now(),
 		ResumedLocally: a.LocalResume != nil, IsThorough: found.IsThorough, Trial: job.Status.CheckpointTrial,
 	}
+	if resumes.HasFailedOnBadSave(v, a) { // It would have failed on any node.
+		c.Evidence = slices.DeleteFunc(slices.Clone(c.Evidence), func(e *apiv1.Evidence) bool {
+			return e.Kind == apiv1.Evidence_KIND_FAILED_FIRST
+		})
+	}
 	c.WasSuspect = suspectsOfLate(v, found)
 	c.RanS = a.EndTime.GetSeconds() - a.StartTime.GetSeconds()
 	c.UsedTries = func(class apiv1.FailureClass) uint32 { return UsedTries(job.Status, class) }

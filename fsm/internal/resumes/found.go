@@ -33,15 +33,16 @@ func DescribeBadSave(v *state.View, job uint32) string {
 		if c.Skipped {
 			fault = "may have diverged"
 		}
+		// The path must not come last, where a full stop would be copied with it.
 		return fmt.Sprintf("the newest save %s, and Muster moves no files without --checkpoint-dir; "+
-			"to set it aside and %s, run: muster restart %d --now %s", fault, outcome, job, checkpoint.DeclaringOptions(v.Ledger(job)))
+			"run: muster restart %d --now %s (to set it aside and %s)", fault, job, checkpoint.DeclaringOptions(v.Ledger(job)), outcome)
 	}
 	return ""
 }
 
-// hasFailedOnBadSave reports whether an attempt, which may be nil, has got nowhere beside a bad save.
+// HasFailedOnBadSave reports whether an attempt, which may be nil, has got nowhere beside a bad save.
 // Only that shows that the program does not pass over such a save by itself.
-func hasFailedOnBadSave(v *state.View, a *apiv1.Attempt) bool {
+func HasFailedOnBadSave(v *state.View, a *apiv1.Attempt) bool {
 	wasWarned := slices.ContainsFunc(a.GetWarnings(), func(w *apiv1.AttemptWarning) bool {
 		return w.Kind == apiv1.AttemptWarning_KIND_NEEDS_CHECKPOINT_DIR
 	})

@@ -19,7 +19,7 @@ func ReasonToHold(v *state.View, a *apiv1.Attempt) string {
 	switch {
 	case wasReleased:
 	case checkpoint.IsFound(v.Ledger(job.Id)): // The program may have saves that were not found.
-		if badSave := DescribeBadSave(v, job.Id); badSave != "" && hasFailedOnBadSave(v, lastRun) {
+		if badSave := DescribeBadSave(v, job.Id); badSave != "" && HasFailedOnBadSave(v, lastRun) {
 			return "held: it has failed without getting further; " + badSave
 		}
 	case rollback != nil && (a.Resume == nil || a.Resume.Step != *rollback):
