@@ -43,8 +43,7 @@ func (m *Machine) startDrill(job *apiv1.Job, a *apiv1.Attempt, r *apiv1.RestartR
 
 // orderKill returns the attempt. It needs no room below maxSignals, because an attempt gets at most two such orders.
 func (m *Machine) orderKill(a *apiv1.Attempt, order *apiv1.SignalOrder) *apiv1.Attempt {
-	const sigkill = 9
-	order.Ordinal, order.Signal = uint32(len(a.Signals))+1, sigkill
+	order.Ordinal, order.Signal = uint32(len(a.Signals))+1, drills.KillSignal
 	m.touchPlacement(a.Placement)
 	return m.changeAttempt(a, func(a *apiv1.Attempt) { a.Signals = append(slices.Clone(a.Signals), order) })
 }
@@ -126,7 +125,7 @@ func (m *Machine) reviewDrilledResume(a *apiv1.Attempt) {
 }
 
 func (m *Machine) holdAfterDrill(a *apiv1.Attempt, reason string) {
-	m.finishAttempt(a, ending{class: classRequeued, sentence: drills.StopMessage, hold: true})
+	m.finishAttempt(a, ending{class: classRequeued, sentence: "it did not resume after a drill", hold: true})
 	m.changeJob(m.s.Job(a.JobId), func(s *apiv1.JobStatus) {
 		s.Sentence = fmt.Sprintf("held after a drill: %s; fix the program, then run: muster release %d", reason, a.JobId)
 		m.noteHeldByMuster(s)

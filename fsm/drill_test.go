@@ -110,12 +110,20 @@ func TestANodeThatFailsDuringADrillIsBlamed(t *testing.T) {
 }
 
 func TestADrillStopsOnlyAProgramThatStartsOver(t *testing.T) {
+	beginSave := func(s *scriptRun, step uint64) {
+		s.ms += 10_000
+		c := s.savedNow("/out", step)
+		c.Verdict, c.Bytes, c.ModifyTime = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL, 1, s.stamp()
+		s.tell(&logv1.CheckpointSeen{Checkpoint: c})
+	}
 	for name, c := range map[string]struct {
 		play   func(*scriptRun)
 		isHeld bool
 	}{
 		"it prints step 1":           {func(s *scriptRun) { s.logSteps(1) }, true},
 		"it saves step 10":           {func(s *scriptRun) { s.save("/out", 10) }, true},
+		"it begins to save step 10":  {func(s *scriptRun) { beginSave(s, 10) }, true},
+		"it begins to save step 110": {func(s *scriptRun) { beginSave(s, 110); s.save("/out", 110) }, false},
 		"a failed start comes first": {func(s *scriptRun) { s.failAndBegin(); s.logSteps(1) }, true},
 		"it prints step 101":         {func(s *scriptRun) { s.logSteps(101) }, false},
 		"it saves step 110":          {func(s *scriptRun) { s.save("/out", 110) }, false},
@@ -138,7 +146,7 @@ func TestAFixIsStoppedTooUntilItResumes(t *testing.T) {
 	s := startDrilled(t, apiv1.Drill_KIND_CRASH)
 	s.failAndBegin()
 	for try := range 3 {
-		if s.logSteps(1); s.status(s.job).Held == 0 {
+		if s.save("/out", 10); s.status(s.job).Held == 0 {
 			t.Fatalf("try %d runs on", try)
 		}
 		s.tell(&logv1.AttemptReaped{})

@@ -66,7 +66,7 @@ func TestHeavyDrillNamesFaultAndRemedy(t *testing.T) {
 		},
 		"has no handler": {
 			program: loop, script: "sed -i '/^signal.signal/d' train_loop.py\n" + loop.command,
-			fault: "notice saves +no: attempt 2 exited without a save", remedy: "SIGTERM handler",
+			fault: "notice saves +no: attempt 2 ran on in its grace period", remedy: "SIGTERM handler",
 		},
 		"hides its crash": {
 			program: loop, script: "python train_loop.py | tee log",

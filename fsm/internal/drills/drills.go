@@ -18,8 +18,8 @@ import (
 const (
 	// CrashWaitS is how long a job may run on without its rank. JAX's other ranks give up after 100 s.
 	CrashWaitS = 300
-	// StopMessage marks the end of an attempt that a drill has stopped.
-	StopMessage = "it did not resume after a drill"
+	// KillSignal is SIGKILL.
+	KillSignal = 9
 	// lastSignS is how long after the kill the other ranks may still be heard finishing their step.
 	lastSignS = 30
 	// maxFailedStarts bounds the search for a drill. It exceeds the restarts of a job that waits out an outage.
@@ -137,10 +137,13 @@ func FindUnjudged(v *state.View, a *apiv1.Attempt) *apiv1.Attempt {
 		if before.GetDrill() != nil && before.Drill.Resume.GetAnswer() != apiv1.ProtectionCheck_ANSWER_YES {
 			return before
 		}
-		hasTrainedOn := before.GetHasSaved() && before.EndSentence != StopMessage
+		hasTrainedOn := before.GetHasSaved() && !slices.ContainsFunc(before.Signals, killsAll)
 		if before.GetDrill() != nil || hasTrainedOn {
 			break
 		}
 	}
 	return nil
 }
+
+// killsAll recognises the order by which a drill stops an attempt.
+func killsAll(order *apiv1.SignalOrder) bool { return order.Full && order.Signal == KillSignal }
