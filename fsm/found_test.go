@@ -77,6 +77,17 @@ func TestAFoundSaveNeverStopsASoundJob(t *testing.T) {
 	}
 }
 
+func TestARegularSaveDoesNotShowThatLightningLoadedItsSaveOfANotice(t *testing.T) {
+	for name, want := range map[string]string{"hpc_ckpt_1.ckpt": "saves hangs crash", "step-76": "saves resume hangs crash"} {
+		s := startScript(t, level.FoundDirectories, declareNothing)
+		s.findSave(70)
+		s.findSave(76, func(c *apiv1.Checkpoint) { c.Path = c.FoundDirectory + "/" + name })
+		s.failAndBegin()
+		s.findSave(80)
+		s.expectAnswers(want)
+	}
+}
+
 func TestBesideAnotherJobAFoundSaveNeedsProof(t *testing.T) {
 	s := startScript(t, level.Max, declareNothing)
 	spec := batchSpec()

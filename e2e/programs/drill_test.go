@@ -19,9 +19,6 @@ func drill(t *testing.T, p *program, script string, wantCode int, want string, o
 	t.Parallel()
 	j := newJob(t, startCluster(t, p), p, "drilled")
 	j.stepTime = time.Second
-	if p.keepsOneSave { // A save is verified only once it has stayed unchanged for 15 s.
-		j.stepTime = 2500 * time.Millisecond
-	}
 	j.submit("sed -i 's/^STEPS = 80$/STEPS = 8000/' task.py train_jax.py\n"+script, append(options, "--auto-resume")...)
 	got := j.cluster.RunWith(cluster.Command{Name: "muster", Args: []string{"drill", j.id}, Stdin: "y\n", Timeout: 5 * patience})
 	t.Log(got.Stdout, got.Stderr)
@@ -45,6 +42,11 @@ func TestHeavyDrillPassesSoundPrograms(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestHeavyDrillDoesNotPassLightningThatSkipsItsSaveOfANotice(t *testing.T) {
+	want := `resume confirmed +not yet seen: .*\n +remedy: muster restart \d+ --checkpoint-dir=/`
+	drill(t, lightning, lightning.command, 1, want, "--signal="+lightning.signal)
 }
 
 func TestHeavyDrillNamesFaultAndRemedy(t *testing.T) {

@@ -2,9 +2,12 @@ package protection
 
 import (
 	"cmp"
+	"fmt"
 	"path"
 	"slices"
+	"strings"
 
+	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/silence"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -78,6 +81,13 @@ func (e *evidence) judgeFirstSave(a *apiv1.Attempt, named *apiv1.ResumePoint) *c
 	switch first := saved[0]; {
 	case first.Step > named.Step && e.mayHaveCaughtUp(a, named, first):
 		return nil
+	case first.Step > named.Step && named.Found && strings.HasPrefix(path.Base(named.Path), "hpc_ckpt_"):
+		// With ckpt_path="last", Lightning loads its save of a notice only if Muster may point last.ckpt to it. The next
+		// regular save is the same either way.
+		c := notYetSeen()
+		c.Message = fmt.Sprintf("attempt %d may have passed over the save of step %d from its notice", a.Number, named.Step)
+		c.Remedy = fmt.Sprintf("muster restart %d %s", a.JobId, checkpoint.DeclaringOptions(e.ledger))
+		return c
 	case first.Step > named.Step:
 		return yes("attempt %d got step %d, and next saved step %d", a.Number, named.Step, first.Step)
 	case first.Step == named.Step && a.Notice != nil && records.Later(first.SaveTime, a.Notice.Time):

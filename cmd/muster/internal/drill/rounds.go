@@ -82,7 +82,7 @@ func (d *drill) runRound(ctx context.Context, kind apiv1.Drill_Kind) error {
 	switch {
 	case a.Drill.Resume.Answer != yes:
 		d.failedResume = a.Drill.Resume
-		return cmp.Or(d.checkAlive(), errors.New("the program did not resume from its checkpoint"))
+		return cmp.Or(d.checkAlive(), errors.New("the program was not seen to resume from its checkpoint"))
 	case a.Failure != apiv1.FailureClass_FAILURE_CLASS_REQUEUED:
 		return fmt.Errorf("something else has ended attempt %d (%s); repeat the drill", number, a.EndSentence)
 	}

@@ -13255,7 +13255,7 @@ type AttemptWarning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// What was observed.
 	Kind AttemptWarning_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=muster.api.v1.AttemptWarning_Kind" json:"kind,omitempty"`
-	// The observation and the remedy. It names no path, because other users may see it.
+	// The observation and the remedy. Other users may see it, so it names no path but a checkpoint directory.
 	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -291,7 +291,7 @@ type ProtectionCheck struct {
 	Answer ProtectionCheck_Answer `protobuf:"varint,2,opt,name=answer,proto3,enum=muster.api.v1.ProtectionCheck_Answer" json:"answer,omitempty"`
 	// The evidence, for people; may be empty. It names no path, because other users may see it.
 	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
-	// With ANSWER_NO: what to change. For the job's owner and operators it fits the job's framework, if that is known.
+	// What to change; always set with ANSWER_NO. For the job's owner and operators it fits the job's framework, if that is known.
 	Remedy        string `protobuf:"bytes,4,opt,name=remedy,proto3" json:"remedy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
