@@ -14,7 +14,7 @@ import (
 
 type change func(*apiv1.JobSubmission)
 
-func workOf(t *testing.T, edit change) []byte {
+func hashOfWork(t *testing.T, edit change) []byte {
 	t.Helper()
 	job := &apiv1.JobSubmission{IdempotencyKey: "k", Script: []byte("#!/bin/sh\ntrain\n"), Spec: &apiv1.JobSpec{WorkDir: "/run7"}}
 	edit(job)
@@ -29,7 +29,7 @@ func workOf(t *testing.T, edit change) []byte {
 }
 
 func TestWorkIsTheSameWhateverTheCallersCircumstances(t *testing.T) {
-	first := workOf(t, func(*apiv1.JobSubmission) {})
+	first := hashOfWork(t, func(*apiv1.JobSubmission) {})
 	for name, edit := range map[string]change{
 		"host":        func(j *apiv1.JobSubmission) { j.Spec.SubmitHost, j.Spec.SubmitMounts = "login2", []string{"/home"} },
 		"environment": func(j *apiv1.JobSubmission) { j.Environment, j.Env = []byte("A=1\x00"), map[string]string{"B": "2"} },
@@ -40,7 +40,7 @@ func TestWorkIsTheSameWhateverTheCallersCircumstances(t *testing.T) {
 			j.Spec.TaskOptions = &apiv1.TaskOptions{Rlimits: []*apiv1.ResourceLimit{{Name: "NOFILE", Soft: 1}}}
 		},
 	} {
-		if !bytes.Equal(workOf(t, edit), first) {
+		if !bytes.Equal(hashOfWork(t, edit), first) {
 			t.Errorf("%s changes the work", name)
 		}
 	}
@@ -51,7 +51,7 @@ func TestWorkIsTheSameWhateverTheCallersCircumstances(t *testing.T) {
 		"resources":  func(j *apiv1.JobSubmission) { j.Spec.Resources = &apiv1.ResourceRequest{NodesMin: 2} },
 		"directives": func(j *apiv1.JobSubmission) { j.ApplyDirectives = proto.Bool(true) },
 	} {
-		if bytes.Equal(workOf(t, edit), first) {
+		if bytes.Equal(hashOfWork(t, edit), first) {
 			t.Errorf("%s does not change the work", name)
 		}
 	}
@@ -60,7 +60,7 @@ func TestWorkIsTheSameWhateverTheCallersCircumstances(t *testing.T) {
 // Stored keys outlive an upgrade, so the hash must not change.
 func TestHashOfWorkIsFrozen(t *testing.T) {
 	const want = "aac0725a200507c511f54f1bfd77362c692e02b6f3a2af5e24bf1dceecd01d7d"
-	if got := hex.EncodeToString(workOf(t, func(*apiv1.JobSubmission) {})); got != want {
+	if got := hex.EncodeToString(hashOfWork(t, func(*apiv1.JobSubmission) {})); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
