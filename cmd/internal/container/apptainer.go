@@ -61,7 +61,8 @@ func (a apptainer) planMounts() (mountList, error) {
 		if link, _ := os.Readlink(a.image.GetRoot() + m.Destination); m.Type == "tmpfs" && isWithin(filepath.Join("/", link), "/run") {
 			m.Destination = filepath.Join("/", link)
 		}
-		visible = slices.DeleteFunc(visible, func(earlier specs.Mount) bool { return isWithin(earlier.Destination, m.Destination) })
+		isCovered := func(earlier specs.Mount) bool { return isWithin(earlier.Destination, m.Destination) }
+		visible = slices.DeleteFunc(visible, isCovered)
 		visible = append(visible, m)
 	}
 	return visible, a.replaceTmpfs(visible)

@@ -12,9 +12,9 @@
 // The tasks' user namespace is nested in the runtime's. That gives the user their own uid, which runc cannot do with a single id, and
 // it locks the mounts: not even --container-remap-root can make a read-only mount writable.
 //
-// With enroot or Apptainer (site.go), mount executes announce (Announce), and run holds its namespaces. The site's runtime starts in
-// them, with the overlay as its root directory, and executes a second announce, whose namespaces are the tasks'. No process of the
-// runtime stays.
+// With enroot or Apptainer (site.go), mount executes announce (Announce), and run holds its namespaces. The site's
+// runtime starts in them, with the overlay as its root directory, and executes a second announce, whose namespaces
+// are the tasks'. No process of the runtime stays.
 //
 // Invariants:
 //   - Nothing writes to the image: it is the lower layer of an overlay.

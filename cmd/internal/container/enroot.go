@@ -37,7 +37,10 @@ func (enroot) prepareRoot(root string, _ mountList) error { return makeMountPoin
 
 func (e enroot) command(root string, mounts mountList) (args, env []string, err error) {
 	script, fstab := filepath.Join(e.dir, "enroot.sh"), filepath.Join(e.dir, "fstab")
-	err = errors.Join(os.WriteFile(script, []byte(enrootScript), 0o600), os.WriteFile(fstab, []byte(e.formatFstab(mounts)), 0o600))
+	err = errors.Join(
+		os.WriteFile(script, []byte(enrootScript), 0o600),
+		os.WriteFile(fstab, []byte(e.formatFstab(mounts)), 0o600),
+	)
 	// The site's own directories are often made by a prolog of Slurm, and named after its job.
 	scratch := filepath.Join(e.dir, "enroot")
 	env = []string{

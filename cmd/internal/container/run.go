@@ -179,7 +179,8 @@ func (s *session) workDir(running *instance) string {
 
 // save exports the overlay, which has the image and the changes but none of the container's mounts.
 func (s *session) save(running *instance) error {
-	// Some files are unreadable to their owner, such as enroot's mount points. Only an OCI runtime's namespace makes the user root.
+	// Some files are unreadable to their owner, such as enroot's mount points. Only an OCI runtime's namespace
+	// makes the user root.
 	args := s.enterCommand(running.Runtime)
 	if isCopy := len(running.Runtime) == 0; isCopy {
 		if _, err := rootfs.Normalize(running.Root); err != nil {

@@ -83,8 +83,8 @@ func (s *session) buildWithSiteRuntime(runtime siteRuntime, running *instance, t
 	return nil
 }
 
-// mountOverlay mounts a layer in namespaces in which the user has their own ids, as the site's hooks expect. It returns a path that
-// leads there from outside.
+// mountOverlay mounts a layer in namespaces in which the user has their own ids, as the site's hooks expect.
+// It returns a path that leads there from outside.
 func (s *session) mountOverlay(running *instance, top layer, mounts mountList) (root string, err error) {
 	if err := top.prepare(mounts, s.account()); err != nil {
 		return "", err
