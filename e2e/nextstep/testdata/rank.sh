@@ -6,4 +6,4 @@ echo "$RANK" >> arrivals
 arrived=${EPOCHREALTIME/./}
 flock --shared gate true
 echo "$((${EPOCHREALTIME/./} - arrived))us" >> waits
-exec "$PYTHON" train.py
+exec "$PYTHON" snapshots.py
