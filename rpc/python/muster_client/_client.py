@@ -118,7 +118,11 @@ class Client:
                     arrays[array_id] = job
                 if job.id != array_id:
                     yield job
-            yield from map(self._as_whole_array, arrays.values())
+            for array in map(self._as_whole_array, arrays.values()):
+                if array.ended:  # That answer is newer than the stream, which may not have the elements' ends yet.
+                    elements, _ = self._list_jobs({"jobIds": [array.id]})
+                    yield from (element for element in elements if element.id != array.id)
+                yield array
 
     def _watch_records(self, job_ids: Sequence[int]) -> Iterator[list[Job]]:
         job_filter: JSON = {"jobIds": list(job_ids)}
