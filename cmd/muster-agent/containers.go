@@ -109,7 +109,8 @@ func (o *containerOptions) chooseRuntime(isRoot bool, try func(name string) (str
 	if o.runtime != "" || isRoot {
 		return try(o.runtime)
 	}
-	// enroot has the hooks that the site's Pyxis runs. An OCI runtime honours more options than Apptainer, if it can provide GPUs.
+	// enroot has the hooks that the site's Pyxis runs. An OCI runtime honours more options than Apptainer, if it can
+	// provide GPUs.
 	position := len(siteRuntimes)
 	if o.hasCDISpecification() {
 		position = 1

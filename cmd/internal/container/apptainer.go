@@ -16,7 +16,8 @@ import (
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
-// apptainer builds a container with `apptainer exec` or `singularity exec`. It has the mounts of a Pyxis container, not Apptainer's.
+// apptainer builds a container with `apptainer exec` or `singularity exec`. It has the mounts of a Pyxis container, not
+// Apptainer's.
 type apptainer struct {
 	*session
 	image *supervisorv1.ContainerImage

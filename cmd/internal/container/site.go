@@ -93,7 +93,8 @@ func (s *session) mountOverlay(running *instance, top layer, mounts mountList) (
 	if err != nil {
 		return "", err
 	}
-	order, err := json.Marshal(mountOrder{Dir: top.dir, Lower: top.lower, Runtime: []string{s.plan.GetProgram(), AnnounceCommand}})
+	announcer := []string{s.plan.GetProgram(), AnnounceCommand}
+	order, err := json.Marshal(mountOrder{Dir: top.dir, Lower: top.lower, Runtime: announcer})
 	if err != nil {
 		return "", err
 	}
@@ -132,8 +133,8 @@ func (s *session) copyImage(top layer, cause error) error {
 	return nil
 }
 
-// runtimeEnv returns the job's variables, which the site's hooks read, without those that would break the runtime or overrule the
-// options. With PMIx's, enroot's hook for Slurm would look for slurmd's directories.
+// runtimeEnv returns the job's variables, which the site's hooks read, without those that would break the runtime or
+// overrule the options. With PMIx's, enroot's hook for Slurm would look for slurmd's directories.
 func (s *session) runtimeEnv() []string {
 	env := withoutPrefixes(s.jobEnv, "LD_", "BASH", "SHELLOPTS=", "APPTAINER", "SINGULARITY", "PMIX_")
 	return append(env,
@@ -141,7 +142,8 @@ func (s *session) runtimeEnv() []string {
 		run.CookieVariable+"="+os.Getenv(run.CookieVariable))
 }
 
-// runtimePath returns where the runtime finds its helpers and the driver's programs, which a module may have put in the job's PATH.
+// runtimePath returns where the runtime finds its helpers and the driver's programs, which a module may have put in the
+// job's PATH.
 func (s *session) runtimePath() []string {
 	path := filepath.Dir(s.plan.GetRuntime()) + ":" + subprocess.SystemPath + ":" + taskenv.Parse(s.jobEnv).Get("PATH")
 	return slices.DeleteFunc(filepath.SplitList(path), func(dir string) bool { return !filepath.IsAbs(dir) })

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Values such as 1, INFO or error also occur by chance, and a log without them cannot be read. The lower bound is for names that
-// suggest a secret.
+// Values such as 1, INFO or error also occur by chance, and a log without them cannot be read. The lower bound is for
+// names that suggest a secret.
 const shortestValue, shortestSecret = 8, 3
 
 // FindAssignments returns the NAME=VALUE words of a script or a command line, without their quotes.

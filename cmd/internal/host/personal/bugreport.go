@@ -25,7 +25,8 @@ const (
 	reportedAllocations, reportBytes = 3, 32 << 20
 )
 
-// transcript gets a copy of the coordinator's messages. Slurm's output file has them too, but with the job's output between them.
+// transcript gets a copy of the coordinator's messages. Slurm's output file has them too, but with the job's output
+// between them.
 var transcript atomic.Pointer[os.File]
 
 func transcribe(line string) {

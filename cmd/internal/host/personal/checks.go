@@ -22,7 +22,8 @@ const (
 	checksFile = "checks.json"
 	// progressInterval is how often a start says what it waits for.
 	progressInterval = 15 * time.Second
-	// stragglerTimeout is how long a start that has enough nodes waits for the next one. It leaves a node time to report a hung disk.
+	// stragglerTimeout is how long a start that has enough nodes waits for the next one. It leaves a node time to
+	// report a hung disk.
 	stragglerTimeout = 45 * time.Second
 	// After maxRounds choices of the controllers' nodes, the fault is not that of single nodes.
 	maxRounds = 8
@@ -66,7 +67,8 @@ func (s *survey) checkNodes(ctx context.Context) (controllers []string, err erro
 	return nil, errors.New("none of the first nodes can run the controllers; the causes are above")
 }
 
-// tryControllerNodes has all nodes connect to the first usable ones, which check their storage. It returns the controllers of those that pass.
+// tryControllerNodes has all nodes connect to the first usable ones, which check their storage. It returns the
+// controllers of those that pass.
 func (s *survey) tryControllerNodes(ctx context.Context) (controllers []string, _ error) {
 	targets := s.findAddresses(s.controllerNodes())
 	if err := s.send(order{Targets: targets}); err != nil {

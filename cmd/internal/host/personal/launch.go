@@ -14,8 +14,8 @@ import (
 // maxLaunches allows for a node that dies while the step is launched again.
 const maxLaunches = 3
 
-// launchMembers returns when each node has answered or failed. Slurm cancels a step that it cannot launch on every node, even with
-// --no-kill, so the step is launched again without such nodes.
+// launchMembers returns when each node has answered or failed. Slurm cancels a step that it cannot launch on every
+// node, even with --no-kill, so the step is launched again without such nodes.
 func (c *coordinator) launchMembers(ctx context.Context, s *survey) (err error) {
 	var excluded []string
 	for range maxLaunches {

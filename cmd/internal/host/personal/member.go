@@ -43,7 +43,8 @@ type report struct {
 	IsEnding bool `json:",omitempty"`
 }
 
-// order is a line of the members' input. After the rounds of checks the controllers start, then the agents, and at last the members stop.
+// order is a line of the members' input. After the rounds of checks the controllers start, then the agents, and at last
+// the members stop.
 type order struct {
 	// LeftOut is the host list of the nodes that have failed a check.
 	LeftOut string

@@ -31,8 +31,8 @@ func (m *member) tellFinding(f doctor.Finding) {
 
 func (m *member) address() string { return cmp.Or(m.plan.Machines[m.name].Address, m.name) }
 
-// passChecks takes part in the start checks. It returns this node's controllers and the addresses of all, or no addresses if the node
-// is left out or is to stop.
+// passChecks takes part in the start checks. It returns this node's controllers and the addresses of all, or no
+// addresses if the node is left out or is to stop.
 func (m *member) passChecks() (own []controller, all []string, err error) {
 	m.tellFinding(startcheck.DescribeSystem())
 	places, finding := startcheck.ChooseLocalPlaces(startcheck.LocalCandidates())

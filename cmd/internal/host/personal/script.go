@@ -19,7 +19,8 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// DeclareOuterSlurm tells the commands that descend from this process that they run inside Slurm, and which options its plugins add.
+// DeclareOuterSlurm tells the commands that descend from this process that they run inside Slurm, and which options its
+// plugins add.
 func DeclareOuterSlurm(ctx context.Context) error {
 	var words []string
 	for _, command := range []string{"sbatch", "srun"} {
@@ -103,7 +104,8 @@ func readSiteCall(args, environ []string) (*siteCall, error) {
 }
 
 // scriptOptions precede the user's options of the script. As under Slurm, the script has its whole allocation, which the site's
-// defaults may have made larger than its request. The elements of an array and the components of a job share the cluster instead.
+// defaults may have made larger than its request. The elements of an array and the components of a job share the
+// cluster instead.
 func (c *coordinator) scriptOptions(spec *apiv1.JobSpec) []string {
 	call, err := readSiteCall(c.options.Sbatch, nil)
 	if err != nil || spec.Array != "" || len(call.Components) > 0 { // sbatch reports the error.

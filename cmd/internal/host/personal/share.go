@@ -80,7 +80,8 @@ func readShare(memory memoryRequest, nodeMB uint64, binDir string) (share, error
 	return s, err
 }
 
-// tryProbe finds a probe that cannot start. It asks the mock library and not the driver, whose failure must keep jobs off the node.
+// tryProbe finds a probe that cannot start. It asks the mock library and not the driver, whose failure must keep jobs
+// off the node.
 func (s share) tryProbe() error {
 	words := strings.Fields(s.gpuProbe)
 	if s.gpus == nil || len(words) == 0 {

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// inheritedVariable names the variables that a member has only from the coordinator. Its others come from the site's plugins
-	// and task prolog.
+	// inheritedVariable names the variables that a member has only from the coordinator. Its others come from the
+	// site's plugins and task prolog.
 	inheritedVariable = "MUSTER_INHERITED_VARIABLES"
 	// nodeValuePrefix begins the copy of a variable by which agents tell another node's value from one that the user has set.
 	nodeValuePrefix = "MUSTER_NODE_VALUE_"

@@ -132,7 +132,8 @@ func planOuterJob(o Options, so SubmitOptions) (*outerJob, error) {
 	return job, nil
 }
 
-// isSpelledOut reports whether a variable has become an option. Slurm must not read it, because that option may be meant for Muster.
+// isSpelledOut reports whether a variable has become an option. Slurm must not read it, because that option may be
+// meant for Muster.
 func (c *siteCall) isSpelledOut(variable string) bool {
 	givesIt := func(o option.Option) bool { return slices.Contains(strings.Split(o.Env, ","), variable) }
 	return variable == "PYXIS_CONTAINER_IMAGE" || strings.HasPrefix(variable, "SBATCH_") && slices.ContainsFunc(c.table.Options, givesIt)
@@ -177,7 +178,8 @@ func (j *outerJob) checkTimeLimit(ctx context.Context, partitions string) error 
 		"across limits, or name a --qos that allows more", text, partitions, limits[0])
 }
 
-// checkDir creates the run directory, and refuses one that another Slurm job uses or waits for, unless this job has a dependency.
+// checkDir creates the run directory, and refuses one that another Slurm job uses or waits for, unless this job has a
+// dependency.
 func (j *outerJob) checkDir(ctx context.Context) error {
 	record, _ := j.dir.readRecord() // A new directory has neither file.
 	queued, _ := os.ReadFile(j.dir.path(queuedFile))

@@ -44,8 +44,8 @@ func killOthers(reaper int) {
 	}
 }
 
-// outlastTermination lets the jobs use the time between Slurm's SIGTERM and its SIGKILL. The coordinator may not survive the first, so
-// the members with a controller give the notice.
+// outlastTermination lets the jobs use the time between Slurm's SIGTERM and its SIGKILL. The coordinator may not
+// survive the first, so the members with a controller give the notice.
 func (m *member) outlastTermination(hasController bool) error {
 	m.tell(report{IsEnding: true})
 	left := askGraceTime(m.alive, m.plan.SlurmJob)

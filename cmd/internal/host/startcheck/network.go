@@ -136,8 +136,8 @@ func (r *Results) AddUnreachable(from string, all Addresses, obstacles Obstacles
 	}
 }
 
-// AddConnections records what each node has found when it dialed the controllers' nodes. A target that most other nodes cannot reach is
-// at fault. Otherwise the nodes that cannot reach it are.
+// AddConnections records what each node has found when it dialed the controllers' nodes. A target that most other nodes
+// cannot reach is at fault. Otherwise the nodes that cannot reach it are.
 func (r *Results) AddConnections(targets Addresses, found map[string]Obstacles) {
 	for _, target := range slices.Sorted(maps.Keys(targets)) {
 		usable := r.Usable()

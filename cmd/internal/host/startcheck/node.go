@@ -53,8 +53,8 @@ func CheckRuntime(ctx context.Context, agent string) doctor.Finding {
 	return pass(containers, verdict)
 }
 
-// RequireRuntime leaves out the nodes without a container runtime if others have one. If none has, the warning must do, because the
-// script may name its image in a branch that it does not take at this site.
+// RequireRuntime leaves out the nodes without a container runtime if others have one. If none has, the warning must do,
+// because the script may name its image in a branch that it does not take at this site.
 func (r *Results) RequireRuntime() {
 	if !slices.ContainsFunc(r.Findings, func(f doctor.Finding) bool { return f.Check == containers && f.Status == doctor.Passed }) {
 		return
@@ -69,8 +69,8 @@ func (r *Results) RequireRuntime() {
 	}
 }
 
-// AddJoined records what a node's agent has found, which saves asking the GPU driver twice. granted is Slurm's number of GPUs. These are
-// warnings: the scheduler avoids such a node, and uses it again if it recovers.
+// AddJoined records what a node's agent has found, which saves asking the GPU driver twice. granted is Slurm's number
+// of GPUs. These are warnings: the scheduler avoids such a node, and uses it again if it recovers.
 func (r *Results) AddJoined(n *apiv1.Node, granted int) {
 	const remedy = "submit with --spares or --exclude, and report the node to the site"
 	name, offered := n.Spec.GetName(), len(n.Spec.GetGpus())

@@ -17,7 +17,8 @@ const minPorts = 11
 // Ports hands out the ports of one node. The zero value uses the default range.
 type Ports struct {
 	low, count int
-	// next is the offset of the next port to try. It begins at random, so that clusters on one machine rarely choose the same port.
+	// next is the offset of the next port to try. It begins at random, so that clusters on one machine rarely choose
+	// the same port.
 	next, tried int
 }
 

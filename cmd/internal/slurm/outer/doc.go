@@ -1,6 +1,8 @@
-// Package outer divides a job's options between a site's Slurm and the cluster that `muster start` runs in one of its allocations.
+// Package outer divides a job's options between a site's Slurm and the cluster that `muster start` runs in one of its
+// allocations.
 //
-// Request makes the options of the allocation. Adapt makes sbatch, srun and salloc inside it drop what that allocation has satisfied.
+// Request makes the options of the allocation. Adapt makes sbatch, srun and salloc inside it drop what that allocation
+// has satisfied.
 //
 // Invariants:
 //   - Without Variable, no command changes.

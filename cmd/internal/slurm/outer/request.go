@@ -14,8 +14,8 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// Request returns the options of Slurm's sbatch for a script and its spares: those of every allocation, and further ones for the
-// first. merged are the script's options as given, and spec is the job that the cluster makes of them.
+// Request returns the options of Slurm's sbatch for a script and its spares: those of every allocation, and further
+// ones for the first. merged are the script's options as given, and spec is the job that the cluster makes of them.
 func Request(table *option.Table, merged *option.Set, spec *apiv1.JobSpec) (every, first []string, _ error) {
 	set := merged.Over(&option.Set{})
 	changes, err := addSpares(set, spec)
@@ -80,8 +80,8 @@ func CountNodes(merged *option.Set, r *apiv1.ResourceRequest) uint32 {
 
 var errUnknownSize = errors.New("--spares needs the script's number of nodes, so that a spare gets what each of them has; add --nodes")
 
-// addSpares returns the options that grow with the spares, and drops from set those that they replace. Every node gets the same, since
-// Slurm may spread a total unevenly, and a spare must be able to replace any node.
+// addSpares returns the options that grow with the spares, and drops from set those that they replace. Every node gets
+// the same, since Slurm may spread a total unevenly, and a spare must be able to replace any node.
 func addSpares(set *option.Set, spec *apiv1.JobSpec) (changes []string, _ error) {
 	if CountSpares(spec, 1) == 0 {
 		return spreadGPUs(set, spec.Resources), nil

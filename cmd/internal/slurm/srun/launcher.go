@@ -27,8 +27,8 @@ func (r *run) widenForLauncher(line, env *option.Set) error {
 	return line.Add(r.table, "overlap", "")
 }
 
-// isLauncherDaemon recognises the daemons of Open MPI, MPICH and Intel MPI, whose older releases do not pass --external-launcher.
-// One such task starts all the ranks of its node, so the CPUs of one rank are too few for it.
+// isLauncherDaemon recognises the daemons of Open MPI, MPICH and Intel MPI, whose older releases do not pass
+// --external-launcher. One such task starts all the ranks of its node, so the CPUs of one rank are too few for it.
 func isLauncherDaemon(program string) bool {
 	return slices.Contains([]string{"orted", "prted", "hydra_pmi_proxy", "hydra_bstrap_proxy", "pmi_proxy"}, path.Base(program))
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// Hosts is notation.Expand for a list that a user typed, in which text may follow an item's last bracket: "n[1-2]-ib". The state machine
-// decides by notation.Expand, which therefore has to go on refusing that.
+// Hosts is notation.Expand for a list that a user typed, in which text may follow an item's last bracket: "n[1-2]-ib".
+// The state machine decides by notation.Expand, which therefore has to go on refusing that.
 func Hosts(list string) ([]string, error) {
 	names, err := notation.Expand(list)
 	if err == nil {
