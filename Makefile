@@ -90,7 +90,11 @@ TEST = PGO=off $(TEST_RUNNER) $(GO) test -vet=off $(TEST_FLAGS)
 SIDE := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 # A cluster under test takes about a third of a processor. More than three for each processor are no faster, and starve each other.
 CLUSTER_SIDE := $(shell echo $$((3 * $$(getconf _NPROCESSORS_ONLN) / 2)))
-# The suites of e2e that `make test` runs. `make test-integration` runs all others, so a new suite is never left out.
+# `make test` takes the main packages of the agent, the state machine, the scheduler, checkpoints and Slurm's commands. Linking a
+# test program costs seconds, so the many small packages are left to `make test-unit`.
+CORE_PKGS := ./node ./fsm ./sched/control ./sched ./checkpoint/... $(addprefix ./cmd/internal/,slurm slurm/sbatch slurm/srun slurm/squeue)
+GUIDE     := docs/user/run-jobs.md
+# The suites of e2e that `make test-unit` runs. `make test-integration` runs all others, so a new suite is never left out.
 QUICK_SUITES := $(wildcard ./e2e/manual ./e2e/api ./e2e/ettr ./e2e/house) ./e2e/chaos/check ./e2e/chaos/history ./e2e/chaos/planted
 # These suites only compute, and wait for no clock.
 MODEL_SUITES := ./e2e/virtual ./e2e/replay ./e2e/leasemodel
@@ -109,7 +113,13 @@ HEAVY_TESTS  := $(HEAVY_TESTS)|EveryProgram|ATrainerThatRotates|TwoTrainersInOne
 TAGGED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build integration' $(PKGS:/...=))))
 
 .PHONY: test
-test: build ## unit tests and quick cluster tests; needs only Go, runs as any user
+test: build-cluster $(GUIDE) ## the core packages' tests, and one user guide on a local cluster; needs only Go, runs as any user
+	$(TEST) -p $(SIDE) $(CORE_PKGS)
+	$(TEST) -run 'TestGuidesShowRealOutput/$(notdir $(GUIDE))' ./e2e/manual
+
+# The flags are those of `make test`, so that Go's test cache has the results of the core packages after it.
+.PHONY: test-unit
+test-unit: build ## all unit tests, all user guides and the quick cluster tests; needs only Go, runs as any user
 	$(TEST) -p $(SIDE) ./sched/control ./node ./fsm/replica ./node/run/supervise $(QUICK_SUITES) $(PKGS)
 	CGO_ENABLED=$(CC_FOUND) $(GO) test ./cmd/muster-gpu
 
