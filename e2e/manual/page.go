@@ -30,7 +30,7 @@ type command struct {
 }
 
 // dataLanguages mark blocks that hold no shell commands.
-var dataLanguages = []string{"text", "json", "go", "python", "yaml", "ini"}
+var dataLanguages = []string{"text", "json", "go", "python", "yaml", "ini", "mermaid"}
 
 // parsePage returns the blocks of a guide. It refuses shell code that would be neither run nor marked as not run.
 func parsePage(document string) ([]block, error) {

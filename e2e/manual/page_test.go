@@ -22,3 +22,10 @@ func TestUntestedShellCodeIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestDiagramsAreNotRun(t *testing.T) {
+	blocks, err := parsePage("```mermaid\nflowchart LR\n\n    a --> b\n```")
+	if err != nil || len(blocks) > 0 {
+		t.Errorf("got %v, %v", blocks, err)
+	}
+}

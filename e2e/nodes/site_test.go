@@ -15,11 +15,12 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
+	"github.com/muster-hpc/muster/e2e/internal/manualpage"
 	"github.com/muster-hpc/muster/e2e/internal/poll"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-const page = "../../docs/operator/nodes.md"
+const page = "nodes.md"
 
 var patience = cluster.Slack(30 * time.Second)
 
@@ -92,20 +93,7 @@ func (s *site) awaitNode(name, stateAndReason string) {
 // blocks returns the fenced blocks of a section of the page.
 func (s *site) blocks(heading string) []string {
 	s.t.Helper()
-	content, err := os.ReadFile(page)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	_, section, found := strings.Cut(string(content), "\n## "+heading+"\n")
-	if !found {
-		s.t.Fatalf("%s has no section %q", page, heading)
-	}
-	section, _, _ = strings.Cut(section, "\n## ")
-	var blocks []string
-	for _, match := range regexp.MustCompile("(?s)```[a-z]*\n(.*?)```").FindAllStringSubmatch(section, -1) {
-		blocks = append(blocks, match[1])
-	}
-	return blocks
+	return manualpage.Blocks(s.t, page, heading)
 }
 
 // follow runs the commands of a block of the page, and waits for the output that the page shows.
