@@ -90,9 +90,9 @@ TEST = PGO=off $(TEST_RUNNER) $(GO) test -vet=off $(TEST_FLAGS)
 SIDE := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 # A cluster under test takes about a third of a processor. More than three for each processor are no faster, and starve each other.
 CLUSTER_SIDE := $(shell echo $$((3 * $$(getconf _NPROCESSORS_ONLN) / 2)))
-# `make test` takes the main packages of the agent, the state machine, the scheduler, checkpoints and Slurm's commands. Linking a
-# test program costs seconds, so the many small packages are left to `make test-unit`.
-CORE_PKGS := ./node ./fsm ./sched/control ./sched ./checkpoint/... $(addprefix ./cmd/internal/,slurm slurm/sbatch slurm/srun slurm/squeue)
+# `make test` takes the main packages of the agent, the state machine, the scheduler, checkpoints and Slurm's commands.
+# They need only the programs that `make demo` builds. `make test-unit` takes every package.
+CORE_PKGS := ./node ./fsm ./sched/control ./sched ./checkpoint/... ./cmd/internal/slurm/...
 GUIDE     := docs/user/run-jobs.md
 # The suites of e2e that `make test-unit` runs. `make test-integration` runs all others, so a new suite is never left out.
 QUICK_SUITES := $(wildcard ./e2e/manual ./e2e/api ./e2e/ettr ./e2e/house) ./e2e/chaos/check ./e2e/chaos/history ./e2e/chaos/planted
