@@ -96,19 +96,22 @@ CORE_PKGS := ./node ./fsm ./sched/control ./sched ./checkpoint/... ./cmd/interna
 GUIDE     := docs/user/run-jobs.md
 # The suites of e2e that `make test-unit` runs. `make test-integration` runs all others, so a new suite is never left out.
 QUICK_SUITES := $(wildcard ./e2e/manual ./e2e/api ./e2e/ettr ./e2e/house) ./e2e/chaos/check ./e2e/chaos/history ./e2e/chaos/planted
+QUICK_SUITES += ./e2e/internal/retest
 # These suites only compute, and wait for no clock.
 MODEL_SUITES := ./e2e/virtual ./e2e/replay ./e2e/leasemodel
 SLOW_SUITES  := $(filter-out $(QUICK_SUITES) $(MODEL_SUITES) ./e2e/cluster ./e2e/internal ./e2e/outage,$(patsubst %/,%,$(wildcard ./e2e/*/)))
-LONG_SUITES  := $(addprefix ./e2e/,pytorch recovery programs containers disaster kubernetes inslurm packages clients failover)
+LONG_SUITES  := $(addprefix ./e2e/,pytorch recovery programs containers disaster kubernetes inslurm packages clients failover upgrade)
 # These tests assert tight bounds of time, so nothing else runs beside them.
 TIMED_SUITES := ./e2e/budgets ./e2e/recovery ./e2e/failover ./e2e/upgrade
 TIMED_TESTS  := ^Test(EverydayCommands|AGangRunsAgainWithinSeconds|KillingTheLeaderLosesNothing|APausedLeaderIsReplaced|AGracefulTransferFails|ShortPausesCost|TheUpgradePage)
-# These tests take the most processor time, and others try the same features with cheaper jobs. CI leaves them out to end in 55 minutes.
+# These tests take the most processor time, and others try the same features with cheaper jobs. To end in 55 minutes, CI runs a share of them.
 # A new one only needs a name that begins with TestHeavy.
-HEAVY_SUITES := $(addprefix ./e2e/,pytorch containers examples clients outage inslurm)
 HEAVY_TESTS  := ^Test(Heavy|ARunThatGetsANewScript|AnElasticTraining|TheOtherGroupsTrainOn|PySpyShows|ATrainingThat(LosesA|FailsBegins)
 HEAVY_TESTS  := $(HEAVY_TESTS)|PyTorchTrainsInAnImage|TrainingRecipesResume|TheRayRecipe|ALargeJobKeepsItsProcesses
 HEAVY_TESTS  := $(HEAVY_TESTS)|EveryProgram|ATrainerThatRotates|TwoTrainersInOneScript|ANaNInTheLastSave)
+HEAVY_SUITES  = $(sort $(patsubst %/,%,$(dir $(shell grep -rlE --include='*_test.go' '$(subst ^,^func ,$(HEAVY_TESTS))' ./e2e))))
+# The heavy tests of these suites need the machine to themselves.
+ALONE_SUITES := ./e2e/outage $(TIMED_SUITES)
 # Packages outside e2e with tests that need other programs.
 TAGGED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build integration' $(PKGS:/...=))))
 
@@ -121,7 +124,7 @@ test: build-cluster $(GUIDE) ## the core packages' tests, and one user guide on 
 .PHONY: test-unit
 test-unit: build ## all unit tests, all user guides and the quick cluster tests; needs only Go, runs as any user
 	$(TEST) -p $(SIDE) ./sched/control ./node ./fsm/replica ./node/run/supervise $(QUICK_SUITES) $(PKGS)
-	CGO_ENABLED=$(CC_FOUND) $(GO) test ./cmd/muster-gpu
+	CGO_ENABLED=$(CC_FOUND) $(TEST) ./cmd/muster-gpu
 
 .PHONY: check
 check: build ## lint, and test the packages that differ from SINCE (the upstream branch, or HEAD) and their dependants
@@ -145,10 +148,19 @@ test-outages: ## outages of the controllers and networks, and a mass failure amo
 	$(TEST) -tags integration -timeout 45m -skip '$(HEAVY_TESTS)' ./e2e/outage
 
 .PHONY: test-heavy
-test-heavy: ## long real trainings, the table of e2e/programs, and outages under 100 agents (part of test-integration, but not of CI)
-	$(TEST) -tags integration -p 1 -timeout 45m -run '$(HEAVY_TESTS)' $(HEAVY_SUITES)
+test-heavy: ## long real trainings, the table of e2e/programs, and outages under 100 agents (part of test-integration; CI runs a share)
+	$(TEST) -tags integration -p 1 -timeout 45m -run '$(HEAVY_TESTS)' $(filter-out ./e2e/programs,$(HEAVY_SUITES))
 	$(TEST) -tags integration -parallel $(SIDE) -timeout 45m -run '$(HEAVY_TESTS)' -skip FromAHang ./e2e/programs
 	$(TEST) -tags integration -parallel 8 -timeout 45m -run FromAHang ./e2e/programs
+
+RUN_SHARE = TEST='$(TEST)' .ci/share '$(HEAVY_TESTS)' $(HEAVY_SUITES)
+
+.PHONY: test-share test-share-alone
+test-share: ## this commit's share of the heavy tests, or that of SHARE=N: the tests that can run beside others
+	@ONLY='$(filter-out $(ALONE_SUITES),$(HEAVY_SUITES))' $(RUN_SHARE)
+
+test-share-alone: ## the rest of that share
+	@ONLY='$(ALONE_SUITES)' $(RUN_SHARE)
 
 .PHONY: test-quiet
 test-quiet: build ## sound jobs that print nothing for up to an hour, at the default timeouts (needs root and .ci/install-frameworks)
@@ -179,8 +191,8 @@ test-slurm: build ## e2e/differential and e2e/inslurm against Slurm 24.11; RUN=N
 	$(TEST) -tags integration -count 1 -p 1 -timeout 45m -run '$(RUN)' -exec $(CURDIR)/.ci/with-slurm-24.11 ./e2e/differential ./e2e/inslurm
 
 .PHONY: test-race
-test-race: ## unit tests under the race detector
-	CGO_ENABLED=1 $(GO) test -race -timeout 1h $(PKGS)
+test-race: ## unit tests under the race detector; PACKAGES='./fsm ./node/...' selects
+	CGO_ENABLED=1 $(GO) test -race -timeout 1h $(or $(PACKAGES),$(PKGS))
 
 .PHONY: test-gpu
 test-gpu: ## GPU tests, also on this machine's own GPUs (needs a C compiler)
@@ -270,6 +282,13 @@ lint-python: ## ruff and mypy (needs .ci/install-frameworks)
 	$(PYTHON_LINT)/ruff check --no-cache --select E9,F $$(git ls-files '*.py')
 	$(PYTHON_LINT)/ruff check --no-cache --select E,F,B,UP,ANN --line-length 160 --target-version py310 $(TYPED_PYTHON) rpc/python/tests
 	$(PYTHON_LINT)/mypy --cache-dir /dev/null --scripts-are-modules --disallow-untyped-defs --ignore-missing-imports --follow-imports silent $(TYPED_PYTHON)
+
+CI_LINT = $(or $(MUSTER_FRAMEWORKS),/opt/muster-frameworks)/actionlint/bin
+
+.PHONY: lint-ci
+lint-ci: ## actionlint and shellcheck, on the GitHub workflows and the scripts of .ci (needs .ci/install-frameworks)
+	$(CI_LINT)/actionlint -shellcheck $(CI_LINT)/shellcheck -pyflakes= .github/workflows/*.yml
+	$(CI_LINT)/shellcheck --severity=warning $$(git grep -l '^#!/usr/bin/env bash' .ci)
 
 .PHONY: compatibility
 compatibility: ## check that the Go API and the protos are compatible with the last release (part of lint)
