@@ -326,7 +326,8 @@ func TestEveryPackageSaysWhatItIsFor(t *testing.T) {
 }
 
 func TestTopLevelHasOnlyTheAgreedEntries(t *testing.T) {
-	allowed := strings.Fields("cmd fsm rpc proto node sched checkpoint ops e2e buf.yaml buf.gen.yaml go.mod go.sum tools.mod tools.sum Makefile docs examples README.md CONTRIBUTING.md LICENSE bin")
+	allowed := strings.Fields("cmd fsm rpc proto node sched checkpoint ops e2e buf.yaml buf.gen.yaml go.mod go.sum tools.mod tools.sum " +
+		"Makefile docs examples README.md CHANGELOG.md CONTRIBUTING.md LICENSE bin")
 	entries, err := os.ReadDir(root(t))
 	if err != nil {
 		t.Fatal(err)
