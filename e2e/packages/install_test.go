@@ -126,8 +126,8 @@ fi`
 
 func checkManualLinks(t *testing.T, prefix string) {
 	t.Helper()
-	shell(t, prefix+"/share/doc/muster", `test -f docs/dev/leases.md || exit 1
-		grep -roP --include='*.md' '\]\(\K[^):# ]+(?=[)#])' README.md docs | while IFS=: read -r page link; do
+	shell(t, prefix+"/share/doc/muster", `ls CHANGELOG.md docs/dev/leases.md || exit 1
+		grep -roP --include='*.md' '\]\(\K[^):# ]+(?=[)#])' *.md docs | while IFS=: read -r page link; do
 			test -e "$(dirname "$page")/$link" || { echo "$page links to $link, which is not installed"; exit 1; }
 		done`)
 }

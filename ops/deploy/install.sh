@@ -88,10 +88,10 @@ install_manual() {
   rm -rf "$top/share/doc/muster"
   while read -r file; do
     put 644 "share/doc/muster/$file" <"$file"
-  done < <(find README.md LICENSE docs -type f)
+  done < <(find README.md CHANGELOG.md LICENSE docs -type f)
   while read -r file; do
     name_source_links "$file"
-  done < <(find README.md docs -name '*.md')
+  done < <(find README.md CHANGELOG.md docs -name '*.md')
   put 644 share/doc/muster/examples/pam-sshd <ops/deploy/files/pam-sshd
 }
 
