@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 )
 
 // hookScript is a site's submit hook: what it does is decided by the job's name.
@@ -53,7 +54,7 @@ func TestTheSitesSubmissionProgramHasItsSay(t *testing.T) {
 			t.Errorf("%s: exit %d, %q, %q; expected %q", name, out.Code, out.Stdout, out.Stderr, sentence)
 		}
 		if out.Took > cluster.Slack(8*time.Second) {
-			t.Errorf("%s took %v", name, out.Took)
+			waketest.MissedBound(t, "%s took %v", name, out.Took)
 		}
 	}
 	for _, name := range []string{"change", "plain"} {

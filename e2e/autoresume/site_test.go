@@ -86,11 +86,9 @@ func (s *site) remove(name string) { fatal.On(s.t, os.Remove(filepath.Join(s.Dir
 func (s *site) await(id string, text func() string, words ...string) {
 	s.t.Helper()
 	for _, word := range words {
-		for began := time.Now(); !strings.Contains(text(), word); poll.Pause(began) {
-			if time.Since(began) > patience {
-				s.t.Fatalf("%q is missing in:\n%s\n\n%s\n%s\n%s", word, text(), s.output("muster", "show", "job", id)(),
-					s.output("muster", "postmortem", id)(), s.read("out."+id))
-			}
+		if !poll.Until(s.t, patience, word+" is shown", func() bool { return strings.Contains(text(), word) }) {
+			s.t.Fatalf("%q is missing in:\n%s\n\n%s\n%s\n%s", word, text(), s.output("muster", "show", "job", id)(),
+				s.output("muster", "postmortem", id)(), s.read("out."+id))
 		}
 	}
 }

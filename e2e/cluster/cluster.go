@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -273,13 +274,11 @@ func (c *Cluster) Client() *client.Client {
 	return api
 }
 
-// Eventually waits until what holds, looking every 20 ms, and fails the test after the bound.
+// Eventually waits until a condition holds, and fails the test if that takes longer than the bound.
 func (c *Cluster) Eventually(bound time.Duration, what string, holds func() bool) {
 	c.t.Helper()
-	for began, deadline := time.Now(), time.Now().Add(bound); !holds(); poll.Pause(began) {
-		if time.Now().After(deadline) {
-			c.t.Fatalf("after %v it still is not so that %s", bound, what)
-		}
+	if !poll.Until(c.t, bound, what, holds) {
+		c.t.Fatalf("long after the bound of %v it still is not so that %s", bound, what)
 	}
 }
 
@@ -300,19 +299,17 @@ func (c *Cluster) isPreparing(id string) bool {
 // WaitState waits until a job is in one of the states. RUNNING means that its attempt has started.
 func (c *Cluster) WaitState(bound time.Duration, id string, states ...string) {
 	c.t.Helper()
-	for began, deadline := time.Now(), time.Now().Add(bound); ; poll.Pause(began) {
-		last, _ := c.JobState(id)
+	var last string
+	isReached := func() bool {
+		c.t.Helper()
+		last, _ = c.JobState(id)
 		if last == "RUNNING" && c.isPreparing(id) {
 			last = "CONFIGURING"
 		}
-		for _, s := range states {
-			if strings.HasPrefix(last, s) {
-				return
-			}
-		}
-		if time.Now().After(deadline) {
-			c.t.Fatalf("job %s is %s after %v, not %v", id, last, bound, states)
-		}
+		return slices.ContainsFunc(states, func(state string) bool { return strings.HasPrefix(last, state) })
+	}
+	if !poll.Until(c.t, bound, fmt.Sprintf("job %s is %v", id, states), isReached) {
+		c.t.Fatalf("job %s is %s long after the bound of %v, not %v", id, last, bound, states)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 )
@@ -35,10 +36,10 @@ func report(t *testing.T, what string, gaps []time.Duration, median, worst time.
 	slices.Sort(gaps)
 	t.Logf("%s, to the next acknowledgement: median %v, worst %v of %d (all: %v)", what, gaps[len(gaps)/2], gaps[len(gaps)-1], len(gaps), gaps)
 	if m := gaps[len(gaps)/2]; m > cluster.Slack(median) {
-		t.Errorf("%s: median %v is above %v", what, m, cluster.Slack(median))
+		waketest.MissedBound(t, "%s: median %v is above %v", what, m, cluster.Slack(median))
 	}
 	if w := gaps[len(gaps)-1]; w > cluster.Slack(worst) {
-		t.Errorf("%s: worst %v is above %v", what, w, cluster.Slack(worst))
+		waketest.MissedBound(t, "%s: worst %v is above %v", what, w, cluster.Slack(worst))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 )
 
 // TestWithoutAQuorumPicturesAreOldAndSaySoAndWritesWait kills one of three controllers and stops another, then ends all of them, and starts
@@ -42,7 +43,7 @@ func TestWithoutAQuorumPicturesAreOldAndSaySoAndWritesWait(t *testing.T) {
 				}
 			}
 			if out.Took > cluster.Slack(10*time.Second) {
-				t.Errorf("%s took %v", look.line, out.Took)
+				waketest.MissedBound(t, "%s took %v", look.line, out.Took)
 			}
 		}
 		out := c.Run(c.Dir, "muster", "cluster")
@@ -69,7 +70,7 @@ func TestWithoutAQuorumPicturesAreOldAndSaySoAndWritesWait(t *testing.T) {
 				t.Errorf("%s: exit %d, %q, %q", line, out.Code, out.Stdout, out.Stderr)
 			}
 			if out.Took > cluster.Slack(3500*time.Millisecond) {
-				t.Errorf("%s took %v", line, out.Took)
+				waketest.MissedBound(t, "%s took %v", line, out.Took)
 			}
 		}
 		t.Logf("four commands took %v", time.Since(begun))

@@ -112,10 +112,8 @@ func (h *Host) Init(flags string) Founded {
 // Eventually waits until a condition holds, and fails the test if that takes two minutes.
 func (s *Site) Eventually(what string, holds func() bool) {
 	s.t.Helper()
-	for began, deadline := time.Now(), time.Now().Add(cluster.Slack(time.Minute)); !holds(); poll.Pause(began) {
-		if time.Now().After(deadline) {
-			s.t.Fatalf("timed out waiting until %s", what)
-		}
+	if !poll.Until(s.t, cluster.Slack(time.Minute), what, holds) {
+		s.t.Fatalf("timed out waiting until %s", what)
 	}
 }
 

@@ -87,7 +87,10 @@ func skipReason(b block) string {
 			return program + " is not installed"
 		}
 	}
-	return b.notRun
+	if b.notRun != "" {
+		return "not run: " + b.notRun
+	}
+	return ""
 }
 
 // session is one run through a page.

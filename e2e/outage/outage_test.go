@@ -273,7 +273,11 @@ func TestAJobThatSelfFencesInAnOutageCostsNeitherANodeNorItsBudget(t *testing.T)
 	victim := s.startsOf(2)[0]
 	s.each("kill", controllers)
 	s.networks.Cut(victim.node, allNetworks...)
-	s.Eventually(cluster.Slack(10*time.Second), "the node has self-fenced", func() bool { return syscall.Kill(victim.pid, 0) != nil })
+	cut, bound := time.Now(), cluster.Slack(10*time.Second)
+	s.Eventually(bound, "the node has self-fenced", func() bool { return syscall.Kill(victim.pid, 0) != nil })
+	if took := time.Since(cut); took > bound { // Safety depends on this bound, so CI must not repeat the test.
+		t.Errorf("the node self-fenced only after %v", took)
+	}
 	s.networks.Mend(victim.node, allNetworks...)
 	s.each("start", controllers)
 	s.awaitStarts(2, cluster.Slack(30*time.Second))

@@ -107,6 +107,7 @@ done
 `
 
 func TestHeavyDrillProtectsSavesWithoutItsCommandAndItsLeader(t *testing.T) {
+	skipOtherShares(t)
 	t.Parallel()
 	if os.Getenv(isolatedVariable) != "" {
 		cluster.IP(t, "link set lo up")

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 )
 
 const (
@@ -43,7 +45,7 @@ func expectTimelyRecovery(j *job, order string) {
 	ended := time.Since(stopped).Round(time.Second)
 	j.t.Logf("the hang was shown after %v, and ended after %v", shown, ended)
 	if shown > shownWithin || ended > endedWithin {
-		j.t.Errorf("the bounds are %v and %v", shownWithin, endedWithin)
+		waketest.MissedBound(j.t, "the bounds are %v and %v", shownWithin, endedWithin)
 	}
 	j.expectResumeFrom(lastSaveBefore(hangStep))
 	j.expectRightWeights()

@@ -3,6 +3,7 @@
 package programs
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"log"
 	"os"
@@ -41,8 +42,20 @@ settings:
 
 // startCluster returns a cluster with the program's nodes, a replacement, and n1, whose agent serves the test's commands.
 func startCluster(t *testing.T, p *program) *cluster.Cluster {
+	skipOtherShares(t)
 	p.findPython(t) // Skip before a cluster is started.
 	return startNodes(t, p.nodes+2)
+}
+
+// skipOtherShares divides the cells of the tables among the shares of .ci/share, which cannot list subtests.
+func skipOtherShares(t *testing.T) {
+	var share, shares byte
+	if _, err := fmt.Sscanf(os.Getenv("MUSTER_TEST_CELLS"), "%d/%d", &share, &shares); err != nil {
+		return
+	}
+	if own := sha256.Sum256([]byte(t.Name()))[0] % shares; own != share {
+		t.Skipf("belongs to share %d", own)
+	}
 }
 
 func startNodes(t *testing.T, nodes int) *cluster.Cluster {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -145,7 +146,7 @@ func (g *gang) recovered(died time.Time, bound time.Duration) []task {
 	took := last.Sub(died)
 	g.t.Logf("all ranks run again after %v%s (load %s)", took.Round(time.Millisecond), &split, strings.Fields(string(load))[0])
 	if took > cluster.Slack(bound) {
-		g.t.Errorf("it took %v, more than %v", took, cluster.Slack(bound))
+		waketest.MissedBound(g.t, "it took %v, more than %v", took, cluster.Slack(bound))
 	}
 	for n, one := range all {
 		if one.step != "7" {

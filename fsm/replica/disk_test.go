@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 )
 
 // tinyDisk mounts a file system of that size; the test is skipped where that is not allowed.
@@ -182,7 +184,7 @@ func TestAMemberWithoutSpaceClosesCleanly(t *testing.T) {
 		t.Error(err)
 	}
 	if d := time.Since(began); d > 3*time.Second {
-		t.Errorf("Close took %v", d)
+		waketest.MissedBound(t, "Close took %v", d)
 	}
 	back := openTest(t, again(f))
 	agree(t, l, other, back)
@@ -228,7 +230,7 @@ func TestALeaderWithAStuckDiskFallsSilentSoThatAnotherOneLeads(t *testing.T) {
 	propose(t, "goes on", rest...)
 	t.Logf("the others go on after %v", time.Since(began))
 	if d := time.Since(began); d > 5*time.Second {
-		t.Errorf("that took %v", d)
+		waketest.MissedBound(t, "that took %v", d)
 	}
 	l.bolt.inject.Store(nil)
 	close(gate)

@@ -3,6 +3,8 @@ package replica
 import (
 	"testing"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 )
 
 // TestANewlyElectedLeaderWithAFullDiskHandsOverAtOnce: it has been full for a while as a follower; the pause between two tries belongs to
@@ -34,7 +36,7 @@ func TestANewlyElectedLeaderWithAFullDiskHandsOverAtOnce(t *testing.T) {
 		return false
 	})
 	if d := time.Since(began); d > 3*time.Second {
-		t.Errorf("the full leader stayed for %v", d)
+		waketest.MissedBound(t, "the full leader stayed for %v", d)
 	}
 	propose(t, "after", ms...)
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -249,7 +250,7 @@ func TestTheCheckForIdleNodesRunsOnlyBesideNoWorkAndIsKilledAtOnce(t *testing.T)
 		t.Fatal(err)
 	}
 	if took := time.Since(began); took > time.Second {
-		t.Errorf("the job waited %v for it", took)
+		waketest.MissedBound(t, "the job waited %v for it", took)
 	}
 	pid, err := strconv.Atoi(strings.TrimSpace(p.read("pid")))
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -40,7 +41,7 @@ func TestSilentControllerIsHedged(t *testing.T) {
 		t.Fatal(err)
 	}
 	if took := time.Since(began); took > HedgeAfter/2 {
-		t.Errorf("the next call took %s: it should begin with the controller that answered", took)
+		waketest.MissedBound(t, "the next call took %s: it should begin with the controller that answered", took)
 	}
 }
 
@@ -52,7 +53,7 @@ func TestDeadControllerCostsNoWait(t *testing.T) {
 		t.Fatal(err)
 	}
 	if took := time.Since(began); took > HedgeAfter/2 {
-		t.Errorf("took %s", took)
+		waketest.MissedBound(t, "took %s", took)
 	}
 }
 
@@ -157,7 +158,7 @@ func TestDeadlineNamesEverybodyAndWhatTheySaid(t *testing.T) {
 	began := time.Now()
 	_, err := c.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: NewRequestID()})
 	if took := time.Since(began); took > 3*time.Second {
-		t.Errorf("gave up after %s", took)
+		waketest.MissedBound(t, "gave up after %s", took)
 	}
 	if connect.CodeOf(err) != connect.CodeUnavailable {
 		t.Fatalf("got %v", err)
@@ -179,7 +180,7 @@ func TestCancelledCallEndsAtOnce(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	if took := time.Since(began); took > time.Second {
-		t.Errorf("took %s", took)
+		waketest.MissedBound(t, "took %s", took)
 	}
 }
 
@@ -193,7 +194,7 @@ func TestImpostorIsNamedAtOnce(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	if took := time.Since(began); took > 2*time.Second {
-		t.Errorf("took %s", took)
+		waketest.MissedBound(t, "took %s", took)
 	}
 	if len(other.arrivals()) != 0 {
 		t.Error("the impostor got the request, and the token with it")

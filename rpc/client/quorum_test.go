@@ -8,6 +8,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/errdetail"
@@ -39,7 +40,7 @@ func TestAReadEndsSoonWithoutAQuorum(t *testing.T) {
 		t.Errorf("the read: %v", err)
 	}
 	if d := time.Since(began); d > 5*time.Second {
-		t.Errorf("it took %v", d)
+		waketest.MissedBound(t, "it took %v", d)
 	}
 }
 

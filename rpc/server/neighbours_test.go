@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -64,7 +65,7 @@ func TestTheGangIsAskedAboutASilentNode(t *testing.T) {
 		Node: silent.node, Epoch: silent.epoch, Suspect: true}}})
 	answer := <-got
 	if took := time.Since(began); took > 700*time.Millisecond {
-		t.Errorf("asked after %v", took)
+		waketest.MissedBound(t, "asked after %v", took)
 	}
 	if q := answer.Questions; len(q) != 1 || q[0].Node != silent.node || q[0].JobId != id || q[0].Fence.GetPlacement() != 1 ||
 		!slices.Equal(q[0].Agents, []string{"n2:7", "10.0.0.2:7"}) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -41,7 +42,7 @@ func TestALeaderIsNotChosenWhoseDiskIsFull(t *testing.T) {
 			t.Errorf("the transfer to a full member, asked of %s: %v", at.name, err)
 		}
 		if d := time.Since(began); d > 5*time.Second {
-			t.Errorf("%s took %v: a refusal is not asked for again", at.name, d)
+			waketest.MissedBound(t, "%s took %v: a refusal is not asked for again", at.name, d)
 		}
 		if !c.members[0].leads() {
 			t.Fatal("leadership has moved")

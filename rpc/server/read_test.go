@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -217,7 +218,7 @@ func TestStepIsAwaited(t *testing.T) {
 		t.Errorf("at its end: %v, %v", answer, err)
 	}
 	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("took %s", took)
+		waketest.MissedBound(t, "took %s", took)
 	}
 	if _, err := alice.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{JobId: id, StepId: 7}); rpc.Reason(err) != "STEP_UNKNOWN" {
 		t.Errorf("a step that is not there: %v", err)

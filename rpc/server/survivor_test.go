@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -25,7 +26,7 @@ func TestASurvivorSaysThatThereIsNoQuorumAndWhoIsSilent(t *testing.T) {
 	lost := time.Now()
 	_, err := user.Cluster().GetCluster(t.Context(), &apiv1.GetClusterRequest{})
 	if d := time.Since(lost); d > 8*time.Second {
-		t.Errorf("the read took %v", d)
+		waketest.MissedBound(t, "the read took %v", d)
 	}
 	want := "1 of 3 controllers answers (c2, c3 are silent); scheduling is paused until 2 do; running jobs are not affected"
 	if rpc.Reason(err) != rpc.ReasonNoQuorum || rpc.Sentence(err) != want {

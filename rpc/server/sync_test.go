@@ -8,6 +8,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -241,7 +242,7 @@ func TestReportsAreAcknowledgedWhenCommitted(t *testing.T) {
 		t.Errorf("without a leader: %v", answer)
 	}
 	if took := time.Since(began); took > 2*time.Second {
-		t.Errorf("without a leader it took %s", took)
+		waketest.MissedBound(t, "without a leader it took %s", took)
 	}
 }
 

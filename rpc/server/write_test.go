@@ -16,6 +16,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -100,7 +101,7 @@ func TestForwardToAPausedLeaderIsAbandonedForTheNext(t *testing.T) {
 		t.Fatal("the follower still waits for the paused leader")
 	}
 	if took := time.Since(began); took > time.Second {
-		t.Errorf("took %s", took)
+		waketest.MissedBound(t, "took %s", took)
 	}
 	if jobNames(c)["a"] != 1 {
 		t.Errorf("jobs: %v", jobNames(c))
