@@ -13,11 +13,11 @@ import (
 
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
 	"github.com/muster-hpc/muster/e2e/internal/manualpage"
+	"github.com/muster-hpc/muster/e2e/upgrade/release"
 )
 
 const (
-	// releaseCommit is the release from which the packages are upgraded, to currentVersion.
-	releaseCommit  = "0bfeabf6"
+	// currentVersion is the version of this checkout's packages, which is above that of every release.
 	currentVersion = "v99.0.0"
 	// packagesVariable tells the test in the sandbox, which has no network, where the packages were built.
 	packagesVariable = "MUSTER_TEST_PACKAGES"
@@ -65,11 +65,14 @@ func buildImage(t *testing.T, arch architecture) string {
 	return buildOnce(t, fmt.Sprintf("guest-%s-%.6x", arch, sha256.Sum256(script)), fmt.Sprintf(`%s %s "$1"`, builder, arch))
 }
 
+// releaseCommit is the release from which the packages are upgraded. It is also their version.
+func releaseCommit(t *testing.T) string { return release.Previous(t).Commit[:8] }
+
 // buildRelease returns the directory with the release's debs.
 func buildRelease(t *testing.T) string {
 	t.Helper()
-	return buildOnce(t, "debs-"+releaseCommit, fmt.Sprintf(`mkdir "$1/source"; git -C ../.. archive %s | tar -x -C "$1/source"
-make -C "$1/source" package ARCHS=amd64 FORMATS=deb VERSION=%[1]s DIST="$1"; rm -r "$1/source"`, releaseCommit))
+	return buildOnce(t, "debs-"+releaseCommit(t), fmt.Sprintf(`mkdir "$1/source"; git -C ../.. archive %s | tar -x -C "$1/source"
+make -C "$1/source" package ARCHS=amd64 FORMATS=deb VERSION=%[1]s DIST="$1"; rm -r "$1/source"`, releaseCommit(t)))
 }
 
 // buildPackages returns a directory with this checkout's debs and its example trainer.

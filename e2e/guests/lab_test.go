@@ -48,6 +48,7 @@ var stages = []stage{
 	{"container", checkContainer, defaultLease},
 	{"qualify", checkQualification, defaultLease},
 	{"nfs-cache", checkStaleNFSCache, defaultLease},
+	{"set-aside", checkSetAside, defaultLease},
 	{"power-off", checkPowerOff, defaultLease},
 	{"pause", checkPause, defaultLease},
 	{"clocks", checkClocks, defaultLease},

@@ -13,7 +13,7 @@ func mainPID(unit string) string { return "systemctl show --value -p MainPID " +
 
 func checkUpgrade(l lab) {
 	j := l.startLongJob("", l.n1, l.n2)
-	l.head.wantParts("muster cluster upgrade", releaseCommit)
+	l.head.wantParts("muster cluster upgrade", releaseCommit(l.t))
 	daemons := mainPID("muster-agent muster-controller")
 	l.runOnAll("cd /srv/current; before=$(" + daemons + ")\n" + l.procedure("Install a deb or rpm") + `test "$before" = "$(` + daemons + `)"`)
 	j.wantUndisturbed("the running daemons' files were replaced")
