@@ -18,6 +18,7 @@ const (
 	OneAttempt      Property = "one-attempt"
 	NewestResume    Property = "newest-resume"
 	CheckpointsKept Property = "checkpoints-kept"
+	setAside        Property = "set-aside"
 	localSets       Property = "local-sets"
 	RestartsCaused  Property = "restarts-caused"
 	EqualDigests    Property = "equal-digests"
@@ -47,6 +48,7 @@ func All(r history.Record) []Result {
 	return []Result{
 		checkLinearizable(r), checkExactlyOnce(r), checkOneAttempt(r), checkNewestResume(r), checkCheckpointsKept(r), checkLocalSets(r),
 		checkRestartsCaused(r), checkEqualDigests(r), checkConstraints(r), checkProgress(r), checkJobsBlamed(r), checkNodesCharged(r),
+		checkSetAside(r),
 	}
 }
 

@@ -57,7 +57,8 @@ func cleanRun() history.Record {
 			event(4, 3, 1, "n3", history.Started, 0), event(5, 3, 1, "n3", history.Finished, 3),
 			event(6, 4, 1, "n3", history.Started, 0), event(7, 4, 1, "n3", history.Finished, 3),
 			event(100, 1, 1, "n1", history.Started, 0), event(101, 1, 1, "n1", history.Saved, 10), event(103, 1, 1, "n1", history.Saved, 20),
-			event(120, 1, 2, "n2", history.Started, 20), event(135, 1, 2, "n2", history.Saved, 30),
+			event(120, 1, 2, "n2", history.Started, 20), event(125, 1, 2, "n2", history.TornAside, 20, 25),
+			event(127, 1, 2, "n2", history.InPlace, 20, 10, 20), event(135, 1, 2, "n2", history.Saved, 30),
 			event(136, 1, 2, "n2", history.Listed, 31, 20, 30), event(140, 1, 2, "n2", history.Finished, 35),
 		},
 		Requests: []history.Request{
@@ -140,6 +141,9 @@ func TestCheckersReportViolationsAndNothingElse(t *testing.T) {
 	repeatedHold.IsRepeat = true
 	olderResume := withEvent(event(120, 1, 2, "n2", history.Started, 10))
 	programFails := withEvent(event(104, 1, 1, "n1", history.Failed, 20))
+	onlyOlderInPlace := withEvent(event(127, 1, 2, "n2", history.InPlace, 10, 10))
+	newerAside := both(onlyOlderInPlace, withEvent(event(126, 1, 2, "n2", history.WholeAside, 10, 20)))
+	rolledBack := func(r *history.Record) { r.Jobs[0].Restarts = []history.Restart{{Attempt: 1, FromStep: 10}} }
 	lateHeartbeat := withEvent(event(122, 1, 1, "n1", history.Heartbeat, 25))
 
 	for _, c := range []struct {
@@ -183,6 +187,11 @@ func TestCheckersReportViolationsAndNothingElse(t *testing.T) {
 		{NewestResume, "no checkpoint", withEvent(event(120, 1, 2, "n2", history.Started, 0)), "resumed from step 0"},
 		{NewestResume, "save that was not logged", withEvent(event(120, 1, 2, "n2", history.Started, 25)), ""},
 		{NewestResume, "torn checkpoint", withEvent(event(121, 1, 2, "n2", history.Unreadable, 20)), "missing or torn"},
+
+		{setAside, "sound save moved", newerAside, "step 20 of attempt 1 in place"},
+		{setAside, "abandoned save moved", both(rolledBack, newerAside), ""},
+		{setAside, "abandoned save deleted", both(rolledBack, onlyOlderInPlace), "step 20 of attempt 1 set aside"},
+		{setAside, "abandoned save left in place", rolledBack, "step 20 of attempt 1 set aside"},
 
 		{localSets, "a rank's own part", withEvent(event(120, 1, 2, "n2", history.Started, 20, 0, 1, 25)), ""},
 		{localSets, "another rank's part", withEvent(event(120, 1, 2, "n2", history.Started, 20, 1, 1, 25)), "[1 1 25]"},

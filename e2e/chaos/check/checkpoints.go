@@ -24,7 +24,7 @@ func checkNewestResume(r history.Record) Result {
 					saves = append(saves, e)
 				}
 			case history.Unreadable:
-				result.addViolation("job %d: attempt %d was told to resume from step %d, which is missing or torn", job.ID, e.Attempt, e.Step)
+				result.addViolation("job %d: attempt %d resumed from step %d, which is missing or torn", job.ID, e.Attempt, e.Step)
 			case history.Started:
 				if _, isKnown := required[e.Attempt]; !isKnown {
 					required[e.Attempt] = furthestOnBranch(job, saves, e.Attempt)

@@ -22,6 +22,11 @@ const (
 	Saved EventKind = "saved"
 	// Listed has the steps in the checkpoint directory. It is logged whenever they change.
 	Listed EventKind = "listed"
+	// TornAside, WholeAside and InPlace follow Started in this order, if the program picks its own checkpoint. They list
+	// the steps of the torn and the whole saves that are set aside, and of the whole ones in the checkpoint directory.
+	TornAside  EventKind = "torn-aside"
+	WholeAside EventKind = "whole-aside"
+	InPlace    EventKind = "in-place"
 	// Finished is the last line of a rank that succeeds.
 	Finished EventKind = "finished"
 	// Failed is the last line of a rank that fails by itself.

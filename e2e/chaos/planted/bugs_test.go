@@ -72,6 +72,14 @@ var bugs = []bug{
 			"if BUG { policy.Keep = 1 }; keepUnlessReplaced(parts, steps[i+1:], policy.Keep)"}},
 	},
 	{
+		name: "torn-save-left-in-place", property: check.NewestResume, isInAgent: true, duration: "20s", faults: "none",
+		replacements: []replacement{{"checkpoint/store/internal/aside/plan.go", "return !all.isSuperseded(s)", "OLD && !BUG"}},
+	},
+	{
+		name: "sound-save-set-aside", property: "set-aside", isInAgent: true, duration: "20s", faults: "none",
+		replacements: []replacement{{"checkpoint/store/internal/aside/plan.go", "return all.isHalfStep(s)", "OLD || BUG && s.Step == 2"}},
+	},
+	{
 		name: "local-part-of-first-slot", property: "local-sets", isInAgent: true, duration: "70s", faults: "kill-host",
 		replacements: []replacement{{"node/internal/localsets/manager.go", "\ta := Attempt{Order: order}\n",
 			"OLD\tif BUG { a.Order = &nodev1.DesiredAttempt{Job: order.Job, LocalResume: order.LocalResume} }\n"}},

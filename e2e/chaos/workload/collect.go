@@ -15,8 +15,8 @@ import (
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
-// retentionTimeout bounds the wait for a first deletion. Retention needs about 30 s without a restart, which faults may never leave.
-const retentionTimeout = time.Minute
+// caseTimeout bounds awaitEvents. Retention needs about 30 s without a restart, which faults may never leave.
+const caseTimeout = time.Minute
 
 func hasEnded(job *apiv1.Job) bool { return job.Status.State >= apiv1.JobState_JOB_STATE_COMPLETED }
 
@@ -85,17 +85,21 @@ func (w *Workload) awaitAllJobs(ctx context.Context) {
 	}
 }
 
-// awaitRetention lets the trainers run until the paced one has seen a checkpoint disappear, so that there is a deletion to check.
-func (w *Workload) awaitRetention(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, retentionTimeout)
+// awaitEvents lets the trainers run until their logs have a case for a checker.
+func (w *Workload) awaitEvents(ctx context.Context, showsCase func([]history.Event) bool) {
+	ctx, cancel := context.WithTimeout(ctx, caseTimeout)
 	defer cancel()
 	for {
 		events, err := w.readLogs()
-		events = slices.DeleteFunc(events, func(e history.Event) bool { return e.JobID != w.pacedTrainer })
-		if err != nil || showsDeletion(events) || !wake.Sleep(ctx, pollInterval) {
+		if err != nil || showsCase(events) || !wake.Sleep(ctx, pollInterval) {
 			return
 		}
 	}
+}
+
+// showsRetention reports whether the paced trainer has seen a checkpoint disappear.
+func (w *Workload) showsRetention(events []history.Event) bool {
+	return showsDeletion(slices.DeleteFunc(events, func(e history.Event) bool { return e.JobID != w.pacedTrainer }))
 }
 
 // showsDeletion reports whether the first checkpoint in one job's events has disappeared.

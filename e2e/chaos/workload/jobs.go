@@ -118,7 +118,7 @@ func (w *Workload) submitTrainer(ctx context.Context, owner *connection, job *ap
 func (w *Workload) awaitLevel(ctx context.Context, least uint32) bool {
 	for w.featureLevel(ctx) < least {
 		if !wake.Sleep(w.active, 5*time.Second) {
-			return false
+			return w.featureLevel(ctx) >= least // The raise may have been the last fault.
 		}
 	}
 	return true

@@ -6,6 +6,7 @@
 #   rank.sh train every N      goes on until the file "stop" exists; rank 0 saves every N steps
 #   ... crash_after STEPS      the same, but rank 0 fails when the attempt has done that many steps
 #   rank.sh train paced KEEP   the same, but it saves only while there are at most KEEP checkpoints
+#   rank.sh pick STEPS         trains from the newest directory that it finds, and fails in a save after that many steps
 #   rank.sh replica            is a replica group of one node until "stop" exists; it logs its group as rank, and its restarts as step
 set -eu
 shopt -s nullglob
@@ -114,11 +115,61 @@ train() {
 	done
 }
 
+# Prints the step of each directory among the paths, if the directory is in the given state.
+print_steps() { # whole|torn PATH...
+	local dir state contents
+	for dir in "${@:2}"; do
+		state=torn contents=
+		[[ $dir =~ step-([0-9]+)[^/]*$ ]]
+		read -r contents 2>/dev/null <"$dir/model.safetensors" || true
+		if [[ $contents == *0"${BASH_REMATCH[1]}" ]]; then state=whole; fi
+		if [[ $state == "$1" ]]; then echo "${BASH_REMATCH[1]}"; fi
+	done
+}
+
+# Like most frameworks, this takes the highest number without looking inside, and ignores Muster's variables.
+start_from_newest_directory() {
+	local dir hidden=({checkpoints,"$checkpoints"}/.muster-aside-"$SLURM_JOB_ID"/*.aside)
+	step=0
+	for dir in "$checkpoints"/step-*; do
+		if ((${dir##*-} > step)); then step=${dir##*-}; fi
+	done
+	log started
+	if ((step > 0)) && [[ $(print_steps torn "$checkpoints/step-$step") ]]; then log unreadable; fi
+	log torn-aside $(print_steps torn "${hidden[@]}")
+	log whole-aside $(print_steps whole "${hidden[@]}")
+	log in-place $(print_steps whole "$checkpoints"/step-*)
+}
+
+# Attempts take turns to leave no file, a short file and an empty file.
+fail_while_saving() { # FILE
+	case $((MUSTER_ATTEMPT % 3)) in
+	1) print_checkpoint | head -c 110 >"$1" ;;
+	2) : >"$1" ;;
+	esac
+	log failed
+	exit 1
+}
+
+pick() {
+	start_from_newest_directory
+	local is_last=0 crash_step=$((step + $1)) file
+	until ((is_last)); do
+		if [[ -e stop ]]; then is_last=1; fi
+		work $((step + 2))
+		file=$checkpoints/step-$step/model.safetensors
+		mkdir -p "${file%/*}"
+		if ((step >= crash_step && !is_last)); then fail_while_saving "$file"; fi
+		print_checkpoint >"$file"
+		log saved
+	done
+}
+
 replica() {
 	step=$MUSTER_GROUP_RESTARTS
 	until log heartbeat && [[ -e stop ]]; do sleep $step_seconds; done
 }
 
-[[ $1 == replica ]] || start
+[[ $1 == replica || $1 == pick ]] || start
 "$@"
 log finished

@@ -13,22 +13,25 @@ import (
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
-// runRestarts rolls the fast trainer back, and restarts it, in turn. Each try has a new request id, so only the key protects it.
 func (w *Workload) runRestarts(ctx context.Context, random *rand.Rand) {
-	if !w.awaitLevel(ctx, level.Restarts) {
-		return
+	if w.awaitLevel(ctx, level.Restarts) {
+		w.keepRestarting(ctx, random, w.fastTrainer)
 	}
+}
+
+// keepRestarting rolls a job back, and restarts it, in turn. Each try has a new request id, so only the key protects it.
+func (w *Workload) keepRestarting(ctx context.Context, random *rand.Rand, job uint32) {
 	for isRollback := true; wake.Sleep(w.active, between(random, 20*time.Second, 45*time.Second)); isRollback = !isRollback {
 		restart := &apiv1.RestartRequest{IdempotencyKey: client.NewRequestID(), GraceS: new(uint32(2))}
 		var answer *apiv1.UpdateJobResponse
 		err := w.userAPI.insist(ctx, func(ctx context.Context, api *client.Client) (err error) {
 			if isRollback {
-				if restart.FromStep, err = newestStep(ctx, api, w.fastTrainer); err != nil {
+				if restart.FromStep, err = newestStep(ctx, api, job); err != nil {
 					return err
 				}
 			}
 			answer, err = api.Jobs().UpdateJob(ctx, &apiv1.UpdateJobRequest{
-				RequestId: client.NewRequestID(), JobIds: []uint32{w.fastTrainer}, Change: &apiv1.UpdateJobRequest_Restart{Restart: restart},
+				RequestId: client.NewRequestID(), JobIds: []uint32{job}, Change: &apiv1.UpdateJobRequest_Restart{Restart: restart},
 			})
 			return err
 		})
@@ -36,7 +39,7 @@ func (w *Workload) runRestarts(ctx context.Context, random *rand.Rand) {
 			return refusal.Reason == string(history.JobEnded) || refusal.Reason == "CHECKPOINT_UNKNOWN"
 		}
 		if err != nil || len(slices.DeleteFunc(answer.Refusals, isTooLate)) > 0 {
-			w.noteProblem("restart job %d (%v): %v %v", w.fastTrainer, restart, err, answer.GetRefusals())
+			w.noteProblem("restart job %d (%v): %v %v", job, restart, err, answer.GetRefusals())
 		}
 	}
 }

@@ -92,7 +92,7 @@ func Start(ctx context.Context, config Config) (*Workload, error) {
 	for number := range clientCount {
 		actors = append(actors, func(ctx context.Context, random *rand.Rand) { w.runClient(ctx, random, number+1) })
 	}
-	for i, actor := range append(actors, w.runReplicas, w.runElastic, w.runRestarts, w.enableRepairs) {
+	for i, actor := range append(actors, w.runReplicas, w.runElastic, w.runRestarts, w.enableRepairs, w.runPicker) {
 		w.actors.Go(func() { actor(ctx, rand.New(rand.NewPCG(config.Seed, uint64(i)))) })
 	}
 	return w, nil
@@ -153,7 +153,8 @@ func (w *Workload) Finish(ctx context.Context) history.Record {
 	healed := time.Now()
 	w.windDown()
 	w.actors.Go(func() { w.runPipeline(ctx, "last") })
-	w.awaitRetention(ctx)
+	w.awaitEvents(ctx, w.showsRetention)
+	w.awaitEvents(ctx, showsTornSaveAside)
 	if err := os.WriteFile(filepath.Join(w.dir, "stop"), nil, 0o644); err != nil {
 		w.noteProblem("tell the trainers to finish: %v", err)
 	}
