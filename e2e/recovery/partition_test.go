@@ -57,13 +57,13 @@ func TestAPartitionBetweenTheNodesOfAJobIsNotBlamedOnItsCode(t *testing.T) {
 	}
 }
 
-// The first node is cut off, and saves the job's first checkpoint after the restart has scanned for one.
+// The first node is cut off, and saves the job's first checkpoint after the next attempt has been prepared.
 func TestAJobResumesFromAFirstCheckpointThatACutOffNodeSaved(t *testing.T) {
 	t.Parallel()
 	if !cluster.OwnNetwork(t) {
 		return
 	}
-	c, networks := cluster.UpInNetworks(t, 3, "--lease", "4s", "--fence-window", "8s")
+	c, networks := cluster.UpInNetworks(t, 3, "--lease", "4s", "--fence-window", "20s")
 	script := c.Script("job.sh", `#!/bin/bash
 mkdir -p ckpt
 if [ $MUSTER_ATTEMPT != 1 ]; then echo "step $MUSTER_CHECKPOINT_STEP" > resumed; exit; fi
@@ -81,15 +81,18 @@ sleep 600
 	c.Eventually(cluster.Slack(30*time.Second), "it runs", func() bool { return read("first") != "" })
 	networks.Cut(read("first"), "management", "training")
 	defer networks.Mend(read("first"), "management", "training")
-	c.WaitState(cluster.Slack(30*time.Second), job, "CONFIGURING", "COMPLETED")
-	time.Sleep(2 * time.Second) // The early scan is not observable. If it is late, the test passes without proving anything.
+	logs := &gang{t: t, c: c}
+	c.Eventually(cluster.Slack(30*time.Second), "the next attempt is prepared", func() bool {
+		return !logs.logged(time.Time{}, `msg="prepared on all nodes"`, "job="+job+" attempt=2").IsZero()
+	})
 	if err := os.WriteFile(filepath.Join(c.Dir, "save"), nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
 	c.Eventually(cluster.Slack(30*time.Second), "it restarts", func() bool { return read("resumed") != "" })
-	saved, resumed := read("saved") != "", read("resumed") // on a slow machine, the node self-fences before it can save
-	t.Logf("saved: %t; resumed from %q", saved, resumed)
-	if saved && resumed != "step 7" {
-		t.Error("the job did not resume from its checkpoint")
+	if read("saved") == "" {
+		t.Fatal("the node self-fenced before the job could save")
+	}
+	if resumed := read("resumed"); resumed != "step 7" {
+		t.Errorf("the job resumed from %q instead of its checkpoint", resumed)
 	}
 }
