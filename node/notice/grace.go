@@ -48,7 +48,7 @@ func Grace(n *apiv1.Notice, job *apiv1.JobSpec, step *apiv1.Step, batch bool, no
 		chooseSignal(grace, n, job.GetWarnSignal())
 	} else if job.GetRecovery().GetAutoResume() && !job.GetWarnSignal().GetBatchOnly() {
 		chooseSignal(grace, n, job.GetWarnSignal())
-		grace.SignalsScript = grace.Signal != supervisorv1.GraceSignal_GRACE_SIGNAL_UNSPECIFIED || grace.OwnSignal != 0
+		grace.SignalsScript = grace.Signal != supervisorv1.GraceSignal_GRACE_SIGNAL_UNSPECIFIED
 		grace.Signal = supervisorv1.GraceSignal_GRACE_SIGNAL_UNSPECIFIED
 	}
 	return grace
@@ -67,8 +67,8 @@ func chooseSignal(grace *supervisorv1.Grace, n *apiv1.Notice, own *apiv1.WarnSig
 	case termsSteps(own): // The job has chosen when it gets SIGTERM.
 	case own == nil || own.Signal == uint32(syscall.SIGTERM):
 		grace.Signal = supervisorv1.GraceSignal_GRACE_SIGNAL_IF_HANDLED
-	default:
-		grace.OwnSignal = own.Signal
+	default: // A supervisor of release 0.10 ignores OwnSignal, and goes by Signal alone.
+		grace.Signal, grace.OwnSignal = supervisorv1.GraceSignal_GRACE_SIGNAL_IF_HANDLED, own.Signal
 	}
 	if own.GetBatchOnly() {
 		untilOwnS := n.GraceS - min(own.LeadS, n.GraceS)

@@ -2889,7 +2889,7 @@ type Grace struct {
 	Preempted bool `protobuf:"varint,5,opt,name=preempted,proto3" json:"preempted,omitempty"`
 	// The notice is of a restart or of the time limit, so tasks that end at its signal were not preempted.
 	IsOwnEnd bool `protobuf:"varint,6,opt,name=is_own_end,json=isOwnEnd,proto3" json:"is_own_end,omitempty"`
-	// With no signal: the job's own signal, which comes as a warning. Tasks that handle SIGTERM but would die of this one get SIGTERM.
+	// The job's own signal, which comes as a warning. Tasks that handle SIGTERM but would die of this one get SIGTERM.
 	OwnSignal uint32 `protobuf:"varint,7,opt,name=own_signal,json=ownSignal,proto3" json:"own_signal,omitempty"`
 	// With no signal, for a batch script: the programs that it runs without srun get SIGTERM if they handle it, and not own_signal.
 	SignalsScript bool `protobuf:"varint,8,opt,name=signals_script,json=signalsScript,proto3" json:"signals_script,omitempty"`
