@@ -34,7 +34,10 @@ func (a *Agent) runningSteps(job uint32, only *uint32) []usage.Step {
 			if !selected || s.phase != PhaseRunning {
 				continue
 			}
-			found := usage.Step{ID: id, Cookie: s.record.GetCookie(), Ranks: s.record.GetOrder().GetSteps()[0].GetRanks()}
+			order := s.record.GetOrder()
+			found := usage.Step{
+				ID: id, Cookie: s.record.GetCookie(), Ranks: order.GetSteps()[0].GetRanks(), FeatureLevel: order.GetFeatureLevel(),
+			}
 			if a.cfg.Groups != nil {
 				found.Cgroup = a.cfg.Groups.Find(cgroup.Name{Job: key.job, Attempt: key.attempt, Step: id, IsStep: true})
 			}

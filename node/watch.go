@@ -29,7 +29,6 @@ func newWatcher(a *Agent) *jobwatch.Watcher {
 		NoticeFile:   a.records.noticeFile,
 		Log:          a.log,
 		StepDir:      a.records.stepDir,
-		Processes:    a.listProcesses,
 		FindPrivate: func(order *nodev1.DesiredAttempt, path string) (root, rest string, err error) {
 			dir, isPrivate := a.paths.inPrivate(path)
 			if !isPrivate {

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/internal/joblog"
+	"github.com/muster-hpc/muster/node/internal/usage"
 	"github.com/muster-hpc/muster/node/rights"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/ops/filepattern"
@@ -88,6 +90,14 @@ func readsEverywhere(order *nodev1.DesiredAttempt) bool {
 	return order.GetFeatureLevel() >= outputEverywhereLevel
 }
 
+// listLogWriters returns the processes whose open files are searched for logs, by step. It leaves out the steps from
+// before an upgrade: a found log is read from its start, so a NaN of weeks ago would fail the job and discredit every
+// checkpoint since.
+func (w *Watcher) listLogWriters(job uint32) map[uint32][]int {
+	predatesSearch := func(s usage.Step) bool { return s.FeatureLevel < outputEverywhereLevel }
+	return usage.ListProcesses(slices.DeleteFunc(w.cfg.Steps(job, nil), predatesSearch))
+}
+
 // FoundLogs returns the further logs that a step's processes have written on this node, if the job's output is read.
 func (w *Watcher) FoundLogs(attempt string, step uint32) []joblog.Log {
 	if follower := w.findFollower(attempt); follower != nil {
@@ -157,7 +167,7 @@ func (w *Watcher) startFollower(ctx context.Context, name string, order *nodev1.
 		HadProgress:    order.GetProgress().GetStep() > 0,
 	}
 	if readsEverywhere(order) {
-		cfg.Processes = func() map[uint32][]int { return w.cfg.Processes(job.GetId()) }
+		cfg.Processes = func() map[uint32][]int { return w.listLogWriters(job.GetId()) }
 	}
 	if cfg.IsFirstNode {
 		cfg.ProgressFile = w.progressFile(order)

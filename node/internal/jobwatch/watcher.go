@@ -27,8 +27,6 @@ type Config struct {
 	Steps func(job uint32, step *uint32) []usage.Step
 	// UserOf looks up a job's user.
 	UserOf func(*apiv1.JobOwner) (rights.User, error)
-	// Processes returns the process ids of each running step of a job.
-	Processes func(job uint32) map[uint32][]int
 	// LacksStorage reports whether an outage keeps this node from an attempt's directories.
 	LacksStorage func(context.Context, *nodev1.DesiredAttempt) bool
 	// FindPrivate returns the node's directory that an attempt sees as its private /tmp or /dev/shm, and the rest of a

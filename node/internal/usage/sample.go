@@ -31,6 +31,8 @@ type Step struct {
 	Ranks  []uint32
 	// Cgroup is nil on a node without cgroups.
 	Cgroup *cgroup.Group
+	// FeatureLevel is the one that the cluster had when the step was prepared.
+	FeatureLevel uint32
 }
 
 // Sample returns the usage of each task of the steps, in their order. fromCgroups reports that cgroups accounted the CPU time,
