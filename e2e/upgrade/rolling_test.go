@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/e2e/cluster"
 	"github.com/muster-hpc/muster/e2e/upgrade/release"
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -39,6 +40,13 @@ func pageCommand(t *testing.T, prefix string) string {
 	return ""
 }
 
+// rollbackCommand returns the page's command with another version.
+func rollbackCommand(t *testing.T, version string) string {
+	words := strings.Fields(pageCommand(t, "muster cluster upgrade rollback"))
+	words[slices.Index(words, "--to")+1] = version
+	return strings.Join(words, " ")
+}
+
 func TestTheUpgradePageUpgradesAndRollsBackUnderLoad(t *testing.T) {
 	releases := []release.Release{release.Previous(t)}
 	if cluster.Campaign() {
@@ -62,7 +70,7 @@ func followUpgradePage(t *testing.T, from release.Release) {
 	s.await(old, "[ $(wc -l <starts) = 4 ]")
 
 	upgrade := pageCommand(t, "muster cluster upgrade run")
-	rollback := strings.Replace(pageCommand(t, "muster cluster upgrade rollback"), "835eafe2", old, 1)
+	rollback := rollbackCommand(t, old)
 	finalize := pageCommand(t, "muster cluster upgrade finalize\n")
 	versions := "{ sinfo -hN -o %v; muster cluster members | awk 'NR>1 {print $7}'; } | sort -u"
 	s.checkRefusals(old, current, upgrade)
@@ -74,8 +82,9 @@ func followUpgradePage(t *testing.T, from release.Release) {
 			t.Fatalf("after %q the members run %q, want %q", stage.command, got, stage.version)
 		}
 	}
-	if status := s.must(current, pageCommand(t, "muster cluster upgrade\n")); !strings.Contains(status, "finalize") {
-		t.Errorf("the next step is not to finalize:\n%s", status)
+	raisesLevel := from.Level < level.Max
+	if status := s.must(current, pageCommand(t, "muster cluster upgrade\n")); strings.Contains(status, "finalize") != raisesLevel {
+		t.Errorf("the next step is wrong after an upgrade from level %d:\n%s", from.Level, status)
 	}
 	s.must(current, pageCommand(t, "muster cluster upgrade finalize --dry-run"))
 	isAtOldLevel := fmt.Sprintf("muster cluster level | grep '^level %d;'", from.Level)
@@ -85,9 +94,11 @@ func followUpgradePage(t *testing.T, from release.Release) {
 	}
 	s.must(current, finalize)
 	s.await(current, "muster console | grep '^https://.*/login#'")
-	s.mustRefuse(current, isAtOldLevel, "")
 	stop()
-	s.mustRefuse(current, rollback, "cannot open its state")
+	if raisesLevel {
+		s.mustRefuse(current, isAtOldLevel, "")
+		s.mustRefuse(current, rollback, "cannot open its state")
+	}
 
 	if drained := s.must(current, "sinfo -hR"); drained != "" {
 		t.Errorf("nodes were drained:\n%s", drained)

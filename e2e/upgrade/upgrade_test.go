@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -19,8 +18,7 @@ import (
 
 // make test-parallel runs this test by itself first, so that no build competes with running clusters.
 func TestTheReleasesUnderTestBuild(t *testing.T) {
-	const oldestLevel = 7 // The manual covers the upgrade from there on.
-	for _, r := range release.List(t)[oldestLevel-1:] {
+	for _, r := range []release.Release{releaseAt(t, 7), releaseAt(t, 8), release.Previous(t)} {
 		if _, err := os.Stat(filepath.Join(r.Build(t), "muster-controller")); err != nil {
 			t.Errorf("release %s: %v", r.Name, err)
 		}
@@ -30,7 +28,7 @@ func TestTheReleasesUnderTestBuild(t *testing.T) {
 func TestEveryProcessIsUpgradedUnderLoadAndThereIsAWayBack(t *testing.T) {
 	from := release.List(t)
 	if !cluster.Campaign() {
-		from = from[slices.Index(from, release.Previous(t)):]
+		from = []release.Release{release.Previous(t)}
 	}
 	for _, r := range from {
 		t.Run(r.Name, func(t *testing.T) {

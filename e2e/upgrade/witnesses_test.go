@@ -14,9 +14,10 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// releaseAt returns the release whose highest feature level that is.
+// releaseAt returns the first release whose highest feature level that is.
 func releaseAt(t *testing.T, featureLevel uint32) release.Release {
-	return release.List(t)[featureLevel-1]
+	all := release.List(t)
+	return all[slices.IndexFunc(all, func(r release.Release) bool { return r.Level == featureLevel })]
 }
 
 func TestAJobOnOldAndNewAgentsOutlastsAnOutage(t *testing.T) {

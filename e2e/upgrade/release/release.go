@@ -8,12 +8,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
-	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/ops/version"
 )
 
 // suiteDir has the list.
@@ -26,13 +25,19 @@ type Release struct {
 	Level uint32
 }
 
-// List returns all releases, oldest first.
+// List returns the releases before this tree's version, oldest first.
 func List(t testing.TB) []Release {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(suiteDir, "releases"))
 	fatal.On(t, err)
+	return parseEarlier(t, string(text), version.Version)
+}
+
+// parseEarlier reads the list up to a version's own line, if it has one. An upgrade from there would replace nothing.
+func parseEarlier(t testing.TB, list, current string) []Release {
+	t.Helper()
 	var all []Release
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(list) {
 		if line, _, _ = strings.Cut(line, "#"); strings.TrimSpace(line) == "" {
 			continue
 		}
@@ -40,15 +45,18 @@ func List(t testing.TB) []Release {
 		if _, err := fmt.Sscanln(line, &r.Name, &r.Commit, &r.Level); err != nil {
 			t.Fatalf("releases: %q is not NAME COMMIT LEVEL: %v", line, err)
 		}
+		if r.Name == strings.TrimSuffix(current, "-dev") {
+			break
+		}
 		all = append(all, r)
 	}
 	return all
 }
 
-// Previous returns the newest release below the highest feature level.
+// Previous returns the newest release before this tree's version. The two may have the same feature level.
 func Previous(t testing.TB) Release {
 	t.Helper()
-	older := slices.DeleteFunc(List(t), func(r Release) bool { return r.Level >= level.Max })
+	older := List(t)
 	return older[len(older)-1]
 }
 
