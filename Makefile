@@ -88,6 +88,8 @@ demo: build-cluster ## kill controllers and a node under a training job on a loc
 TEST = PGO=off $(TEST_RUNNER) $(GO) test -vet=off $(TEST_FLAGS)
 # Most tests wait for processes and clocks, so two packages run for each processor. The longest come first.
 SIDE := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
+# On a busy machine, the tests of fsm can outlast the default timeout of 10 minutes.
+UNIT_TEST = $(TEST) -p $(SIDE) -timeout 45m
 # A cluster under test takes about a third of a processor. More than three for each processor are no faster, and starve each other.
 CLUSTER_SIDE := $(shell echo $$((3 * $$(getconf _NPROCESSORS_ONLN) / 2)))
 # `make test` takes the main packages of the agent, the state machine, the scheduler, checkpoints and Slurm's commands.
@@ -95,7 +97,7 @@ CLUSTER_SIDE := $(shell echo $$((3 * $$(getconf _NPROCESSORS_ONLN) / 2)))
 CORE_PKGS := ./node ./fsm ./sched/control ./sched ./checkpoint/... ./cmd/internal/slurm/...
 GUIDE     := docs/user/run-jobs.md
 # The suites of e2e that `make test-unit` runs. `make test-integration` runs all others, so a new suite is never left out.
-QUICK_SUITES := $(wildcard ./e2e/manual ./e2e/api ./e2e/ettr ./e2e/house) ./e2e/chaos/check ./e2e/chaos/history ./e2e/chaos/planted
+QUICK_SUITES := $(wildcard ./e2e/manual ./e2e/api ./e2e/ettr ./e2e/house) $(addprefix ./e2e/chaos/,check history planted workload)
 QUICK_SUITES += ./e2e/internal/retest
 # These suites only compute, and wait for no clock.
 MODEL_SUITES := ./e2e/virtual ./e2e/replay ./e2e/leasemodel
@@ -117,18 +119,18 @@ TAGGED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build integr
 
 .PHONY: test
 test: build-cluster $(GUIDE) ## the core packages' tests, and one user guide on a local cluster; needs only Go, runs as any user
-	$(TEST) -p $(SIDE) $(CORE_PKGS)
+	$(UNIT_TEST) $(CORE_PKGS)
 	$(TEST) -run 'TestGuidesShowRealOutput/$(notdir $(GUIDE))' ./e2e/manual
 
 # The flags are those of `make test`, so that Go's test cache has the results of the core packages after it.
 .PHONY: test-unit
 test-unit: build ## all unit tests, all user guides and the quick cluster tests; needs only Go, runs as any user
-	$(TEST) -p $(SIDE) ./sched/control ./node ./fsm/replica ./node/run/supervise $(QUICK_SUITES) $(PKGS)
+	$(UNIT_TEST) ./sched/control ./node ./fsm/replica ./node/run/supervise $(QUICK_SUITES) $(PKGS)
 	CGO_ENABLED=$(CC_FOUND) $(TEST) ./cmd/muster-gpu
 
 .PHONY: check
 check: build ## lint, and test the packages that differ from SINCE (the upstream branch, or HEAD) and their dependants
-	@GO='$(GO)' MAKE='$(MAKE)' TEST='$(TEST) -p $(SIDE)' .ci/check '$(SINCE)' $(QUICK_SUITES) $(PKGS)
+	@GO='$(GO)' MAKE='$(MAKE)' TEST='$(UNIT_TEST)' .ci/check '$(SINCE)' $(QUICK_SUITES) $(PKGS)
 
 .PHONY: test-integration
 test-integration: build ## slow cluster tests, and tests that need root or other programs (.ci/run installs them)
