@@ -153,7 +153,9 @@ type callLog struct {
 // steadyLoad starts 100 calls a second, whether or not earlier ones have returned: submissions and linearizable reads
 // in turn. The returned function ends the load and checks the calls. They may wait out an outage of the given length.
 func (s *site) steadyLoad(outage time.Duration) (stop func()) {
-	api, err := client.Open(context.Background(), client.Config{Socket: s.socket(), Patient: outage > 0})
+	// The client must not give up within the bound that is checked below.
+	config := client.Config{Socket: s.socket(), Patient: outage > 0, Timeout: outage + client.DefaultTimeout}
+	api, err := client.Open(context.Background(), config)
 	must(s.t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	var log callLog

@@ -3,7 +3,6 @@ package upgrade
 import (
 	"fmt"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -11,13 +10,10 @@ import (
 	"github.com/muster-hpc/muster/e2e/upgrade/release"
 )
 
-// outage is longer than lease and fence window together, and shorter than the time for which a call is repeated.
+// outage is longer than lease and fence window together.
 const outage = 20 * time.Second
 
-func TestAWideJobOutlastsAnUpgradeAnOutageAndARollback(t *testing.T) {
-	if !cluster.Campaign() {
-		t.Skip("needs MUSTER_CAMPAIGN=1")
-	}
+func TestHeavyAWideTrainingOutlastsAnUpgradeAnOutageAndARollback(t *testing.T) {
 	const nodes = 16
 	s, previous := newSite(t), release.Previous(t)
 	for len(s.nodes) < nodes {
@@ -27,44 +23,74 @@ func TestAWideJobOutlastsAnUpgradeAnOutageAndARollback(t *testing.T) {
 	s.prepareClients(previous)
 	s.start(old)
 	s.await(old, fmt.Sprintf("muster cluster upgrade check c1 && [ $(sinfo -hN -t idle | wc -l) = %d ]", nodes))
-	s.write("rank", "#!/bin/bash\necho >>starts\nuntil [ -e finish ]; do sleep 1; done\n")
-	job := s.must(old, fmt.Sprintf("sbatch --parsable --requeue -N%d --wrap 'srun ./rank'", nodes))
-	startedOnce := fmt.Sprintf("[ $(wc -l <starts) = %d ]", nodes)
-	s.await(old, startedOnce)
+	wide := s.submitTraining(old, "wide", fmt.Sprint("--checkpoint-dir=wide -N", nodes))
+	// This one declares no directory. It fails during the upgrade, so that old agents have to adopt new supervisors.
+	small := s.submitTraining(old, "small", "-N2 -w n2,n3")
+	t.Cleanup(func() { s.await(old, "scancel -t RUNNING; ! squeue -h -n wide,small -t RUNNING,COMPLETING | grep .") })
+	small.awaitSave()
 
 	// The load goes through the agent of n1, which is among those that are replaced.
 	stop := s.steadyLoad(outage + 8*time.Second) // The controllers start, elect a leader and answer the waiting calls.
-	versions := map[string]string{"c1": current, "c2": current, "c3": old}
+	s.interruptUpgrade(old, current)
+	small.crash()
+	upgrade := pageCommand(t, "muster cluster upgrade run") + " --batch 4"
+	for _, command := range []string{upgrade, rollbackCommand(t, old) + " --batch 4", upgrade} {
+		s.must(current, command)
+		wide.expectRestarts(0)
+	}
+	s.must(current, pageCommand(t, "muster cluster upgrade finalize\n"))
+	stop()
+	s.useClients(old)
+	wide.expectRestarts(0)
+
+	t.Log("the new level watches the old jobs, and leaves them alone")
+	for _, tr := range []training{wide, small} {
+		tr.awaitSave()
+		saved := s.must(old, "echo "+tr.newestSave())
+		s.await(current, "muster checkpoint list "+tr.job+" | grep ' complete.*"+saved+"'")
+	}
+	wide.expectRestarts(0)
+	small.expectRestarts(1)
+
+	t.Log("they recover from a failure, also beside a torn save")
+	const torn = "wide/step-00999999.safetensors"
+	s.must(old, "head -c 1000 "+wide.newestSave()+" >"+torn)
+	wide.crash()
+	s.must(current, "[ ! -e "+torn+" ] && muster checkpoint list "+wide.job+" | grep '999999 .*set aside'")
+	small.crash()
+	wide.expectRestarts(1)
+	small.expectRestarts(2)
+	s.must(old, `[ -z "$(sinfo -hR)" ] && muster show job `+wide.job+" && muster postmortem "+wide.job)
+}
+
+// interruptUpgrade upgrades two controllers and half of the agents, and then kills all controllers for a while.
+func (s *site) interruptUpgrade(old, current string) {
+	const areAllHealthy = "for c in c1 c2 c3; do muster cluster upgrade check $c || exit; done"
 	for _, name := range []string{"c1", "c2"} {
 		s.restart("controller", name, current)
-		s.await(current, "for c in c1 c2 c3; do muster cluster upgrade check $c || exit; done")
+		s.await(current, areAllHealthy)
 	}
-	for _, name := range s.nodes[:nodes/2] {
+	upgraded := s.nodes[:len(s.nodes)/2]
+	for _, name := range upgraded {
 		s.restart("agent", name, current)
 	}
-	s.await(current, fmt.Sprintf("[ $(sinfo -hN -o %%v | grep -cx %s) = %d ]", current, nodes/2))
+	s.await(current, fmt.Sprintf("[ $(sinfo -hN -o %%v | grep -cx %s) = %d ]", current, len(upgraded)))
 	s.must(current, "kill -9 $(cat c?/pid) && rm c?/pid")
 	time.Sleep(outage)
-	for name, version := range versions {
+	for name, version := range map[string]string{"c1": current, "c2": current, "c3": old} {
 		s.restart("controller", name, version)
 	}
-	s.await(current, "for c in c1 c2 c3; do muster cluster upgrade check $c || exit; done")
+	s.await(current, areAllHealthy)
+}
 
-	upgrade := pageCommand(t, "muster cluster upgrade run") + " --batch 4"
-	rollback := strings.Replace(pageCommand(t, "muster cluster upgrade rollback"), "835eafe2", old, 1) + " --batch 4"
-	for _, command := range []string{upgrade, rollback, upgrade, pageCommand(t, "muster cluster upgrade finalize\n")} {
-		s.must(current, command)
-	}
-	stop()
-
+// useClients runs jobs through a release's commands, and through the clients of prepareClients.
+func (s *site) useClients(old string) {
 	s.write("hello", "#!/bin/sh\nsrun echo hello\n")
 	s.must(old, "./submit key hello | grep -x hello")
 	s.write("client.py", pythonClient)
 	s.must(old, `muster token create python --user "$(id -un)" --json >credentials.json && PYTHONPATH=source/rpc/python python3 client.py | grep -x hello`)
-	s.must(old, "sbatch --wait -o out hello && grep -x hello out && salloc -N2 srun true && sinfo && muster show job "+job)
-	s.write("finish", "")
-	s.await(old, "sacct -nX -j "+job+" -o state | grep COMPLETED")
-	s.must(old, startedOnce+" && scontrol show job "+job+" | grep Restarts=0 && [ -z \"$(sinfo -hR)\" ]")
+	s.must(old, "sbatch --wait -J hello -o out hello && grep -x hello out && salloc -N2 srun true")
+	s.await(old, "sacct -nX --name hello -o state | grep COMPLETED")
 }
 
 const pythonClient = `import os
