@@ -55,6 +55,21 @@ func TestAJobThatHasLostItsCheckpointIsHeldUntilItsRelease(t *testing.T) {
 	}
 }
 
+func TestALostLocalCheckpointHoldsAJobOnlyIfASharedOneIsLostToo(t *testing.T) {
+	for _, sharedSteps := range [][]uint64{nil, {10}} {
+		s := startScript(t, level.Max, func(spec *apiv1.JobSpec) { spec.Checkpoint.LocalDirMb = 100 })
+		s.save("/out", sharedSteps...)
+		s.tell(&apiv1.ResumePoint{Attempt: 1, Step: 15, SaveTime: s.stamp()})
+		if s.attempt().LocalCheckpoint == nil {
+			t.Fatal("the local checkpoint was not recorded")
+		}
+		s.failAndBegin("/out/step-10")
+		if isHeld := s.attempt().LackedCheckpoint; isHeld != (sharedSteps != nil) {
+			t.Errorf("with the shared steps %v: %v", sharedSteps, s.status(s.job))
+		}
+	}
+}
+
 func TestAJobThatHasLostNothingIsNotHeld(t *testing.T) {
 	for name, play := range map[string]func(*scriptRun){
 		"it never saved": func(*scriptRun) {},

@@ -74,7 +74,8 @@ func isPartial(c *apiv1.Checkpoint) bool {
 }
 
 // hadCheckpoints reports whether an attempt, which may be nil, has resumed or saved. A torn file without a step in its
-// name counts, because it may have replaced a complete one that no scan saw.
+// name counts, because it may have replaced a complete one that no scan saw. Local checkpoints do not count: every
+// preemption or change of size discards them, and a person could not bring them back.
 func hadCheckpoints(v *state.View, a *apiv1.Attempt) bool {
 	if a == nil {
 		return false
@@ -83,8 +84,7 @@ func hadCheckpoints(v *state.View, a *apiv1.Attempt) bool {
 		wasOnlySettling := c.Pruned || c.Weights != apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_UNSPECIFIED
 		return c.Fence.GetAttempt() == a.Number && !c.Excluded && (!isPartial(c) || wasOnlySettling || c.Step == 0)
 	}
-	hadLocal := a.LocalResume != nil || a.LocalCheckpoint != nil
-	return a.Resume != nil || a.HasSaved || hadLocal || slices.ContainsFunc(v.Ledger(a.JobId), wasComplete)
+	return a.Resume != nil || a.HasSaved || slices.ContainsFunc(v.Ledger(a.JobId), wasComplete)
 }
 
 // describeLast says what has become of the last checkpoint, without its path, which is private.
