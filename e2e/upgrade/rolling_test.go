@@ -40,10 +40,13 @@ func pageCommand(t *testing.T, prefix string) string {
 	return ""
 }
 
-// rollbackCommand returns the page's command with another version.
-func rollbackCommand(t *testing.T, version string) string {
+// rollbackCommand returns the page's command for a release, whose programs report the version.
+func rollbackCommand(t *testing.T, to release.Release, version string) string {
 	words := strings.Fields(pageCommand(t, "muster cluster upgrade rollback"))
 	words[slices.Index(words, "--to")+1] = version
+	if to.Level == level.Max {
+		words = append(words, "--same-level")
+	}
 	return strings.Join(words, " ")
 }
 
@@ -70,7 +73,7 @@ func followUpgradePage(t *testing.T, from release.Release) {
 	s.await(old, "[ $(wc -l <starts) = 4 ]")
 
 	upgrade := pageCommand(t, "muster cluster upgrade run")
-	rollback := rollbackCommand(t, old)
+	rollback := rollbackCommand(t, from, old)
 	finalize := pageCommand(t, "muster cluster upgrade finalize\n")
 	versions := "{ sinfo -hN -o %v; muster cluster members | awk 'NR>1 {print $7}'; } | sort -u"
 	s.checkRefusals(old, current, upgrade)

@@ -34,7 +34,7 @@ func TestHeavyAWideTrainingOutlastsAnUpgradeAnOutageAndARollback(t *testing.T) {
 	s.interruptUpgrade(old, current)
 	small.crash()
 	upgrade := pageCommand(t, "muster cluster upgrade run") + " --batch 4"
-	for _, command := range []string{upgrade, rollbackCommand(t, old) + " --batch 4", upgrade} {
+	for _, command := range []string{upgrade, rollbackCommand(t, previous, old) + " --batch 4", upgrade} {
 		s.must(current, command)
 		wide.expectRestarts(0)
 	}
