@@ -4,6 +4,7 @@ package programs
 
 import (
 	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
 	"log"
 	"os"
@@ -49,11 +50,12 @@ func startCluster(t *testing.T, p *program) *cluster.Cluster {
 
 // skipOtherShares divides the cells of the tables among the shares of .ci/share, which cannot list subtests.
 func skipOtherShares(t *testing.T) {
-	var share, shares byte
+	var share, shares uint32
 	if _, err := fmt.Sscanf(os.Getenv("MUSTER_TEST_CELLS"), "%d/%d", &share, &shares); err != nil {
 		return
 	}
-	if own := sha256.Sum256([]byte(t.Name()))[0] % shares; own != share {
+	hash := sha256.Sum256([]byte(t.Name()))
+	if own := binary.BigEndian.Uint32(hash[:]) % shares; own != share {
 		t.Skipf("belongs to share %d", own)
 	}
 }
