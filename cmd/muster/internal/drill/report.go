@@ -70,7 +70,7 @@ func (d *drill) printCosts() {
 		}
 		next := d.job.Attempts[i]
 		saved := cmp.Or(next.LocalResume.GetSaveTime(), next.Resume.GetSaveTime(), a.Drill.Time)
-		moments := []*timestamppb.Timestamp{saved, a.Drill.Time, a.EndTime, next.StartTime, firstSign(next)}
+		moments := []*timestamppb.Timestamp{saved, d.findEndOfWork(a), a.EndTime, next.StartTime, firstSign(next)}
 		fmt.Fprint(table, heading, kindNames[a.Drill.Kind])
 		heading = ""
 		var total time.Duration
@@ -81,6 +81,17 @@ func (d *drill) printCosts() {
 		}
 		fmt.Fprintf(table, "\t%.1f s\n", total.Seconds())
 	}
+}
+
+// findEndOfWork returns until when a drilled attempt counts as training. A program that ignores its notice trains on.
+func (d *drill) findEndOfWork(a *apiv1.Attempt) *timestamppb.Timestamp {
+	savesAtNotice := slices.ContainsFunc(d.job.Protection.GetChecks(), func(c *apiv1.ProtectionCheck) bool {
+		return c.Question == apiv1.ProtectionCheck_QUESTION_NOTICE && c.Answer == yes
+	})
+	if a.Drill.Kind == apiv1.Drill_KIND_NOTICE && !savesAtNotice {
+		return a.EndTime
+	}
+	return a.Drill.Time
 }
 
 // firstSign returns when an attempt first reported progress, or else first saved; nil if it has done neither.
