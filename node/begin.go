@@ -73,9 +73,9 @@ func beginsAgain(order *nodev1.DesiredAttempt) string {
 	case order.GetLocalResume() != nil:
 		line += fmt.Sprintf("; it resumes from the local checkpoint of step %d", order.GetLocalResume().GetStep())
 	case from.GetFound():
-		line += fmt.Sprintf("; its newest complete checkpoint is %s (step %d)", from.GetPath(), from.GetStep())
+		line += "; its newest complete checkpoint is " + describeCheckpoint(from)
 	case from != nil:
-		line += fmt.Sprintf("; it resumes from %s (step %d)", from.GetPath(), from.GetStep())
+		line += "; it resumes from " + describeCheckpoint(from)
 	case len(order.GetJob().GetSpec().GetCheckpoint().GetDirectories()) > 0:
 		line += "; there is no complete checkpoint to resume from"
 	}
@@ -85,6 +85,14 @@ func beginsAgain(order *nodev1.DesiredAttempt) string {
 		}
 		return r
 	}, line)
+}
+
+// describeCheckpoint leaves out a step of 0, which stands for an unknown one.
+func describeCheckpoint(p *apiv1.ResumePoint) string {
+	if p.Step == 0 {
+		return p.Path
+	}
+	return fmt.Sprintf("%s (step %d)", p.Path, p.Step)
 }
 
 // firstFailure tells the first task of a step that ended with an error by itself, and what it said last; nil if none did.

@@ -278,3 +278,12 @@ func TestTheChecksAfterAFailureRunOnceEachTimeTheyAreWanted(t *testing.T) {
 		t.Errorf("the check ran as %q", got)
 	}
 }
+
+func TestTheLineBetweenAttemptsNamesNoUnknownStep(t *testing.T) {
+	for _, isFound := range []bool{false, true} {
+		line := beginsAgain(&nodev1.DesiredAttempt{Resume: &apiv1.ResumePoint{Path: "/last.pt", Found: isFound}})
+		if !strings.HasSuffix(line, " /last.pt") {
+			t.Error(line)
+		}
+	}
+}

@@ -45,7 +45,8 @@ func Loss(attempt *apiv1.Attempt, resume *apiv1.ResumePoint) (steps, seconds uin
 	if until != nil && until.AsTime().After(from) {
 		seconds = uint64(until.AsTime().Sub(from) / time.Second)
 	}
-	if reached := attempt.Progress.GetStep(); reached > resume.GetStep() {
+	isStepUnknown := resume != nil && resume.Step == 0 || attempt.Watch != nil && attempt.Watch.Step == 0
+	if reached := attempt.Progress.GetStep(); reached > resume.GetStep() && !isStepUnknown {
 		steps = reached - resume.GetStep()
 	}
 	return steps, seconds

@@ -3,6 +3,8 @@ package jobreport
 import (
 	"testing"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -15,6 +17,18 @@ func TestNoRemedyRepeatsWhatTheUserDid(t *testing.T) {
 	} {
 		if got := RemedyFor(job, class); got != want {
 			t.Errorf("%v: %q", job, got)
+		}
+	}
+}
+
+func TestLostStepsAreCountedOnlyBetweenKnownSteps(t *testing.T) {
+	for _, c := range []struct{ saved, watched, want uint64 }{{10, 16, 6}, {0, 16, 0}, {10, 0, 0}} {
+		attempt := &apiv1.Attempt{
+			Number: 1, StartTime: timestamppb.Now(),
+			Progress: &apiv1.Progress{Step: 16}, Watch: &apiv1.ProgressWatch{Step: c.watched},
+		}
+		if got, _ := Loss(attempt, &apiv1.ResumePoint{Step: c.saved}); got != c.want {
+			t.Errorf("%+v: %d steps are lost", c, got)
 		}
 	}
 }

@@ -205,6 +205,9 @@ func CheckpointVerified(tx txn.Tx, job *apiv1.Job, c *apiv1.Checkpoint) {
 	emitEvent(tx, eventCheckpointVerified, job.Owner, func() *apiv1.WebhookEventData {
 		described := describeJob(tx.View(), nil, job)
 		described.Message = fmt.Sprintf("the checkpoint of step %d is verified", c.Step)
+		if c.Step == 0 {
+			described.Message = "a checkpoint of an unknown step is verified"
+		}
 		described.CheckpointPath, described.CheckpointStep = c.Path, new(c.Step)
 		return &apiv1.WebhookEventData{Job: described}
 	})

@@ -78,6 +78,14 @@ func listCheckpoints(ctx context.Context, a *cli.App, api *client.Client, job ui
 	return nil
 }
 
+// stepCell shows no number for a step of 0, which stands for an unknown one.
+func stepCell(e *apiv1.Checkpoint) string {
+	if e.Step == 0 {
+		return "-"
+	}
+	return strconv.FormatUint(e.Step, 10)
+}
+
 func checkpointRow(e *apiv1.Checkpoint, resume bool) []string {
 	took := ""
 	if e.SaveMs > 0 {
@@ -88,7 +96,7 @@ func checkpointRow(e *apiv1.Checkpoint, resume bool) []string {
 		place += " -> " + e.AsidePath
 	}
 	return []string{
-		strconv.FormatUint(e.Step, 10), checkpointState(e, resume), size(e.Bytes), describe.Timestamp(checkpoint.Point(e).SaveTime), took,
+		stepCell(e), checkpointState(e, resume), size(e.Bytes), describe.Timestamp(checkpoint.Point(e).SaveTime), took,
 		strconv.Itoa(int(e.Fence.GetAttempt())), recovery.Format(e.Format), value.Safe(place),
 	}
 }
@@ -433,7 +441,7 @@ func inspectPath(ctx context.Context, a *cli.App, path string) error {
 	} else {
 		t := cli.Table{Header: []string{"STEP", "STATE", "SIZE", "FORMAT", "PATH"}, Right: map[int]bool{0: true, 2: true}}
 		for _, e := range answer.Checkpoints {
-			t.Add(strconv.FormatUint(e.Step, 10), checkpointState(e, false), size(e.Bytes), recovery.Format(e.Format), value.Safe(e.Path))
+			t.Add(stepCell(e), checkpointState(e, false), size(e.Bytes), recovery.Format(e.Format), value.Safe(e.Path))
 		}
 		t.Write(a.Out, a.Colour)
 	}

@@ -23,3 +23,11 @@ func TestACheckpointIsFoundByItsPathOrItsStep(t *testing.T) {
 		t.Errorf("%s", got)
 	}
 }
+
+func TestAnUnknownStepIsNotListedAsZero(t *testing.T) {
+	for step, want := range map[uint64]string{0: "-", 7: "7"} {
+		if got := checkpointRow(&apiv1.Checkpoint{Step: step}, false)[0]; got != want {
+			t.Errorf("step %d is listed as %q", step, got)
+		}
+	}
+}

@@ -239,6 +239,9 @@ func resumedFrom(at *apiv1.Attempt) string {
 	if at.Resume == nil {
 		return ""
 	}
+	if at.Resume.Step == 0 {
+		return "an unknown step"
+	}
 	return fmt.Sprintf("step %d", at.Resume.Step)
 }
 

@@ -260,6 +260,8 @@ func describeResume(resume *apiv1.ResumePoint) string {
 	switch {
 	case resume == nil:
 		return "from the beginning"
+	case resume.Step == 0: // unknown
+		return "from " + cmp.Or(resume.Path, "a checkpoint")
 	case resume.Path == "": // local, or hidden from the caller
 		return fmt.Sprintf("from step %d", resume.Step)
 	}

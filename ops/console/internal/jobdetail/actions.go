@@ -139,8 +139,8 @@ func describeUnsavedWork(r *page.Request, job *record) string {
 	if saved := checkpoint.Point(ledger.Resume).SaveTime.AsTime(); saved.After(since) {
 		since = saved
 	}
-	return fmt.Sprintf("The last checkpoint is of step %s. Unless the job saves when it is stopped, %s of work is lost.",
-		ui.Number(ledger.Resume.Step), ui.Duration(r.Clock.Now.Sub(since)))
+	return fmt.Sprintf("The last checkpoint is of %s. Unless the job saves when it is stopped, %s of work is lost.",
+		describeSavedStep(ledger.Resume.Step), ui.Duration(r.Clock.Now.Sub(since)))
 }
 
 func (a action) perform(r *page.Request) (page.Response, error) {

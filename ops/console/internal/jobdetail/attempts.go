@@ -88,7 +88,7 @@ func (v *view) attemptRow(i int, faultyNode *apiv1.Node) g.Node {
 	} else if attempt.LocalResume != nil {
 		resumed = "local step " + ui.Number(attempt.LocalResume.Step)
 	} else if attempt.Resume != nil {
-		resumed = "step " + ui.Number(attempt.Resume.Step)
+		resumed = describeSavedStep(attempt.Resume.Step)
 	}
 	return h.Tr(h.ID("attempt-"+number), h.Td(ui.Link(v.link(zoomParameter, number, attemptParameter, number, stepParameter, "", rankParameter, ""), number)),
 		h.Td(outcomeBadge(attempt)), ui.TextCell(ui.Number(len(attempt.Placement.GetEpochs()))),
@@ -184,4 +184,12 @@ func (v *view) firstFailedTask(attempt *apiv1.Attempt) g.Node {
 		h.Div(g.Text("First failed task: "), link, g.Text(", "+how+".")),
 		g.If(showsLines, h.Pre(h.Class("job-last-lines"), g.Text(plainText([]byte(task.LastLines))))),
 	}
+}
+
+// describeSavedStep names the step of a checkpoint, which is 0 if it is not known.
+func describeSavedStep(step uint64) string {
+	if step == 0 {
+		return "an unknown step"
+	}
+	return "step " + ui.Number(step)
 }

@@ -129,7 +129,7 @@ func (v *view) tiles() g.Node {
 	}
 	if resume := v.ledger.GetResume(); resume != nil {
 		age := v.clock.Now.Sub(checkpoint.Point(resume).SaveTime.AsTime())
-		tiles = append(tiles, ui.Tile{Label: "Last checkpoint", Value: ui.Duration(age), Note: "ago, at step " + ui.Number(resume.Step)})
+		tiles = append(tiles, ui.Tile{Label: "Last checkpoint", Value: ui.Duration(age), Note: "ago, at " + describeSavedStep(resume.Step)})
 	}
 	return ui.Tiles(tiles...)
 }

@@ -30,7 +30,7 @@ func restartFields(r *page.Request, job *record) g.Node {
 	choices := []ui.Option{{Label: "its newest checkpoint"}}
 	ledger, _ := listCheckpoints(r, job) // A viewer who may not see them can only restart.
 	for _, c := range slices.Backward(ledger.GetCheckpoints()) {
-		choice := ui.Option{Value: strconv.FormatUint(c.Step, 10), Label: "step " + ui.Number(c.Step)}
+		choice := ui.Option{Value: strconv.FormatUint(c.Step, 10), Label: describeSavedStep(c.Step)}
 		if c.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE && !c.Torn && !c.Pruned && !c.Excluded && !slices.Contains(choices, choice) {
 			choices = append(choices, choice)
 		}

@@ -202,7 +202,7 @@ func (v *view) checkpointMarks(axis ui.Axis) g.Node {
 		}
 		seen[key] = true
 		at := point.SaveTime.AsTime()
-		events = append(events, event{at, fmt.Sprintf("Checkpoint of step %s at %s", ui.Number(point.Step), v.clock.Format(at))})
+		events = append(events, event{at, fmt.Sprintf("Checkpoint of %s at %s", describeSavedStep(point.Step), v.clock.Format(at))})
 	}
 	for _, entry := range v.ledger.GetCheckpoints() {
 		if entry.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE && !entry.Torn && !entry.Excluded && !entry.Skipped && !entry.Abandoned {
