@@ -133,7 +133,8 @@ func (m *Machine) progressed(node uint32, line *logv1.TaskReport, p *logv1.Progr
 	}
 	m.queueRemedyReview(a)
 	m.noteGroupProgress(a, node, p.Step)
-	m.watch(m.s.Attempt(a.JobId, a.Number)).hearReport(node, p)
+	watcher := m.watch(m.s.Attempt(a.JobId, a.Number))
+	watcher.hearReport(node, p)
 	a = m.s.Attempt(a.JobId, a.Number)
 	progress := m.advanceProgress(a.Progress, p.Step)
 	if progress == a.Progress && p.LossMicros == nil { // Only one node reports a loss, once a minute.
@@ -142,6 +143,9 @@ func (m *Machine) progressed(node uint32, line *logv1.TaskReport, p *logv1.Progr
 	m.changeAttempt(a, func(a *apiv1.Attempt) {
 		if a.Progress = progress; m.s.Level() >= level.OutputPatterns && (p.Step > 0 || p.LossMicros != nil) {
 			a.Samples = withSample(a.Samples, m.now(), p)
+			if watcher.hasCounterEnded(p) {
+				a.Samples[len(a.Samples)-1].Step = 0
+			}
 		}
 	})
 	if m.s.Job(a.JobId).Spec.Recovery.GetHang() != nil { // Its first node judges whether the attempt hangs.

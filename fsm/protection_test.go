@@ -49,6 +49,15 @@ func TestProtectionFollowsTheEvidence(t *testing.T) {
 			s.save(dir, steps...)
 		}
 	}
+	saveAndLogAtNotice := func(saved, logged uint64) func(*scriptRun) {
+		return func(s *scriptRun) {
+			s.mustRestart(s.job, &apiv1.RestartRequest{GraceS: new(uint32(120))})
+			s.save("/out", saved)
+			s.ms += 5000
+			s.logSteps(logged)
+			s.failAndBegin()
+		}
+	}
 	// Each job has reported every tenth step, and saved step 100.
 	for _, c := range []struct {
 		name, want string
@@ -73,6 +82,9 @@ func TestProtectionFollowsTheEvidence(t *testing.T) {
 		{"it saves at a notice", "saves hangs notice", func(s *scriptRun) { s.leaveAtNotice(0, 104) }},
 		{"it dies of a notice", "saves hangs !notice", func(s *scriptRun) { s.leaveAtNotice(0) }},
 		{"a regular save in the grace period", "saves hangs !notice", func(s *scriptRun) { s.leaveAtNotice(120, 200) }},
+		{"a regular save and a crash in the grace period", "saves hangs !notice", saveAndLogAtNotice(200, 240)},
+		{"the same with a save of an unknown step", "saves hangs", saveAndLogAtNotice(0, 240)},
+		{"it ends its step after the save of a notice", "saves hangs notice", saveAndLogAtNotice(104, 105)},
 		{"it finishes in the grace period", "saves hangs !notice", func(s *scriptRun) { s.leaveAtNotice(0, 200, 300, 400) }},
 		{"a notice while it loads", "saves hangs notice", func(s *scriptRun) {
 			s.leaveAtNotice(0, 104)
@@ -146,6 +158,24 @@ func TestProtectionTakesStepAndRateFromSavesIfTheOutputCountsWithinAnEpoch(t *te
 	}
 	if p := s.protection(); p.Step != 360 || p.StepUs/10_000 != 50 {
 		t.Error(text(p))
+	}
+}
+
+func TestACounterThatEndedWithTheFirstEpochIsNoLongerTheStep(t *testing.T) {
+	for _, c := range []struct {
+		firstSteps  []uint64
+		saved, want uint64
+	}{{nil, 0, 0}, {nil, 10, 10}, {nil, 40, 40}, {[]uint64{1}, 0, 16}} {
+		s := startScript(t, level.ObservedProtection)
+		s.tell(&logv1.Progressed{Step: 16, LastStep: 16, LastTime: s.stamp(), HasTrained: true, FirstSteps: c.firstSteps})
+		s.save("/out", c.saved)
+		s.tell(&logv1.Progressed{Step: 16, LastTime: s.stamp(), HasTrained: true, LossMicros: new(int64(1))})
+		if plotted := s.attempt().Samples[1].Step; (plotted == 16) != (c.want == 16) {
+			t.Errorf("%+v: step %d is plotted", c, plotted)
+		}
+		if watched, shown := s.attempt().Watch.Step, s.protection().Step; watched != c.want || shown != c.want {
+			t.Errorf("%+v: the watch has step %d, and the answers %d", c, watched, shown)
+		}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm/internal/hangs"
+	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/silence"
@@ -109,6 +110,10 @@ func (w *progressWatcher) hearReport(node uint32, p *logv1.Progressed) {
 	if isStuck := step == w.attempt.Progress.GetStep(); isStuck && step < w.judge.Watch.Step && !w.hasGlobalSteps() {
 		step = 0 // The saves have overtaken a counter that ended with the first epoch.
 	}
+	if w.hasCounterEnded(p) {
+		step = 0
+		w.forgetCounter(p.Step)
+	}
 	w.judge.HearStep(at, step, p.IntervalS)
 
 	watch, hasLoss := w.judge.Watch, p.LossMicros != nil
@@ -121,6 +126,25 @@ func (w *progressWatcher) hearReport(node uint32, p *logv1.Progressed) {
 		step = 0
 	}
 	w.storeSign(step, cmp.Or(p.LastTime, w.m.now()))
+}
+
+// hasCounterEnded reports whether a node's output goes on without steps, so that its highest step is out of date.
+func (w *progressWatcher) hasCounterEnded(p *logv1.Progressed) bool {
+	return w != nil && !w.hasGlobalSteps() && p.LastTime != nil && p.LastStep == 0 && p.Step > 0
+}
+
+// forgetCounter is for a counter that has ended with the first epoch. Only the attempt's saves tell its step from then on.
+func (w *progressWatcher) forgetCounter(highest uint64) {
+	watch := w.judge.Watch
+	if watch.Step > highest {
+		return
+	}
+	watch.Step = 0
+	for _, c := range w.m.s.Ledger(w.job.Id) {
+		if ledger.IsSavedBy(w.attempt, c) {
+			watch.Step = max(watch.Step, c.Step)
+		}
+	}
 }
 
 // hearSave takes in a checkpoint of the attempt. Its time comes from a file server's clock, and so counts only within

@@ -237,8 +237,12 @@ func (b *beats) describe(r Rules) *logv1.Hung {
 		h.Sentence = fmt.Sprintf("no sign of progress for %v; the longest pause before was %v", silent,
 			(time.Duration(b.memory.LongestMs) * time.Millisecond).Round(time.Second))
 	}
-	if b.memory.Step > 0 {
-		h.Sentence += fmt.Sprintf("; the last training step told was %d", b.memory.Step)
+	step := b.memory.Step
+	if r.Order != nil {
+		step = b.lastStep
+	}
+	if step > 0 {
+		h.Sentence += fmt.Sprintf("; the last training step told was %d", step)
 	}
 	if rank, step, ok := b.behind(); ok {
 		h.Rank = &rank

@@ -1,6 +1,7 @@
 package progress
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -88,5 +89,24 @@ func TestThePaceIgnoresAPauseAndFollowsASlowdown(t *testing.T) {
 		if p.hear(now); p.usualS() != c.wantS {
 			t.Errorf("after %v: %d s, want %d", p.gaps, p.usualS(), c.wantS)
 		}
+	}
+}
+
+func TestOnlyAGlobalStepOutlastsProgressWithoutAStep(t *testing.T) {
+	for _, globalStep := range []uint64{0, 16} {
+		play(t, func(s *scene) {
+			rules := Rules{Order: &nodev1.DesiredWatch{}}
+			s.w.Tend(Attempt{Name: "a", Rules: rules})
+			s.w.HearTraining("a", globalStep)
+			s.w.HearOutput("a", 16, nil)
+			s.w.HearOutput("a", 0, nil)
+			s.w.mu.Lock()
+			defer s.w.mu.Unlock()
+			a := s.w.attempts["a"]
+			message := a.describe(rules).Sentence
+			if a.lastStep != globalStep || strings.Contains(message, "was 16") != (globalStep > 0) {
+				s.t.Errorf("the last step is %d, want %d: %s", a.lastStep, globalStep, message)
+			}
+		})
 	}
 }

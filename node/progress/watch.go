@@ -167,6 +167,9 @@ func (w *Watch) HearOutput(name string, step uint64, lossMicros *int64) {
 	w.mu.Lock()
 	if a := w.attempts[name]; a != nil {
 		a.lossMicros = lossMicros
+		if hasGlobalSteps := len(a.training.firstSteps) > 0; !hasGlobalSteps {
+			a.lastStep = step // A counter within an epoch is 0 after the first epoch, and its last value is then out of date.
+		}
 	}
 	w.mu.Unlock()
 	w.Hear(name, nil, step)

@@ -39,7 +39,10 @@ func Assess(v *state.View, job *apiv1.Job) *apiv1.Protection {
 		return p
 	}
 	last := e.attempts[0]
-	p.Step = cmp.Or(last.Watch.GetStep(), last.Progress.GetStep())
+	p.Step = last.Progress.GetStep()
+	if last.Watch != nil {
+		p.Step = last.Watch.Step
+	}
 	for _, sample := range last.Samples {
 		p.LossMicros = cmp.Or(sample.LossMicros, p.LossMicros)
 	}

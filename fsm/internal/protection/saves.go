@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/silence"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -14,6 +15,12 @@ const (
 	missedSaves = 3
 	// maxSavesAtNotice allows for a regular save that was under way. A program with more has simply trained on.
 	maxSavesAtNotice = 2
+	// maxStepsAfterSave allows for a step that was under way, and for saves that count from 0.
+	maxStepsAfterSave = 2
+	// readLagS is how long after a save a node may read a line that was printed before it.
+	readLagS = 4
+	// windDownS is how long after its save a program that is exiting may still show progress.
+	windDownS = 10
 )
 
 func (e *evidence) checkSaves() *check {
@@ -76,7 +83,8 @@ func (e *evidence) judgeNotice(a *apiv1.Attempt) *check {
 	}
 	var steps []uint64
 	wasTraining := a.Progress != nil && records.Nanos(a.Progress.FirstTime) <= signalNs
-	for _, p := range e.listSaves(a) {
+	saved := e.listSaves(a)
+	for _, p := range saved {
 		isInSameSecond := p.SaveTime.Nanos == 0 && p.SaveTime.Seconds == signalNs/1e9 // Some file systems keep only seconds.
 		if records.Nanos(p.SaveTime) < signalNs && !isInSameSecond {
 			wasTraining = true
@@ -87,7 +95,7 @@ func (e *evidence) judgeNotice(a *apiv1.Attempt) *check {
 	hasRunOn := endNs >= deadlineNs || len(steps) > maxSavesAtNotice
 	switch {
 	case len(steps) > 0 && !hasRunOn:
-		return yes("attempt %d saved and exited within %v", a.Number, seconds((endNs-signalNs)/1e9+1))
+		return e.judgeExit(a, saved[len(saved)-1], (endNs-signalNs)/1e9+1)
 	case !wasTraining: // A program that still loads has no handler, and nothing to save.
 		return nil
 	case hasRunOn:
@@ -96,6 +104,25 @@ func (e *evidence) judgeNotice(a *apiv1.Attempt) *check {
 		return nil
 	}
 	return no("attempt %d exited without a save", a.Number)
+}
+
+// judgeExit is for an attempt that has saved and ended in its grace period. If it trained on in between, the save was a
+// regular one, and something else has ended it. A higher step alone does not show that, because saves may count epochs.
+func (e *evidence) judgeExit(a *apiv1.Attempt, last *apiv1.ResumePoint, tookS int64) *check {
+	var trainedOnS int64
+	// An older sign may be the save itself, which is dated back by at most one scan when it is found.
+	lastScan := a.EndTime.Seconds - silence.ScanIntervalS(e.job.Spec, e.view.Settings())
+	if a.Watch.GetLastSignTime().GetSeconds() > lastScan {
+		trainedOnS = trainedS(a, last.SaveTime.Seconds)
+	}
+	hasSteps := a.FirstTrainingStep > 0 && last.Step > 0
+	switch {
+	case hasSteps && a.Watch.GetStep() > last.Step+maxStepsAfterSave && trainedOnS > readLagS:
+		return no("attempt %d ran on in its grace period, beyond its save of step %d", a.Number, last.Step)
+	case !hasSteps && trainedOnS > windDownS: // It may also have flushed older lines at its exit.
+		return nil
+	}
+	return yes("attempt %d saved and exited within %v", a.Number, seconds(tookS))
 }
 
 // hasEndedAtNotice reports whether an attempt had time to save, and nothing else has cut that time short.
