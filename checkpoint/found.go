@@ -8,6 +8,10 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
+// SpareNote is in the reason of a torn file if a complete save that no scan lists lies beside it. That save's name follows.
+// Controllers look for this text in what agents report, so it must not change.
+const SpareNote = "; a complete save lies beside it: "
+
 // Found is a checkpoint as it was found among files.
 type Found struct {
 	// Path of the directory or file: absolute from checkpoint/store, below the directory that was looked at from checkpoint/layout.

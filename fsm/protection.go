@@ -8,7 +8,11 @@ import (
 )
 
 // ProtectionOf returns what a job would survive, as observed; nil if it asks for no recovery and shows no training.
-func ProtectionOf(v *View, job *apiv1.Job) *apiv1.Protection { return protection.Assess(v, job) }
+func ProtectionOf(v *View, job *apiv1.Job) *apiv1.Protection {
+	p := protection.Assess(v, job)
+	protection.WarnOfOverwriting(p, v.Ledger(job.Id))
+	return p
+}
 
 // hasGlobalSteps reports whether the reported steps can give a rate. A counter within an epoch cannot.
 func (w *progressWatcher) hasGlobalSteps() bool {

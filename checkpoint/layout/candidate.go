@@ -91,12 +91,19 @@ func (c *candidate) judge() checkpoint.Found {
 			f.First, f.Last = info.ModTime(), info.ModTime()
 		}
 	}
+	isTorn := d != nil && d.verdict == partial
 	if c.look.o.Writing && err == nil && c.look.o.Now.Sub(f.Last) < settle {
 		f.Settling, d = d == nil || d.unconfirmed, torn("it is still being written")
+		if isTorn { // If the writer has just died, the files do not change again, and the ledger keeps this reason.
+			d = torn("its save has not finished")
+		}
 	}
 	if d != nil {
 		f.Verdict, f.Reason, f.Unread = d.verdict, d.reason, d.unread
 		f.Unconfirmed = d.unconfirmed
+	}
+	if isTorn && !c.dir && c.parent != nil {
+		f.Reason += c.describeSpare()
 	}
 	f.WeightsOnly = (d == nil || f.Settling || f.Unconfirmed) && c.weightsOnly()
 	if c.look.o.SamplesWeights && f.Verdict != partial {

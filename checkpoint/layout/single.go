@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/content"
 	"github.com/muster-hpc/muster/checkpoint/internal/tensors"
 )
@@ -22,6 +23,8 @@ var (
 	singleFile = regexp.MustCompile(`\.(ckpt|pt|pth|pt\.tar|pth\.tar|safetensors)$`)
 	// stateName are words by which people call a file from which training goes on.
 	stateName = regexp.MustCompile(`(?i)(^|[^a-z])(ckpt|checkpoint|snapshot|last|latest|state|resume|step|iter|epoch)`)
+	// spareName is what people call a second copy of the training state, such as model_best.pth.tar.
+	spareName = regexp.MustCompile(`(?i)^[\w.=-]*(best|backup|prev)[\w.=-]*\.pth?(\.tar)?$`)
 )
 
 // singles finds checkpoints that are one file each. Not every file is one: a model without a step is where training begins, or its result.
@@ -61,6 +64,23 @@ func (l *look) singleLayout(name string) *layout {
 		}
 	}
 	return nil
+}
+
+// describeSpare returns a note that names a complete training state beside a torn file, or nothing.
+//
+// Such a spare is not listed as a checkpoint, because the program does not load it under that name. A job that was
+// restarted for its sake would start from the beginning, and overwrite it.
+func (c *candidate) describeSpare() string {
+	for _, e := range c.parent.entries {
+		if e.dir || !spareName.MatchString(e.name) || c.look.singleLayout(e.name) != nil {
+			continue
+		}
+		spare := &candidate{look: c.look, path: path.Join(c.parent.path, e.name), name: e.name, parent: c.parent, layout: torchFile}
+		if spare.doubt(spare.list()) == nil {
+			return checkpoint.SpareNote + e.name
+		}
+	}
+	return ""
 }
 
 // file judges a checkpoint that is one file. Its step is its key global_step, or in the name, or under another key.

@@ -81,7 +81,7 @@ func (b *book) noteReplaced(found []checkpoint.Found) {
 
 // isOneFile goes by the times too, because a directory of shards may have a file's name.
 func isOneFile(c *apiv1.Checkpoint) bool {
-	return slices.Contains([]string{".pt", ".pth", ".ckpt"}, filepath.Ext(c.GetPath())) && c.GetSaveMs() == 0
+	return slices.Contains([]string{".pt", ".pth", ".ckpt", ".tar"}, filepath.Ext(c.GetPath())) && c.GetSaveMs() == 0
 }
 
 func (b *book) needsSample(a Attempt, c *apiv1.Checkpoint) bool {

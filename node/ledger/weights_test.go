@@ -81,15 +81,17 @@ func TestADivergenceIsReportedBeforeAQuickProgramSavesAgain(t *testing.T) {
 }
 
 func TestAFileThatIsAlwaysReplacedBeforeItSettlesBecomesComplete(t *testing.T) {
-	inTime(t, func(ctx context.Context, w *world) {
-		const path = "/ckpt/last.pt"
-		tendDiverging(ctx, w, weightsLevel)
-		for step := uint64(1); step <= 2; step++ {
-			saved := &checkpoint.Found{Path: path, Step: step, Verdict: partial, Settling: true, Manifest: fmt.Sprint(step)}
-			saved.First, saved.Last = time.Now(), time.Now()
-			w.change(func() { w.files[path] = saved })
-			pass(10 * time.Second)
-		}
-		w.expect("last.pt@1? last.pt@2")
-	})
+	for _, name := range []string{"last.pt", "checkpoint.pth.tar"} {
+		inTime(t, func(ctx context.Context, w *world) {
+			path := "/ckpt/" + name
+			tendDiverging(ctx, w, weightsLevel)
+			for step := uint64(1); step <= 2; step++ {
+				saved := &checkpoint.Found{Path: path, Step: step, Verdict: partial, Settling: true, Manifest: fmt.Sprint(step)}
+				saved.First, saved.Last = time.Now(), time.Now()
+				w.change(func() { w.files[path] = saved })
+				pass(10 * time.Second)
+			}
+			w.expect(name + "@1? " + name + "@2")
+		})
+	}
 }

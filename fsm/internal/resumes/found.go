@@ -21,6 +21,8 @@ func DescribeBadSave(v *state.View, job uint32) string {
 	outcome := "start from the beginning"
 	if candidates := checkpoint.Candidates(v.Ledger(job), nil); len(candidates) > 0 {
 		sound, outcome = candidates[0], fmt.Sprintf("resume from step %d", candidates[0].Step)
+	} else {
+		outcome += warnOfUnlisted(v.Ledger(job))
 	}
 	for _, c := range slices.Backward(v.Ledger(job)) {
 		isReplaced := sound != nil && records.Later(sound.ModifyTime, c.ModifyTime) && sound.Step >= c.Step
@@ -28,6 +30,9 @@ func DescribeBadSave(v *state.View, job uint32) string {
 		isTorn := isPartial(c) && !strings.Contains(strings.TrimPrefix(c.Path, c.FoundDirectory), "tmp")
 		if c.Pruned || isReplaced || !isTorn && !c.Skipped {
 			continue
+		}
+		if sound == nil && hasSpare(c) {
+			return describeSpare(job) + fmt.Sprintf(", and run: muster restart %d --now", job)
 		}
 		fault := "is incomplete"
 		if c.Skipped {

@@ -29,8 +29,11 @@ func ReasonToHold(v *state.View, a *apiv1.Attempt) string {
 	case fromJob != 0 && lastRun == nil:
 		cause = fmt.Sprintf("job %d, which it continues, has left no checkpoint to resume from", fromJob)
 	case (fromJob != 0 || job.Spec.Recovery.GetAutoResume()) && hadCheckpoints(v, lastRun):
+		if slices.ContainsFunc(v.Ledger(job.Id), hasSpare) {
+			return fmt.Sprintf("held: %s, and run: muster release %d", describeSpare(job.Id), job.Id)
+		}
 		cause = fmt.Sprintf("it had checkpoints, and none is left to resume from%s; see: muster checkpoint list %d",
-			describeLast(v.Ledger(job.Id)), job.Id)
+			describeLast(v.Ledger(job.Id))+warnOfUnlisted(v.Ledger(job.Id)), job.Id)
 	}
 	switch {
 	case cause == "":

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
+	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -55,6 +56,9 @@ func (d *drill) run(ctx context.Context, api *client.Client, id uint32) error {
 		return err
 	}
 	fmt.Fprintf(d.app.ErrOut, warning, id)
+	if saves := jobreport.FindCheck(d.job.Protection, apiv1.ProtectionCheck_QUESTION_SAVES); saves.GetRemedy() != "" {
+		fmt.Fprintf(d.app.ErrOut, "Saves found: %s.\nRemedy: %s.\n", saves.Message, saves.Remedy)
+	}
 	if !d.isConfirmed {
 		if err := d.app.Confirm(ctx, "Continue?"); err != nil {
 			return err
