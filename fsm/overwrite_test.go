@@ -41,7 +41,9 @@ func TestAHoldPointsToASpareSave(t *testing.T) {
 	} {
 		found := startScript(t, level.Max, declareNothing)
 		found.findSave(0, spoil)
-		found.failAndBegin()
+		if len(found.attempt().Warnings) == 0 { // Only the next attempt is warned of a torn save.
+			found.failAndBegin()
+		}
 		declared := startScript(t, level.Max)
 		declared.findSave(0, spoil, func(c *apiv1.Checkpoint) { c.Path, c.FoundDirectory = "/out/ckpt.pt", "" })
 		for _, s := range []*scriptRun{found, declared} {

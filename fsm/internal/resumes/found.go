@@ -20,7 +20,7 @@ func DescribeBadSave(v *state.View, job uint32) string {
 	var sound *apiv1.Checkpoint
 	outcome := "start from the beginning"
 	if candidates := checkpoint.Candidates(v.Ledger(job), nil); len(candidates) > 0 {
-		sound, outcome = candidates[0], fmt.Sprintf("resume from step %d", candidates[0].Step)
+		sound, outcome = candidates[0], describeResume(candidates[0].Step)
 	} else {
 		outcome += warnOfUnlisted(v.Ledger(job))
 	}

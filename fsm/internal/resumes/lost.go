@@ -39,9 +39,17 @@ func ReasonToHold(v *state.View, a *apiv1.Attempt) string {
 	case cause == "":
 		return ""
 	case a.Resume != nil:
-		return fmt.Sprintf("held: %s; to resume from step %d, run: muster release %d", cause, a.Resume.Step, job.Id)
+		return fmt.Sprintf("held: %s; to %s, run: muster release %d", cause, describeResume(a.Resume.Step), job.Id)
 	}
 	return fmt.Sprintf("held: %s; to start from the beginning, run: muster release %d", cause, job.Id)
+}
+
+// describeResume takes step 0 for a step that is not known.
+func describeResume(step uint64) string {
+	if step == 0 {
+		return "resume from another checkpoint"
+	}
+	return fmt.Sprintf("resume from step %d", step)
 }
 
 // sinceLastRun looks back from an attempt to the first thing that decides its start: a rollback, a hold for a lost

@@ -11,6 +11,7 @@ import (
 
 // A spare is a save that the ledger does not list, such as model_best.pth.tar. A start from the beginning overwrites it.
 
+// hasSpare reads the text of a reason, so it must decide only the wording of a message.
 func hasSpare(c *apiv1.Checkpoint) bool {
 	return !c.Pruned && !c.Excluded && strings.Contains(c.Reason, checkpoint.SpareNote)
 }
