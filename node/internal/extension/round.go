@@ -2,6 +2,7 @@ package extension
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -28,7 +29,9 @@ func (e *Extender) runRound(ctx context.Context, list *nodev1.WitnessList) {
 	hedge := hedgeDelay(lease, e.cfg.Now())
 	// From here on Report confirms no other list. One that it has confirmed already must not be undercut by this round.
 	if _, err := e.cfg.Register.Extend(e.cfg.Node, round.Request); err != nil {
-		e.cfg.Log.Error("cannot ask the witnesses; self-fencing steps are killed at the deadline unless a controller answers", "err", err)
+		if !errors.Is(err, errNotJoined) { // Otherwise the steps are from before the boot, and none is left to kill.
+			e.cfg.Log.Error("cannot ask the witnesses; self-fencing steps are killed at the deadline unless a controller answers", "err", err)
+		}
 		wake.Sleep(ctx, round.Timeout)
 		return
 	}
