@@ -70,7 +70,7 @@ in another allocation continues the run. Without SCRIPT, the cluster runs until 
 	f := c.Flags()
 	f.StringVar(&o.Dir, "dir", "", "run `directory` on shared storage, with the cluster's state (default: JOBNAME.muster, or cluster.muster)")
 	f.StringVar(&o.ClusterFile, "config", "", "cluster `file` with partitions and settings, for a new run directory")
-	f.StringVar(&o.Ports, "ports", "", "TCP ports `LOW-HIGH` on which the nodes can reach each other (default 20000-32000)")
+	f.StringVar(&o.Ports, "ports", "", "TCP ports `LOW-HIGH` on which the nodes can reach each other (default 20000-31999)")
 	f.StringVar(&notice, "notice", "5m", "`TIME` before the allocation's limit at which jobs get their notice, at most half of the allocation")
 	f.StringVar(&maxWait, "max-wait", "30m", "give the allocation up when the job has been pending or held for this `TIME`")
 	f.BoolVar(&wantsSubmit, "submit", false, "queue a Slurm job for the script and its spares, and continue across time limits")
