@@ -165,7 +165,7 @@ func TestStateOfAHigherLevelIsNotRestored(t *testing.T) {
 }
 
 // releasedLevel is the highest feature level that has been released. A higher one may still change, so it has no recording.
-const releasedLevel = 10
+const releasedLevel = 11
 
 // The log in testdata was recorded by the first program of its level. Whoever changes what an entry does, or how the state is
 // written, at that level, breaks this test: that is a new level.
@@ -220,6 +220,7 @@ func record(t *testing.T, dir string) {
 	r.customs()
 	r.suspensions()
 	r.largeRuns()
+	r.watchedTraining()
 	uneven := runSpec()
 	uneven.Resources = &apiv1.ResourceRequest{NodesMin: 2, Ntasks: 2, GpusTotal: 3}
 	r.submit(alice, uneven)
@@ -239,6 +240,26 @@ func record(t *testing.T, dir string) {
 			t.Fatal(err)
 		}
 	}
+}
+
+// watchedTraining leaves a job with progress, an evaluated checkpoint, one that is set aside, and a drill.
+func (r *rig) watchedTraining() {
+	node := r.join("w1", 8, 4).NodeNumber
+	spec := batchSpec()
+	spec.Requeue, spec.TimeLimitS = true, 3600
+	spec.Recovery = &apiv1.RecoveryPolicy{AutoResume: new(true)}
+	spec.Checkpoint = &apiv1.CheckpointOptions{Directories: []string{"/out"}}
+	spec.Evaluation = &apiv1.EvaluationOptions{Job: batchSpec()}
+	s := &scriptRun{rig: r, job: r.submit(alice, spec)}
+	s.fence = r.start(s.job, r.placement(0xff, 0, node))
+
+	r.report(node, s.job, s.fence, &logv1.Progressed{Step: 2, HasTrained: true, FirstSteps: []uint64{1, 2}})
+	r.report(node, s.job, s.fence, &logv1.CheckpointSeen{Checkpoint: s.sampled(finiteWeights, 10)})
+	abandoned := s.sampled(finiteWeights, 20)
+	r.report(node, s.job, s.fence, &logv1.CheckpointSeen{Checkpoint: abandoned})
+	abandoned.AsidePath = "/aside/step-20"
+	r.report(node, s.job, s.fence, &logv1.CheckpointSeen{Checkpoint: abandoned, Moved: true})
+	r.mustRestart(s.job, crashDrill)
 }
 
 func usualSpecForRecording() *apiv1.JobSpec {
