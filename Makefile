@@ -26,7 +26,7 @@ export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
 SLURM   := $(shell cat cmd/internal/slurm/slurmnames/names.txt)
 PKGS    := ./checkpoint/... ./cmd/... ./fsm/... ./rpc/... ./proto/... ./node/... ./sched/... ./ops/... ./examples/...
 # The newest release; the exported Go names and the protos stay compatible with it.
-RELEASE := 3c5eda40205103e7f3c8be5babbe0b66a337d7b0
+RELEASE := 7c0cb4c72b0223c292a3edad60460c764aa7757e
 
 .DEFAULT_GOAL := help
 
