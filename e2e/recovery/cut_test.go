@@ -227,7 +227,11 @@ func TestAnAgentComesBackWhenItsRanksHaveStopped(t *testing.T) {
 	g := start(t, c, "-N1 -n1 -r1 "+c.Script("rank.sh", ranker), 1, "-N2", "--requeue", "--exclude=n1")
 	silent := g.lives(0)[0]
 	c.Silence(silent.node)
-	c.Eventually(cluster.Slack(10*time.Second), "the rank has stopped", func() bool { return errors.Is(syscall.Kill(silent.pid, 0), syscall.ESRCH) })
+	silenced, bound := time.Now(), cluster.Slack(10*time.Second)
+	c.Eventually(bound, "the rank has stopped", func() bool { return errors.Is(syscall.Kill(silent.pid, 0), syscall.ESRCH) })
+	if took := time.Since(silenced); took > bound { // Safety depends on this bound, so CI must not repeat the test.
+		t.Errorf("the rank stopped only after %v", took)
+	}
 	c.Dev("resume", silent.node)
 	g.begun(2, cluster.Slack(20*time.Second))
 	g.finish(1)
