@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -20,25 +19,17 @@ const (
 	copyChunk = 32 << 20
 )
 
-var (
-	errSlowCopy = errors.New("a copy takes too long; make this name a symbolic link, or use --resume-args")
-	// plainWord is a word in a file's name that does not say which model or part it holds.
-	plainWord = regexp.MustCompile(`^(last|latest|newest|current|resume|ckpt|checkpoint|snapshot|state|step|iter|epoch|v|pt|pth|tar)$`)
-	letters   = regexp.MustCompile(`[a-z]+`)
-)
+var errSlowCopy = errors.New("a copy takes too long; make this name a symbolic link, or use --resume-args")
 
 // replaceLastCopy puts a copy of the best save in the place of a file such as last.ckpt that is set aside. Without that name the program
 // would start from nothing. A link would not do: the program's next save would write through it, and destroy its target.
 func (all saves) replaceLastCopy(s *save) error {
-	name := filepath.Base(s.Path)
-	meansNewest := pointerName.MatchString(name) && filepath.Base(s.series) == name // It has no step.
-	if s.AsidePath == "" || s.isPresent && !s.hasStandIn || !s.isOwn() || !meansNewest {
+	if s.AsidePath == "" || s.isPresent && !s.hasStandIn || !s.isOwn() || !s.meansNewest() {
 		return nil
 	}
 	source := all.best(func(other *save) bool {
 		isBeside := filepath.Dir(other.Path) == filepath.Dir(s.Path)
-		holdsSame := s.Format == lightning || slices.Equal(tellingWords(other.Path), tellingWords(s.Path))
-		return isBeside && other.Format == s.Format && holdsSame
+		return isBeside && other.Format == s.Format && other.canStandInFor(s)
 	})
 	if s.hasStandIn && source != nil && stampOf(source.Path) == stampOf(s.Path) {
 		return nil
@@ -89,11 +80,6 @@ func stampOf(path string) string {
 		return nil
 	})
 	return fmt.Sprint(size, latest)
-}
-
-// tellingWords returns the words of a name that tell models, trainings and parts apart.
-func tellingWords(path string) []string {
-	return slices.DeleteFunc(letters.FindAllString(strings.ToLower(filepath.Base(path)), -1), plainWord.MatchString)
 }
 
 // copyTree copies a file or directory. The files keep their times, so that the copy does not count as a new save.
