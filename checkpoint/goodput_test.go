@@ -267,6 +267,11 @@ func TestAdviceIsGivenOnlyWhereItPays(t *testing.T) {
 	if len(g.Advice) != 1 || !strings.Contains(g.Advice[0], "no complete checkpoint") {
 		t.Errorf("nothing was saved: %q", g.Advice)
 	}
+	ledger[0].Torn = true
+	g = Goodput(job, attempts, ledger[:1], at(500).AsTime(), 0)
+	if len(g.Advice) != 1 || strings.Contains(g.Advice[0], "save more often") {
+		t.Errorf("the only save is torn: %q", g.Advice)
+	}
 }
 
 func TestDurationsReadAsPeopleSayThem(t *testing.T) {

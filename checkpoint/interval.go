@@ -132,8 +132,12 @@ func advise(g *apiv1.JobGoodput, ledger []*apiv1.Checkpoint) []string {
 		}
 	}
 	if lost := g.GetSplit().GetRecomputedMs(); lost > 0 && g.GetRestarts() > 0 && len(newestFirst(ledger, complete)) == 0 {
-		advice = append(advice, fmt.Sprintf("There was no complete checkpoint to resume from, so %s of training was lost; save more often, or set "+
-			"--checkpoint-dir to the directory in which the job saves.", spell(float64(lost))))
+		remedy := "save more often, or set --checkpoint-dir to the directory in which the job saves"
+		if len(ledger) > 0 {
+			remedy = "muster checkpoint list says what is wrong with its saves"
+		}
+		advice = append(advice, fmt.Sprintf("There was no complete checkpoint to resume from, so %s of training was lost; %s.",
+			spell(float64(lost)), remedy))
 	}
 	return advice
 }

@@ -30,7 +30,7 @@ func ResumeAfter(attempts []*apiv1.Attempt, i int, upcoming *apiv1.ResumePoint) 
 }
 
 // Loss returns the training of an attempt that must be repeated when the job continues from resume. steps is 0 unless the job reports
-// its progress.
+// its progress. It is a lower bound, because a program logs only some steps, and a dead node has not reported the last ones.
 func Loss(attempt *apiv1.Attempt, resume *apiv1.ResumePoint) (steps, seconds uint64) {
 	if attempt.StartTime == nil {
 		return 0, 0

@@ -20,6 +20,9 @@ func BuildSpec(tx txn.Tx, training *apiv1.Job, c *apiv1.Checkpoint) (*apiv1.JobS
 		return nil, txn.Refuse("CHECKPOINT_INVALID", txn.JobSubject(training.Id), "the checkpoint's path has a zero byte")
 	}
 	spec := proto.CloneOf(training.Spec.Evaluation.Job)
+	if c.Step == 0 { // The step is not known.
+		spec.Comment = cmp.Or(spec.Comment, fmt.Sprintf("evaluates a checkpoint of job %d", training.Id))
+	}
 	spec.Comment = cmp.Or(spec.Comment, fmt.Sprintf("evaluates step %d of job %d", c.Step, training.Id))
 
 	environment := fmt.Appendf(nil, "MUSTER_EVALUATE_PATH=%s\x00MUSTER_EVALUATE_STEP=%d\x00MUSTER_EVALUATE_JOB_ID=%d\x00",

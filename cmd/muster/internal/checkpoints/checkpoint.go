@@ -86,6 +86,14 @@ func stepCell(e *apiv1.Checkpoint) string {
 	return strconv.FormatUint(e.Step, 10)
 }
 
+// describeStep names a checkpoint in a message.
+func describeStep(e *apiv1.Checkpoint) string {
+	if e.Step == 0 {
+		return "a checkpoint"
+	}
+	return fmt.Sprintf("step %d", e.Step)
+}
+
 func checkpointRow(e *apiv1.Checkpoint, resume bool) []string {
 	took := ""
 	if e.SaveMs > 0 {
@@ -354,7 +362,8 @@ func setPin(ctx context.Context, a *cli.App, api *client.Client, of *chosen, nam
 	if err != nil {
 		return err
 	}
-	return a.Report(answer, "%s step %d of job %d: %s\n", map[bool]string{true: "Pinned", false: "Unpinned"}[pin], entry.Step, of.job.Id, value.Safe(entry.Path))
+	return a.Report(answer, "%s %s of job %d: %s\n", map[bool]string{true: "Pinned", false: "Unpinned"}[pin],
+		describeStep(entry), of.job.Id, value.Safe(entry.Path))
 }
 
 func checkpointVerify(a *cli.App) *cobra.Command {

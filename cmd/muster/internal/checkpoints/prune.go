@@ -234,7 +234,8 @@ func carryOutPrune(ctx context.Context, a *cli.App, api *client.Client, of *chos
 			}
 		}
 		if !a.JSON {
-			fmt.Fprintf(a.Out, "%s step %d, %s: %s (%s)\n", pruneVerb(d.Remove, dry), entry.Step, size(entry.Bytes), value.Safe(entry.Path), value.Safe(d.Message))
+			fmt.Fprintf(a.Out, "%s %s, %s: %s (%s)\n", pruneVerb(d.Remove, dry), describeStep(entry),
+				size(entry.Bytes), value.Safe(entry.Path), value.Safe(d.Message))
 		}
 	}
 	removed := checkpoint.Removed(decisions)

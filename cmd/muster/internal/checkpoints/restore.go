@@ -78,7 +78,7 @@ func restoreNamed(ctx context.Context, a *cli.App, api *client.Client, of *chose
 		}
 		answer.Checkpoints = append(answer.Checkpoints, e)
 		if !a.JSON {
-			fmt.Fprintf(a.Out, "Restored step %d of job %d: %s\n", e.Step, of.job.Id, value.Safe(e.Path))
+			fmt.Fprintf(a.Out, "Restored %s of job %d: %s\n", describeStep(e), of.job.Id, value.Safe(e.Path))
 		}
 	}
 	if len(failed)+len(answer.Checkpoints) == 0 {

@@ -361,7 +361,7 @@ func (f *failure) print(a *cli.App, q *inquest) {
 	case slices.Contains(f.Hidden, "lostSteps"):
 		p.Add("  Lost", notShown)
 	case f.LostSteps > 0:
-		p.Add("  Lost", "%d training steps, %s", f.LostSteps, lost)
+		p.Add("  Lost", "at least %d training steps, %s", f.LostSteps, lost)
 	case f.LostSeconds > 0:
 		p.Add("  Lost", "%s of training", lost)
 	}

@@ -61,13 +61,13 @@ func TestAPostmortemNamesWhatFailedFirstWhatItCostAndWhatFollows(t *testing.T) {
   Node condition  gpu: GPU 3 fell off the bus (XID 79)
   Ended           1970-01-01 00:03:32
   Detected        12 s after the failure
-  Lost            10 training steps, 0:10
+  Lost            at least 10 training steps, 0:10
   Action          restarted in place; lost nodes are replaced
   Next            attempt 2 started at 1970-01-01 00:03:34, from step 90 (/data/s90)
 Job 17 gpt, attempt 2 of 2: user-code
   First failed task  rank 9 of step 17.0 on n8: signal 6 (Aborted)
   Ended              1970-01-01 00:04:34
-  Lost               10 training steps, 0:14
+  Lost               at least 10 training steps, 0:14
   Action             requeued
   Next               the job is pending (Resources: waits for 2 nodes) and will restart from step 120 (/data/s120)
   Last output:
@@ -109,7 +109,7 @@ func TestWhatAStrangerMayNotSeeIsNotReportedAsAbsent(t *testing.T) {
 		f.print(&cli.App{Out: &out}, q)
 	}
 	text := strings.Join(strings.Fields(out.String()), " ")
-	for _, want := range []string{"Lost 10 training steps", "from step 90 Job 17", "Lost " + notShown, "if it has one (" + notShown, "Last output " + notShown} {
+	for _, want := range []string{"Lost at least 10 training steps", "from step 90 Job 17", "Lost " + notShown, "if it has one (" + notShown, "Last output " + notShown} {
 		if !strings.Contains(text, want) || strings.Contains(text, "from the beginning") {
 			t.Errorf("want %q in\n%s", want, out.String())
 		}

@@ -129,7 +129,7 @@ func (v *view) workLost(i int) string {
 	if steps == 0 {
 		return ui.Duration(secondsOf(seconds))
 	}
-	return ui.Duration(secondsOf(seconds)) + ", " + ui.Count(steps, "step")
+	return ui.Duration(secondsOf(seconds)) + ", at least " + ui.Count(steps, "step")
 }
 
 func (v *view) cause(attempt *apiv1.Attempt, faultyNode *apiv1.Node) g.Node {

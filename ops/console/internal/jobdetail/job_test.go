@@ -174,7 +174,7 @@ func TestALongRunShowsEveryFailureWithBoundedMarks(t *testing.T) {
 	console := c.console(t)
 	body := console.Get("/jobs/12").Body
 	mustContain(t, body, "35 earlier attempts", "Detected after 12s", "rank 9 of step 0", "NCCL error", "GPU 7: 76% busy", "560 of 640 GiB", `id="cancel"`)
-	if losses := strings.Count(body, "20m, 66 steps"); losses != 39 {
+	if losses := strings.Count(body, "20m, at least 66 steps"); losses != 39 {
 		t.Errorf("%d attempts show their loss, want 39", losses)
 	}
 	if marks := strings.Count(body, `class="job-checkpoint"`); len(c.ledger) < 800 || marks < 100 || marks > checkpointBins+1 {
@@ -192,7 +192,7 @@ func TestAnotherUserSeesNoOutputAndNoButtons(t *testing.T) {
 	console := c.console(t)
 	console.Viewer = page.Viewer{Name: "bob", UID: 1001, Role: apiv1.Role_ROLE_USER}
 	body := console.Get("/jobs/12").Body
-	mustContain(t, body, html.EscapeString("You may not see this job's output"), "20m, 66 steps")
+	mustContain(t, body, html.EscapeString("You may not see this job's output"), "20m, at least 66 steps")
 	for _, hidden := range []string{"NCCL error", "data-follow", `id="cancel"`, `id="requeue"`} {
 		if strings.Contains(body, hidden) {
 			t.Errorf("the page has %q", hidden)
