@@ -36,12 +36,13 @@ func (m *Machine) noteWeights(e *apiv1.Checkpoint) {
 	if isOwn {
 		a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.DivergedStep = new(e.Step) })
 	}
-	if !isOwn || !ledger.RejectsNaN(m.s.Job(a.JobId)) || e.FoundDirectory != "" {
+	if !isOwn || !ledger.RejectsNaN(m.s.Job(a.JobId), a) || e.FoundDirectory != "" {
 		m.warn(a, apiv1.AttemptWarning_KIND_DIVERGED_WEIGHTS, fmt.Sprintf("%s; see muster checkpoint list %d", message, a.JobId))
 		m.warnOfBadSave(a)
 		return
 	}
-	a = m.warn(a, apiv1.AttemptWarning_KIND_DIVERGED_WEIGHTS, message+"; if that is intended, submit with --checkpoint-accept=nan")
+	remedy := fmt.Sprintf("; if that is intended, run: muster restart %d --checkpoint-accept=nan", a.JobId)
+	a = m.warn(a, apiv1.AttemptWarning_KIND_DIVERGED_WEIGHTS, message+remedy)
 
 	// From here on it is like a NaN in the output, which also puts the local checkpoints since the last finite loss in doubt.
 	bad := &apiv1.BadOutput{GoodStep: a.FiniteLoss.GetStep(), GoodTime: a.FiniteLoss.GetTime(), Message: message}

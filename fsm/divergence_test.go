@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/recovery"
@@ -58,6 +60,41 @@ func TestNaNWeightsFailTheAttemptAndAreSkipped(t *testing.T) {
 	s.saveWeights(finiteWeights, 30, 40)
 	if a := s.exitScript(0); a.Resume.GetStep() != 20 || a.FinalState != jobCompleted {
 		t.Error(text(a))
+	}
+}
+
+func (s *scriptRun) restartAcceptingNaN(accepts bool) {
+	options := proto.CloneOf(s.m.s.Job(s.job).Spec.Checkpoint)
+	options.AcceptNan = accepts
+	s.mustRestart(s.job, &apiv1.RestartRequest{Checkpoint: options})
+}
+
+func TestAcceptingNaNCoversTheSaveAtItsNotice(t *testing.T) {
+	for _, accepts := range []bool{false, true} {
+		s := startScript(t, level.Max)
+		s.restartAcceptingNaN(accepts)
+		s.saveWeights(nanWeights, 20)
+		if isKept := s.attempt().State == attemptRunning && !s.m.s.Ledger(s.job)[0].Skipped; isKept != accepts {
+			t.Errorf("accepts %t: %s", accepts, text(s.attempt()))
+		}
+	}
+}
+
+func TestAcceptingNaNBringsBackTheNewestCheckpoint(t *testing.T) {
+	for _, c := range []struct {
+		accepts    bool
+		savedSince []uint64
+		want       uint64
+	}{{true, nil, 30}, {false, nil, 10}, {true, []uint64{20}, 20}} {
+		s := startScript(t, level.Max)
+		s.saveWeights(finiteWeights, 10)
+		s.saveWeights(nanWeights, 30)
+		s.failAndBegin()
+		s.saveWeights(finiteWeights, c.savedSince...)
+		s.restartAcceptingNaN(c.accepts)
+		if s.failAndBegin(); s.attempt().Resume.GetStep() != c.want {
+			t.Errorf("%+v: %s", c, text(s.attempt()))
+		}
 	}
 }
 

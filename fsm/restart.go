@@ -113,6 +113,9 @@ func (m *Machine) applyRestart(job *apiv1.Job, requested *apiv1.RequestedRestart
 	if restarts.ChangesCode(requested.Pending) {
 		ledger.UnskipForNewCode(m.tx(), m.s.Job(job.Id))
 	}
+	if changed.Checkpoint.GetAcceptNan() && !old.Checkpoint.GetAcceptNan() { // never below level.SampledWeights
+		ledger.UnskipNaN(m.tx(), m.s.Job(job.Id))
+	}
 	if requested.FromStep != nil {
 		ledger.RollBack(m.tx(), m.s.Job(job.Id), requested.GetFromStep(), requested.Message)
 	}

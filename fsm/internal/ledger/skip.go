@@ -28,12 +28,21 @@ func Unskip(tx txn.Tx, job *apiv1.Job, step uint64) {
 
 // UnskipForNewCode takes back SkipTo, because the old code may have been at fault, unless the job has saved since.
 func UnskipForNewCode(tx txn.Tx, job *apiv1.Job) {
+	unskipNewest(tx, job, func(c *apiv1.Checkpoint) bool { return c.SkipMessage == keptFailing })
+}
+
+// UnskipNaN gives a job that now accepts NaN weights the checkpoints that were skipped for them, unless it has saved since.
+func UnskipNaN(tx txn.Tx, job *apiv1.Job) {
+	unskipNewest(tx, job, func(c *apiv1.Checkpoint) bool { return HasDiverged(c) && !c.Abandoned })
+}
+
+func unskipNewest(tx txn.Tx, job *apiv1.Job, which func(*apiv1.Checkpoint) bool) {
 	entries := tx.State.Ledger(job.Id)
 	setSkipped(tx, job, "", func(c *apiv1.Checkpoint) bool {
 		isLater := func(other *apiv1.Checkpoint) bool {
 			return !other.Skipped && !other.Abandoned && records.Later(checkpoint.Point(other).SaveTime, checkpoint.Point(c).SaveTime)
 		}
-		return c.Skipped && c.SkipMessage == keptFailing && !slices.ContainsFunc(entries, isLater)
+		return c.Skipped && which(c) && !slices.ContainsFunc(entries, isLater)
 	})
 }
 
@@ -69,7 +78,7 @@ func findSpared(job *apiv1.Job, a *apiv1.Attempt, candidates []*apiv1.Checkpoint
 	switch {
 	case len(finite) == 0:
 		return nil
-	case a.DivergedStep != nil && RejectsNaN(job): // This failure shows in the weights, so the newest finite ones are from before it.
+	case a.DivergedStep != nil && RejectsNaN(job, a): // This failure shows in the weights, so the newest finite ones are from before it.
 		return finite[0]
 	case !hasOther && hasTrained: // The oldest is the job's best chance, and its last.
 		return finite[len(finite)-1]

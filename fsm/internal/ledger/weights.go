@@ -21,9 +21,11 @@ func HasDiverged(c *apiv1.Checkpoint) bool {
 	return c.Weights == apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_NAN
 }
 
-// RejectsNaN reports whether NaN weights are a failure of a job, and not only worth a warning.
-func RejectsNaN(job *apiv1.Job) bool {
-	return job.Spec.Recovery.GetAutoResume() && !job.Spec.Checkpoint.GetAcceptNan()
+// RejectsNaN reports whether NaN weights are a failure of an attempt, which may be nil, and not only worth a warning.
+// A restart that accepts them counts at once, because the program saves at its notice.
+func RejectsNaN(job *apiv1.Job, a *apiv1.Attempt) bool {
+	isAccepted := job.Spec.Checkpoint.GetAcceptNan() || a.GetRestart().GetPending().GetCheckpoint().GetAcceptNan()
+	return job.Spec.Recovery.GetAutoResume() && !isAccepted
 }
 
 // judgeWeights gives a checkpoint that is about to be entered what is known of the same files, and skips it if it has diverged.
@@ -34,7 +36,7 @@ func judgeWeights(v *state.View, e *apiv1.Checkpoint) {
 	}
 	e.Weights, e.FiniteLossFollowed = cmp.Or(e.Weights, known.Weights), known.FiniteLossFollowed
 	isNews := HasDiverged(e) && !HasDiverged(known) // The user may have rolled back to it since.
-	if isNews && !e.Abandoned && RejectsNaN(v.Job(e.JobId)) {
+	if isNews && !e.Abandoned && RejectsNaN(v.Job(e.JobId), v.Attempt(e.JobId, e.Fence.GetAttempt())) {
 		e.Skipped, e.SkipMessage = true, "its weights have NaN"
 	}
 }
