@@ -55,3 +55,24 @@ func TestAHoldPointsToASpareSave(t *testing.T) {
 		}
 	}
 }
+
+func TestAJobIsHeldIfThePathThatItLoadsIsVacant(t *testing.T) {
+	for _, c := range []struct {
+		resumeArgs           []string
+		lacksStandIn, isHeld bool
+	}{{nil, true, true}, {nil, false, false}, {[]string{"--resume={}"}, true, false}} {
+		s := startScript(t, level.Max, func(spec *apiv1.JobSpec) { spec.Checkpoint.ResumeArgs = c.resumeArgs })
+		s.save("/out", 10)
+		last := s.sampled(apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_UNSPECIFIED, 0)
+		last.Path = "/out/last.pt"
+		asTorn(last)
+		s.tell(&logv1.CheckpointSeen{Checkpoint: last})
+		s.tell(&logv1.CheckpointSeen{Moved: true, Checkpoint: &apiv1.Checkpoint{
+			Path: last.Path, ManifestHash: last.ManifestHash, AsidePath: "/out/.aside/1", LacksStandIn: c.lacksStandIn,
+		}})
+		s.failAndBegin()
+		if isRunning := s.attempt().State == attemptRunning; isRunning == c.isHeld {
+			t.Errorf("%+v: %s", c, text(s.attempt()))
+		}
+	}
+}

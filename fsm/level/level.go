@@ -555,6 +555,7 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.log.v1.HangInspected.lag": CollectiveCounts,
 
 	"muster.api.v1.Checkpoint.aside_path":            SetAside,
+	"muster.api.v1.Checkpoint.lacks_stand_in":        SetAside,
 	"muster.api.v1.Checkpoint.aside_message":         SetAside,
 	"muster.api.v1.Checkpoint.restored":              SetAside,
 	"muster.api.v1.Checkpoint.earlier_saves":         SetAside,

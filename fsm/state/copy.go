@@ -377,6 +377,7 @@ func CopyCheckpoint(from *apiv1.Checkpoint) *apiv1.Checkpoint {
 		Restored:           from.Restored,
 		EarlierSaves:       from.EarlierSaves,
 		FoundDirectory:     from.FoundDirectory,
+		LacksStandIn:       from.LacksStandIn,
 		VerifiedNumber:     from.VerifiedNumber,
 		Evaluation:         from.Evaluation,
 	}

@@ -132,6 +132,7 @@ func (b *book) tellMoved(ctx context.Context, a Attempt, moved []*apiv1.Checkpoi
 		delete(b.before, c.Path)
 		seen := &logv1.CheckpointSeen{Moved: true, Checkpoint: &apiv1.Checkpoint{
 			Path: c.Path, ManifestHash: c.ManifestHash, AsidePath: c.AsidePath, AsideMessage: c.AsideMessage,
+			LacksStandIn: c.LacksStandIn,
 		}}
 		report := &logv1.TaskReport{JobId: a.job(), Fence: a.Order.GetFence(), Event: &logv1.TaskReport_CheckpointSeen{CheckpointSeen: seen}}
 		if _, ok := b.k.cfg.Report(ctx, report); !ok {

@@ -29,6 +29,7 @@ func RecordMove(tx txn.Tx, job uint32, seen *logv1.CheckpointSeen) bool {
 	if at >= 0 && entries[at].ManifestHash == e.ManifestHash && isWellFormed {
 		putLedger(tx, job, recovery.Change(entries, at, func(c *apiv1.Checkpoint) {
 			c.AsidePath, c.AsideMessage, c.Revision = e.AsidePath, e.AsideMessage, tx.Revision
+			c.LacksStandIn = e.LacksStandIn
 		}))
 	}
 	return true
@@ -38,6 +39,7 @@ func RecordMove(tx txn.Tx, job uint32, seen *logv1.CheckpointSeen) bool {
 // another save, their entry becomes an earlier save of the new one, which so inherits none of its marks.
 func keepAside(tx txn.Tx, e *apiv1.Checkpoint) {
 	e.AsidePath, e.AsideMessage, e.Restored, e.EarlierSaves = "", "", false, nil
+	e.LacksStandIn = false
 	entries := tx.State.Ledger(e.JobId)
 	at := recovery.Find(entries, e.Path)
 	if at < 0 {

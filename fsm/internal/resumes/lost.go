@@ -1,6 +1,7 @@
 package resumes
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 
@@ -25,6 +26,10 @@ func ReasonToHold(v *state.View, a *apiv1.Attempt) string {
 	case rollback != nil && (a.Resume == nil || a.Resume.Step != *rollback):
 		cause = fmt.Sprintf("the checkpoint of step %d, to which it was rolled back, is gone or damaged; "+
 			"to choose another, run: muster restart %d --from-step STEP", *rollback, job.Id)
+	case a.Resume != nil && mayLoadVacantPath(v, job):
+		return fmt.Sprintf("held: the program would probably start from the beginning, because a save is set aside and "+
+			"Muster could not copy the chosen checkpoint to its path (muster checkpoint list %d names both); "+
+			"make that copy if the program loads that path, and run: muster release %d", job.Id, job.Id)
 	case a.Resume != nil || a.LocalResume != nil || mayFindItsOwn(v, job):
 	case fromJob != 0 && lastRun == nil:
 		cause = fmt.Sprintf("job %d, which it continues, has left no checkpoint to resume from", fromJob)
@@ -69,6 +74,17 @@ func sinceLastRun(v *state.View, a *apiv1.Attempt) (lastRun *apiv1.Attempt, roll
 }
 
 func isRolledBack(a *apiv1.Attempt) bool { return a.Restart != nil && a.Restart.FromStep != nil }
+
+// mayLoadVacantPath reports whether the program picks its own checkpoint, and a file such as last.pt is missing because
+// Muster has set it aside. A start from the beginning would overwrite the older saves.
+func mayLoadVacantPath(v *state.View, job *apiv1.Job) bool {
+	isVacant := func(c *apiv1.Checkpoint) bool { return c.LacksStandIn && c.AsidePath != "" }
+	if job.Spec.Checkpoint.GetLeaveInPlace() || !slices.ContainsFunc(v.Ledger(job.Id), isVacant) {
+		return false
+	}
+	readsVariable := bytes.Contains(v.Blob(job.Spec.ScriptBlob).GetData(), []byte("MUSTER_CHECKPOINT_PATH"))
+	return !readsVariable && len(job.Spec.Checkpoint.GetResumeArgs()) == 0
+}
 
 // mayFindItsOwn reports whether the program picks its own checkpoint, and one is left that Muster cannot judge or
 // cannot tell from another job's.

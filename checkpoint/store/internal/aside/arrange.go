@@ -133,7 +133,7 @@ func (job Job) declaredAbove(path string) (declared string) {
 func (job Job) changes(all saves) (changed []*apiv1.Checkpoint) {
 	for _, s := range all {
 		recorded := job.Ledger[slices.IndexFunc(job.Ledger, func(c *apiv1.Checkpoint) bool { return c.Path == s.Path })]
-		if s.AsidePath != recorded.AsidePath || s.AsideMessage != recorded.AsideMessage {
+		if s.AsidePath != recorded.AsidePath || s.AsideMessage != recorded.AsideMessage || s.LacksStandIn != recorded.LacksStandIn {
 			changed = append(changed, s.Checkpoint)
 		}
 	}

@@ -278,6 +278,31 @@ func TestFullStorageIsWaitedForAndARefusalIsRecorded(t *testing.T) {
 	}
 }
 
+func TestACopyThatFailsIsRecordedUntilThePathIsTaken(t *testing.T) {
+	defer func() { rename = os.Rename }()
+	for e, want := range map[example]bool{
+		{format: torchSave, saves: "step1.pt@1 last.pt@2,partial"}:     true,
+		{format: lightning, saves: "step1.ckpt@1 last.ckpt@2,partial"}: false,
+	} {
+		job := e.build(t)
+		rename = func(from, to string) error {
+			if to == job.Ledger[1].Path {
+				return errSlowCopy
+			}
+			return os.Rename(from, to)
+		}
+		changed, err := SetAside(job)
+		if err != nil || len(changed) != 1 || changed[0].LacksStandIn != want {
+			t.Fatalf("%s: %v, %v", e.saves, changed, err)
+		}
+		job.Ledger[1] = changed[0]
+		check(t, os.WriteFile(job.Ledger[1].Path, []byte("1"), 0o644))
+		if restart(t, job, 0); job.Ledger[1].LacksStandIn {
+			t.Errorf("%s: the user's own copy does not count", e.saves)
+		}
+	}
+}
+
 func TestBringingBackOverwritesNothing(t *testing.T) {
 	job := example{format: torchSave, saves: "ckpt.pt@1,skipped"}.build(t)
 	restart(t, job, 0)

@@ -19,11 +19,12 @@ const (
 	copyChunk = 32 << 20
 )
 
-var errSlowCopy = errors.New("a copy takes too long; make this name a symbolic link, or use --resume-args")
+var errSlowCopy = errors.New("copying it to this path takes too long")
 
 // replaceLastCopy puts a copy of the best save in the place of a file such as last.ckpt that is set aside. Without that name the program
 // would start from nothing. A link would not do: the program's next save would write through it, and destroy its target.
 func (all saves) replaceLastCopy(s *save) error {
+	s.LacksStandIn = false
 	if s.AsidePath == "" || s.isPresent && !s.hasStandIn || !s.isOwn() || !s.meansNewest() {
 		return nil
 	}
@@ -42,7 +43,10 @@ func (all saves) replaceLastCopy(s *save) error {
 		return takeBack(earlier, s.Path)
 	}
 	deadline := time.Now().Add(copyLimit)
-	return s.shelf.install(s.Path, func(temporary string) error { return copyTree(source.Path, temporary, deadline) })
+	err := s.shelf.install(s.Path, func(temporary string) error { return copyTree(source.Path, temporary, deadline) })
+	getsLink := s.Format == lightning && lastName.MatchString(filepath.Base(s.Path))
+	s.LacksStandIn = err != nil && !getsLink
+	return err
 }
 
 // findStandIns marks the saves that are set aside and have a copy of another save at their path. The ledger does not enter such a copy,

@@ -487,6 +487,8 @@ type Checkpoint struct {
 	// The directory in which Muster has found the job saving, if the job declares none. Such a checkpoint is only read: it is
 	// not renamed, deleted or passed to the program (feature level 11).
 	FoundDirectory string `protobuf:"bytes,32,opt,name=found_directory,json=foundDirectory,proto3" json:"found_directory,omitempty"`
+	// It is set aside, and the copy of an older save that should take its name could not be made (feature level 11).
+	LacksStandIn bool `protobuf:"varint,33,opt,name=lacks_stand_in,json=lacksStandIn,proto3" json:"lacks_stand_in,omitempty"`
 	// Its place among the job's verified checkpoints, from 1; 0 if it is not counted. Set by the controllers (feature level 11).
 	VerifiedNumber uint32 `protobuf:"varint,40,opt,name=verified_number,json=verifiedNumber,proto3" json:"verified_number,omitempty"`
 	// Unset if no evaluation was due. Set by the controllers (feature level 11).
@@ -748,6 +750,13 @@ func (x *Checkpoint) GetFoundDirectory() string {
 		return x.FoundDirectory
 	}
 	return ""
+}
+
+func (x *Checkpoint) GetLacksStandIn() bool {
+	if x != nil {
+		return x.LacksStandIn
+	}
+	return false
 }
 
 func (x *Checkpoint) GetVerifiedNumber() uint32 {
@@ -1765,7 +1774,7 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\n" +
 	"FiniteLoss\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12.\n" +
-	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x9c\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xc2\n" +
 	"\n" +
 	"\n" +
 	"Checkpoint\x12\x15\n" +
@@ -1805,7 +1814,8 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\raside_message\x18\x1d \x01(\tR\fasideMessage\x12\x1a\n" +
 	"\brestored\x18\x1e \x01(\bR\brestored\x12?\n" +
 	"\rearlier_saves\x18\x1f \x03(\v2\x1a.muster.api.v1.EarlierSaveR\fearlierSaves\x12'\n" +
-	"\x0ffound_directory\x18  \x01(\tR\x0efoundDirectory\x12'\n" +
+	"\x0ffound_directory\x18  \x01(\tR\x0efoundDirectory\x12$\n" +
+	"\x0elacks_stand_in\x18! \x01(\bR\flacksStandIn\x12'\n" +
 	"\x0fverified_number\x18( \x01(\rR\x0everifiedNumber\x12C\n" +
 	"\n" +
 	"evaluation\x18) \x01(\v2#.muster.api.v1.CheckpointEvaluationR\n" +

@@ -3132,7 +3132,8 @@ type CheckpointSeen struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The checkpoint; job_id, fence, commit_time and revision are ignored. With pruned or torn set it changes the entry of that path.
 	Checkpoint *v1.Checkpoint `protobuf:"bytes,1,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
-	// It changes only aside_path and aside_message of the entry with that path and manifest hash (feature level 11).
+	// It changes only aside_path, aside_message and lacks_stand_in of the entry with that path and manifest hash
+	// (feature level 11).
 	Moved         bool `protobuf:"varint,2,opt,name=moved,proto3" json:"moved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
