@@ -20,3 +20,15 @@ func TestARestartWaitsForTheChecksButNotForStuckRanks(t *testing.T) {
 	s.checkDrained("n2")
 	s.finish(id)
 }
+
+func TestARestartDoesNotWaitForStuckRanksBesideTheCrashedOne(t *testing.T) {
+	s := startSite(t, 3)
+	s.configure(func(c *apiv1.Configuration) { c.Settings.KillGraceS, c.Settings.RecoveryGraceS = 3600, 1 })
+	for _, nodes := range []string{"n2", "n[2-3]"} {
+		id := s.submit(`srun sh -c "trap '' TERM; exec `+s.rank+`"`, "-w", nodes, "--ntasks-per-node=2", "--auto-resume")
+		s.awaitStarts(id, "n2", "n2")
+		s.touch("once.n2")
+		s.awaitStarts(id, "n2 n2", "n2 n2")
+		s.finish(id)
+	}
+}

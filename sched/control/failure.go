@@ -29,7 +29,7 @@ func (r *leaderTerm) noteFailed(v *fsm.View, beats []*peerv1.Beat) {
 		for _, a := range b.Actual {
 			for _, s := range a.Steps {
 				key := workKey{job: a.JobId, attempt: a.Fence.GetAttempt(), step: s.StepId, isStep: true}
-				if s.Failure != nil && r.failed[key] == nil && othersRun(v.Step(key.job, key.attempt, key.step), b.Node) {
+				if s.Failure != nil && r.failed[key] == nil && needsEndOrder(v, v.Step(key.job, key.attempt, key.step), b.Node) {
 					r.failed[key] = &failedStep{fence: attemptFence(v, b.Node, a), failure: s.Failure}
 				}
 			}
@@ -45,10 +45,14 @@ func attemptFence(v *fsm.View, node uint32, reported *nodev1.ActualAttempt) *api
 	return reported.Fence
 }
 
-// othersRun tells whether a step runs, its end was not ordered, and a node besides the given one has tasks of it.
-func othersRun(step *apiv1.Step, node uint32) bool {
-	return step != nil && step.State == apiv1.StepState_STEP_STATE_RUNNING && !step.Ending &&
-		slices.ContainsFunc(step.Unreported, func(n uint32) bool { return n != node })
+// needsEndOrder reports whether a step, which may be nil, would go on too long after a task's failure on a node. That node
+// ends its own tasks without an order, but only an order gives them the short grace period of --auto-resume.
+func needsEndOrder(v *fsm.View, step *apiv1.Step, node uint32) bool {
+	if step.GetState() != apiv1.StepState_STEP_STATE_RUNNING || step.Ending {
+		return false
+	}
+	runsElsewhere := slices.ContainsFunc(step.Unreported, func(n uint32) bool { return n != node })
+	return runsElsewhere || v.Job(step.JobId).GetSpec().GetRecovery().GetAutoResume()
 }
 
 // endFailed proposes the ends of those steps, side by side.
