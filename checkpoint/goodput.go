@@ -250,7 +250,8 @@ func (a *account) requeue(ms int64, p part, devices uint64) int64 {
 // wait hands out the time between an attempt and the next placement, or the end.
 func (a *account) wait(job *apiv1.Job, t *apiv1.Attempt, next int64) {
 	s := job.GetStatus()
-	if t.GetAction() == apiv1.RecoveryAction_RECOVERY_ACTION_HOLD || s.GetHeld() != 0 && s.GetAttempt() == t.GetNumber() {
+	wasHeld := t.GetAction() == apiv1.RecoveryAction_RECOVERY_ACTION_HOLD || t.GetLackedCheckpoint()
+	if wasHeld || s.GetHeld() != 0 && s.GetAttempt() == t.GetNumber() {
 		a.spend(next, idle, 0)
 		return
 	}

@@ -246,6 +246,14 @@ func TestTheClustersFailuresAndTheJobsOwnAreWeighed(t *testing.T) {
 	}
 }
 
+func TestAHoldForALostCheckpointIsNoWaitForNodes(t *testing.T) {
+	job, attempts, ledger := recovered()
+	held := &apiv1.Attempt{PlaceTime: at(366), EndTime: at(367), LackedCheckpoint: true}
+	if split := Goodput(job, slices.Insert(attempts, 1, held), ledger, at(500).AsTime(), 0).Split; split.IdleMs != 3000 {
+		t.Error(split)
+	}
+}
+
 func TestAdviceIsGivenOnlyWhereItPays(t *testing.T) {
 	job, attempts, ledger := recovered()
 	start := attempts[0].StartTime.Seconds

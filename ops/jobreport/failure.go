@@ -1,6 +1,7 @@
 package jobreport
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -45,11 +46,22 @@ func Loss(attempt *apiv1.Attempt, resume *apiv1.ResumePoint) (steps, seconds uin
 	if until != nil && until.AsTime().After(from) {
 		seconds = uint64(until.AsTime().Sub(from) / time.Second)
 	}
-	isStepUnknown := resume != nil && resume.Step == 0 || attempt.Watch != nil && attempt.Watch.Step == 0
-	if reached := attempt.Progress.GetStep(); reached > resume.GetStep() && !isStepUnknown {
+	if reached := attempt.Progress.GetStep(); reached > resume.GetStep() && areStepsComparable(attempt, resume) {
 		steps = reached - resume.GetStep()
 	}
 	return steps, seconds
+}
+
+// areStepsComparable reports whether an attempt's steps count the same thing as its checkpoint's, which may be nil.
+// Output may count batches within an epoch, and a checkpoint's number may count epochs.
+func areStepsComparable(attempt *apiv1.Attempt, resume *apiv1.ResumePoint) bool {
+	if lacksGlobalSteps := attempt.Watch != nil && attempt.FirstTrainingStep == 0; lacksGlobalSteps {
+		return false
+	}
+	wasAheadOfSave := func(sample *apiv1.ProgressSample) bool {
+		return sample.Step > resume.Step && sample.Time.AsTime().Before(resume.SaveTime.AsTime())
+	}
+	return resume == nil || resume.Step > 0 && !slices.ContainsFunc(attempt.Samples, wasAheadOfSave)
 }
 
 // FirstFailedStep returns the step of an attempt in which a task failed first; nil if no task failed by itself.

@@ -22,12 +22,13 @@ func TestNoRemedyRepeatsWhatTheUserDid(t *testing.T) {
 }
 
 func TestLostStepsAreCountedOnlyBetweenKnownSteps(t *testing.T) {
-	for _, c := range []struct{ saved, watched, want uint64 }{{10, 16, 6}, {0, 16, 0}, {10, 0, 0}} {
+	for _, c := range []struct{ saved, firstGlobal, want uint64 }{{10, 1, 6}, {0, 1, 0}, {10, 0, 0}, {2, 1, 0}} {
 		attempt := &apiv1.Attempt{
 			Number: 1, StartTime: timestamppb.Now(),
-			Progress: &apiv1.Progress{Step: 16}, Watch: &apiv1.ProgressWatch{Step: c.watched},
+			Progress: &apiv1.Progress{Step: 16}, Watch: &apiv1.ProgressWatch{Step: 16}, FirstTrainingStep: c.firstGlobal,
+			Samples: []*apiv1.ProgressSample{{Step: 8, Time: &timestamppb.Timestamp{Seconds: 1}}},
 		}
-		if got, _ := Loss(attempt, &apiv1.ResumePoint{Step: c.saved}); got != c.want {
+		if got, _ := Loss(attempt, &apiv1.ResumePoint{Step: c.saved, SaveTime: timestamppb.Now()}); got != c.want {
 			t.Errorf("%+v: %d steps are lost", c, got)
 		}
 	}

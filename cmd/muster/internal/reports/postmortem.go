@@ -305,6 +305,8 @@ func (q *inquest) next(at, next *apiv1.Attempt, from string) string {
 		return "the job needs a person: " + value.Safe(job.Status.Intervention.Message)
 	case job.Status.Completing && at.FinalState != apiv1.JobState_JOB_STATE_PENDING:
 		return "no restart: the job ends when its nodes have confirmed cleanup"
+	case job.Status.Intervention != nil && at.LackedCheckpoint: // Where it restarts depends on the remedy.
+		return "the job is " + value.Safe(job.Status.Intervention.Message)
 	case job.Status.Intervention != nil:
 		return fmt.Sprintf("the job is %s; it then restarts %s", value.Safe(job.Status.Intervention.Message), from)
 	case job.Status.Held != 0:

@@ -96,6 +96,15 @@ func TestWhatFollowsOnTheLastAttemptDependsOnTheJob(t *testing.T) {
 	}
 }
 
+func TestAHoldForALostCheckpointPredictsNoResumePoint(t *testing.T) {
+	q := tragedy()
+	q.job.Status.Held, q.job.Status.Intervention = 1, &apiv1.Intervention{Message: "held: copy the file"}
+	q.detail.Attempts[1].LackedCheckpoint = true
+	if failures, err := q.attempts(2); err != nil || failures[0].Next != "the job is held: copy the file" {
+		t.Errorf("%v, %v", failures, err)
+	}
+}
+
 func TestWhatAStrangerMayNotSeeIsNotReportedAsAbsent(t *testing.T) {
 	q := tragedy()
 	q.isRestricted, q.resume = true, nil
