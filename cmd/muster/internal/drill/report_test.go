@@ -32,3 +32,17 @@ func TestAnIgnoredNoticeCostsTheWorkSinceTheLastSave(t *testing.T) {
 		}
 	}
 }
+
+func TestADrillStopsWaitingOnlyIfNoStepCanShowTheResume(t *testing.T) {
+	for restarted, stops := range map[*apiv1.Attempt]bool{
+		{Number: 2, HasSaved: true}: true,
+		{Number: 2}:                 false,
+		{Number: 2, HasSaved: true, FirstTrainingStep: 5}:                false,
+		{Number: 2, HasSaved: true, Resume: &apiv1.ResumePoint{Step: 5}}: false,
+	} {
+		d := &drill{job: &apiv1.GetJobResponse{Attempts: []*apiv1.Attempt{{Number: 1, HasSaved: true}, restarted}}}
+		if _, err := d.hasResumed(1); (err != nil) != stops {
+			t.Errorf("%v: %v", restarted, err)
+		}
+	}
+}

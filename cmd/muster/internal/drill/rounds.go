@@ -74,6 +74,10 @@ func (d *drill) runRound(ctx context.Context, kind apiv1.Drill_Kind) error {
 		return err
 	}
 	say("%s", d.findAttempt(number).Drill.Message)
+	hasEnded := func() (bool, error) { return d.findAttempt(number).GetEndTime() != nil, nil }
+	if err := d.await(ctx, "the program to exit, or its grace period to end", hasEnded); err != nil {
+		return err
+	}
 	if err := d.await(ctx, "the program's first step or save", func() (bool, error) { return d.hasResumed(number) }); err != nil {
 		return err
 	}
@@ -117,6 +121,10 @@ func (d *drill) hasResumed(drilled uint32) (bool, error) {
 		return true, nil
 	}
 	for _, a := range d.job.Attempts {
+		if a.Number > drilled && hasSavedWithoutSteps(a) {
+			return false, errors.New("the program trains again, but neither its checkpoint nor its output has a step that " +
+				"shows from where; read its output, or make it print global_step and repeat the drill")
+		}
 		if a.Number <= drilled || a.State != apiv1.AttemptState_ATTEMPT_STATE_ENDED {
 			continue
 		}
@@ -132,6 +140,11 @@ func (d *drill) hasResumed(drilled uint32) (bool, error) {
 		}
 	}
 	return false, nil
+}
+
+// hasSavedWithoutSteps reports whether an attempt has got as far as a save, and nothing will tell whether it has resumed.
+func hasSavedWithoutSteps(a *apiv1.Attempt) bool {
+	return a.HasSaved && a.FirstTrainingStep == 0 && cmp.Or(a.LocalResume, a.Resume).GetStep() == 0
 }
 
 // await reads the job until isMet says yes or fails. It outlasts a failover.
