@@ -140,3 +140,18 @@ func TestATrainingRunsOnWhenTheLevelIsRaisedAndResumesFromItsEarlierSave(t *test
 		t.Errorf("after a crash: %s", text(a))
 	}
 }
+
+func TestASaveWithoutAStepDoesNotHideAStartFromTheBeginning(t *testing.T) {
+	for _, c := range []struct {
+		steps    []uint64
+		warnings int
+	}{{[]uint64{0, 1, 2}, 1}, {[]uint64{0, 12}, 0}, {[]uint64{0, 12, 1}, 0}} {
+		s := startScript(t, level.Max)
+		s.save("/out", 11)
+		s.failAndBegin()
+		s.save("/out", c.steps...)
+		if got := warningsOf(s.attempt()); strings.Count(got, "did not resume from step 11") != c.warnings {
+			t.Errorf("%+v: %q", c, got)
+		}
+	}
+}

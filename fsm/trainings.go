@@ -84,13 +84,13 @@ func (m *Machine) noteSave(a *apiv1.Attempt, saved *apiv1.Checkpoint) {
 		return
 	}
 	m.watch(a).hearSave(saved.ModifyTime, saved.Step)
-	if a = m.s.Attempt(a.JobId, a.Number); a.HasSaved {
-		return
-	}
-	if mismatch := resumes.CompareSaved(a, saved); mismatch != nil {
+	a = m.s.Attempt(a.JobId, a.Number)
+	if mismatch := resumes.CompareSaved(&m.s.View, a, saved); mismatch != nil {
 		a = m.noteFirstStep(a, saved.Step, mismatch)
 	}
-	m.changeAttempt(a, func(a *apiv1.Attempt) { a.HasSaved = true })
+	if !a.HasSaved {
+		m.changeAttempt(a, func(a *apiv1.Attempt) { a.HasSaved = true })
+	}
 }
 
 // noteFirstStep records where a program has begun, and returns the attempt. mismatch may be nil.

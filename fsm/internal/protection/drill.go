@@ -30,7 +30,7 @@ func (e *evidence) judgeUnverifiedSave(a *apiv1.Attempt) *check {
 	for _, c := range e.ledger {
 		isWritten := c.Bytes > 0 && !c.Pruned && !c.Excluded && records.Later(c.ModifyTime, a.StartTime)
 		isOwn := c.Fence.GetAttempt() == a.Number
-		if isWritten && isOwn && resumes.CompareSaved(a, c) != nil && !e.runsOtherTraining(a) {
+		if isWritten && isOwn && resumes.CompareSaved(e.view, a, c) != nil && !e.runsOtherTraining(a) {
 			return no("attempt %d got step %d, but began to save step %d", a.Number, a.Resume.Step, c.Step)
 		}
 	}

@@ -53,12 +53,25 @@ func runsOtherTraining(v *state.View, a *apiv1.Attempt) bool {
 
 // CompareSaved compares a new save with the step that Muster named, for a program whose output is not read. It returns
 // nil unless the program has gone back.
-func CompareSaved(a *apiv1.Attempt, saved *apiv1.Checkpoint) *apiv1.AttemptWarning {
+func CompareSaved(v *state.View, a *apiv1.Attempt, saved *apiv1.Checkpoint) *apiv1.AttemptWarning {
+	if saved.Step == 0 || saved.Step >= a.Resume.GetStep() || !isSameSeries(saved, a.Resume) {
+		return nil
+	}
 	// A later save of a lower step may be a copy, or come from a counter that wraps.
-	if a.HasSaved || saved.Step == 0 || saved.Step >= a.Resume.GetStep() || !isSameSeries(saved, a.Resume) {
+	if a.HasSaved && !isFirstWithStep(v, a, saved) {
 		return nil
 	}
 	return resumedEarlier("saved", saved.Step, a.Resume.Step)
+}
+
+// isFirstWithStep reports whether the attempt has shown no step before a save. It may have saved last.pt, or epoch 0.
+func isFirstWithStep(v *state.View, a *apiv1.Attempt, saved *apiv1.Checkpoint) bool {
+	mayHaveReplacedOne := saved.Path == a.Resume.Path
+	hasStep := func(c *apiv1.Checkpoint) bool {
+		isOwn := c.Fence.GetAttempt() == a.Number && checkpoint.Point(c).SaveTime.GetSeconds() >= a.StartTime.GetSeconds()
+		return isOwn && c.Path != saved.Path && c.Step > 0 && !isPartial(c)
+	}
+	return a.FirstTrainingStep == 0 && !mayHaveReplacedOne && !slices.ContainsFunc(v.Ledger(a.JobId), hasStep)
 }
 
 func isSameSeries(c *apiv1.Checkpoint, p *apiv1.ResumePoint) bool {

@@ -18,8 +18,8 @@ func hasSpare(c *apiv1.Checkpoint) bool {
 
 // describeSpare leaves out the paths, which are private.
 func describeSpare(job uint32) string {
-	return fmt.Sprintf("the newest save is incomplete, but a complete one lies beside it (muster checkpoint list %d names both); "+
-		"copy the complete file to the path of the incomplete one", job)
+	return fmt.Sprintf("the newest save is incomplete, but a complete one, which may be much older, lies beside it "+
+		"(muster checkpoint list %d names both); copy the complete file to the path of the incomplete one", job)
 }
 
 // warnOfUnlisted is for a file that is whole but was skipped. Scans look for a spare only beside a torn file.
