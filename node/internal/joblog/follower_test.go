@@ -155,6 +155,8 @@ func TestOtherLinesAreProgressOnlyWhereSilenceIsFatal(t *testing.T) {
 		j.expect("first 5, step 5")
 		fmt.Fprintln(out, "GET /metrics 200")
 		j.expect(want)
+		fmt.Fprintln(out, "muster: warning: no progress for 1m13s")
+		j.expect("")
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/trainlog"
 	"github.com/muster-hpc/muster/node/rights"
 	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 const (
@@ -173,7 +174,8 @@ func (r *reader) scanLine(f *file, line []byte) {
 	if f.offset < f.replayUntil {
 		f.scanner.Replay(line, f.readAt)
 	} else {
-		r.hasOutput = true
+		// A warning about a silence must not end that silence. It may follow an unfinished line of the program.
+		r.hasOutput = r.hasOutput || !bytes.Contains(line, []byte(notation.WarningPrefix))
 		f.scanner.Scan(line, f.readAt)
 	}
 	if f.found == nil && !f.IsSpool && f.scanner.WasNamedFormat() {
