@@ -155,3 +155,16 @@ func TestASaveWithoutAStepDoesNotHideAStartFromTheBeginning(t *testing.T) {
 		}
 	}
 }
+
+func TestSavesWithoutAStepAreNotCalledNoProgress(t *testing.T) {
+	for step, want := range map[uint64]string{0: "without proof of progress", 5: "without progress"} {
+		s := startScript(t, level.Max)
+		for range 2 {
+			s.saveAs("/out/ckpt.pt", step, apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE)
+			s.failAndBegin()
+		}
+		if got := s.m.s.Attempt(s.job, 2).Diagnosis.ActionMessage; !strings.Contains(got, want) {
+			t.Errorf("step %d: %s", step, got)
+		}
+	}
+}

@@ -89,7 +89,14 @@ func (q *inquiry) retry() {
 		q.restart("it has made progress")
 		return
 	}
-	q.restart(fmt.Sprintf("restart %d of %d without progress", q.streak().Stalled, q.stalledTries()))
+	q.restart(fmt.Sprintf("restart %d of %d %s", q.streak().Stalled, q.stalledTries(), q.describeStall()))
+}
+
+func (q *inquiry) describeStall() string {
+	if q.SavedWithoutStep {
+		return "without proof of progress (its saves have no step; save or print global_step)"
+	}
+	return "without progress"
 }
 
 func (q *inquiry) stopStalled() {
@@ -103,7 +110,7 @@ func (q *inquiry) stopStalled() {
 	if s.Pauses > 0 {
 		tried += ", and retries for " + formatSeconds(q.waitedS())
 	}
-	q.giveUp(fmt.Sprintf("at least %d restarts in a row without progress%s", q.stalledTries(), tried))
+	q.giveUp(fmt.Sprintf("at least %d restarts in a row %s%s", q.stalledTries(), q.describeStall(), tried))
 }
 
 // delayRepeatedRestart keeps a program that fails at once from using up its restarts during a short outage of its data or a service. By

@@ -47,6 +47,8 @@ func OfAttempt(v *state.View, a *apiv1.Attempt, found *apiv1.Diagnosis) Case {
 		c.SavedStep = max(c.SavedStep, candidates[0].Step)
 	}
 	c.FailedToResume = resumed > 0 && resumed == c.SavedStep && a.Progress.GetStep() <= resumed
+	// HasSaved is never set below level.VerifiedResumes.
+	c.SavedWithoutStep = a.HasSaved && len(candidates) > 0 && c.SavedStep == 0 && a.FirstTrainingStep == 0
 	isOlder := func(e *apiv1.Checkpoint) bool {
 		savesOnlyWeights := v.Level() >= level.OutlastedOutages && candidates[0].WeightsOnly && a.LocalResume == nil
 		canBeChosen := e.FoundDirectory == ""

@@ -41,6 +41,8 @@ type Case struct {
 	SavedStep uint64
 	// FailedToResume is set if the run began from that checkpoint and reported no later step.
 	FailedToResume bool
+	// SavedWithoutStep says that the attempt has saved, but that no step shows whether it got further.
+	SavedWithoutStep bool
 	// ResumedLocally is set if it began from a local checkpoint.
 	ResumedLocally bool
 	// FailedAtStart is set if it failed before it trained, and HasTrained if an earlier attempt with the same code has trained.
