@@ -26,7 +26,7 @@ export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
 SLURM   := $(shell cat cmd/internal/slurm/slurmnames/names.txt)
 PKGS    := ./checkpoint/... ./cmd/... ./fsm/... ./rpc/... ./proto/... ./node/... ./sched/... ./ops/... ./examples/...
 # The newest release; the exported Go names and the protos stay compatible with it.
-RELEASE := 7c0cb4c72b0223c292a3edad60460c764aa7757e
+RELEASE := 9d5d074abd431e2c21cc73723a255f085232e904
 
 .DEFAULT_GOAL := help
 
