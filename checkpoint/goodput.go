@@ -32,7 +32,7 @@ func Goodput(job *apiv1.Job, attempts []*apiv1.Attempt, ledger []*apiv1.Checkpoi
 	mttf := jobMTTF(attempts, now, clusterMTTF)
 	g.MttfS = uint64(mttf / time.Second)
 	g.BestIntervalMs = uint64(BestInterval(time.Duration(g.SaveMs)*time.Millisecond, mttf).Milliseconds())
-	g.Advice = append(advise(g, ledger), adviseLead(job, g)...)
+	g.Advice = slices.Concat(advise(g), explainUnseen(g, attempts, ledger), adviseLead(job, g))
 	return g
 }
 
@@ -311,13 +311,27 @@ func loadedAt(t *apiv1.Attempt, attempts []*apiv1.Attempt, ledger []*apiv1.Check
 	if first := t.GetProgress().GetFirstTime(); first != nil {
 		return millis(first)
 	}
-	if slices.ContainsFunc(attempts, func(o *apiv1.Attempt) bool { return o.GetProgress().GetFirstTime() != nil }) {
+	if wouldReportProgress(t, attempts) {
 		return math.MaxInt64 // the job tells, and this attempt never came so far
 	}
 	if saves := savesOf(ledger, t.GetNumber(), begun); len(saves) > 0 && r.interval > 0 {
 		return saves[0] - int64(r.interval)
 	}
 	return 0
+}
+
+// wouldReportProgress reports whether other attempts show that an attempt's training would have been seen. Those after a
+// `muster restart` show nothing, because it may have added the pattern that finds the progress.
+func wouldReportProgress(t *apiv1.Attempt, attempts []*apiv1.Attempt) bool {
+	for _, other := range attempts {
+		if other.GetProgress().GetFirstTime() != nil {
+			return true
+		}
+		if other.GetNumber() >= t.GetNumber() && other.GetRestart() != nil {
+			break
+		}
+	}
+	return false
 }
 
 // starts are when attempts began to run, in milliseconds, by their numbers.

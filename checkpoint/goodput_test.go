@@ -277,8 +277,45 @@ func TestAdviceIsGivenOnlyWhereItPays(t *testing.T) {
 	}
 	ledger[0].Torn = true
 	g = Goodput(job, attempts, ledger[:1], at(500).AsTime(), 0)
-	if len(g.Advice) != 1 || strings.Contains(g.Advice[0], "save more often") {
+	if len(g.Advice) != 1 || strings.Contains(g.Advice[0], "Save more often") {
 		t.Errorf("the only save is torn: %q", g.Advice)
+	}
+}
+
+func TestASaveInProgressIsNoLostCheckpoint(t *testing.T) {
+	job, attempts, ledger := recovered()
+	ledger[2].Verdict = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL
+	if g := Goodput(job, attempts, ledger[2:], at(500).AsTime(), 0); len(g.Advice) != 0 {
+		t.Errorf("the job has resumed, and overwrites its only file: %q", g.Advice)
+	}
+}
+
+func TestUsefulTimeWithoutASignOfProgressIsCalledAnAssumption(t *testing.T) {
+	for _, c := range []struct {
+		phase apiv1.ProgressWatch_Phase
+		nowS  float64
+		want  bool
+	}{
+		{apiv1.ProgressWatch_PHASE_STARTING, 500, true},
+		{apiv1.ProgressWatch_PHASE_STARTING, 200, false},
+		{apiv1.ProgressWatch_PHASE_TRAINING, 500, false},
+	} {
+		job := &apiv1.Job{Status: &apiv1.JobStatus{SubmitTime: at(0)}}
+		running := &apiv1.Attempt{Number: 1, PlaceTime: at(100), StartTime: at(105), Watch: &apiv1.ProgressWatch{Phase: c.phase}}
+		advice := Goodput(job, []*apiv1.Attempt{running}, nil, at(c.nowS).AsTime(), 0).Advice
+		if got := strings.Contains(strings.Join(advice, " "), "even if the job hangs"); got != c.want {
+			t.Errorf("%+v: %q", c, advice)
+		}
+	}
+}
+
+func TestTrainingBeforeAPatternWasGivenIsNotLoading(t *testing.T) {
+	for restart, wantMs := range map[*apiv1.RequestedRestart]uint64{nil: 245_000 + 15_000, {}: 15_000} {
+		job, attempts, _ := recovered()
+		attempts[0].Progress, attempts[0].Restart = nil, restart
+		if got := Goodput(job, attempts, nil, at(500).AsTime(), 0).Split.LoadingMs; got != wantMs {
+			t.Errorf("with the restart %v, loading took %d ms, want %d", restart, got, wantMs)
+		}
 	}
 }
 

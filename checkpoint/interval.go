@@ -122,7 +122,7 @@ func nodesOf(t *apiv1.Attempt) (n int) {
 const worthSaying = 0.01
 
 // advise says what would make a job lose less.
-func advise(g *apiv1.JobGoodput, ledger []*apiv1.Checkpoint) []string {
+func advise(g *apiv1.JobGoodput) []string {
 	var advice []string
 	now, best := float64(g.GetSaveIntervalMs()), float64(g.GetBestIntervalMs())
 	save, mttf := float64(g.GetSaveMs()), float64(g.GetMttfS())*1000
@@ -131,13 +131,31 @@ func advise(g *apiv1.JobGoodput, ledger []*apiv1.Checkpoint) []string {
 			advice = append(advice, fmt.Sprintf("Checkpoints are saved every %s and take %s; saving every %s would minimize lost time.", spell(now), spell(save), spell(best)))
 		}
 	}
-	if lost := g.GetSplit().GetRecomputedMs(); lost > 0 && g.GetRestarts() > 0 && len(newestFirst(ledger, complete)) == 0 {
-		remedy := "save more often, or set --checkpoint-dir to the directory in which the job saves"
+	return advice
+}
+
+// usualStartMs is how long a job may run without a sign of progress before that is worth a remark.
+const usualStartMs = 5 * 60_000
+
+// explainUnseen says where the figures rest on an assumption, because Muster has seen no checkpoint or no progress.
+func explainUnseen(g *apiv1.JobGoodput, attempts []*apiv1.Attempt, ledger []*apiv1.Checkpoint) (advice []string) {
+	if len(attempts) == 0 || len(newestFirst(ledger, complete)) > 0 {
+		return nil
+	}
+	// The only checkpoint is partial while the program overwrites it, so the ledger alone does not show a loss.
+	last := attempts[len(attempts)-1]
+	resumed, _ := Resumed(last)
+	if lost := g.GetSplit().GetRecomputedMs(); lost > 0 && g.GetRestarts() > 0 && resumed == nil {
+		remedy := "Save more often, or set --checkpoint-dir to the directory in which the job saves"
 		if len(ledger) > 0 {
-			remedy = "muster checkpoint list says what is wrong with its saves"
+			remedy = "See muster checkpoint list for what is wrong with its saves"
 		}
-		advice = append(advice, fmt.Sprintf("There was no complete checkpoint to resume from, so %s of training was lost; %s.",
-			spell(float64(lost)), remedy))
+		advice = append(advice, fmt.Sprintf("Muster had no complete checkpoint to resume from, so %s of training counts as "+
+			"lost, even if the program resumed by itself. %s.", spell(float64(lost)), remedy))
+	}
+	if g.GetSplit().GetUsefulMs() > usualStartMs && last.GetWatch().GetPhase() == apiv1.ProgressWatch_PHASE_STARTING {
+		advice = append(advice, "No progress has been recognised, so the running time counts as useful, even if the job hangs. "+
+			"If the program already trains, let it print its step and loss, or give --progress-pattern.")
 	}
 	return advice
 }
