@@ -161,7 +161,7 @@ type failure struct {
 	// Hidden names the members that the caller may not see, which are empty or 0.
 	Hidden []string `json:"hidden,omitempty"`
 
-	outcome, actionTaken string
+	outcome, actionTaken, lossCaveat string
 }
 
 // deadTask is the first task that ended with an error.
@@ -237,6 +237,9 @@ func (q *inquest) examine(i int) *failure {
 		f.Hidden = []string{"lostSteps", "lostSeconds"}
 	} else if at.Failure != apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED {
 		f.LostSteps, f.LostSeconds = jobreport.Loss(at, resume)
+		if resume == nil {
+			f.lossCaveat = unlessResumedAlone
+		}
 	}
 	if q.isRestricted && f.Task != nil {
 		f.Hidden = append(f.Hidden, "lastLines")
@@ -254,12 +257,16 @@ func (q *inquest) groupFailures(at *apiv1.Attempt) (lines []string) {
 	return lines
 }
 
-const notShown = "shown only to the job's owner and operators"
+const (
+	notShown = "shown only to the job's owner and operators"
+	// unlessResumedAlone qualifies a restart for which Muster has no checkpoint. The program may have its own.
+	unlessResumedAlone = ", unless the program resumes by itself"
+)
 
 func describeResume(resume *apiv1.ResumePoint) string {
 	switch {
 	case resume == nil:
-		return "from the beginning"
+		return "from the beginning" + unlessResumedAlone
 	case resume.Step == 0: // unknown
 		return "from " + cmp.Or(resume.Path, "a checkpoint")
 	case resume.Path == "": // local, or hidden from the caller
@@ -363,9 +370,9 @@ func (f *failure) print(a *cli.App, q *inquest) {
 	case slices.Contains(f.Hidden, "lostSteps"):
 		p.Add("  Lost", notShown)
 	case f.LostSteps > 0:
-		p.Add("  Lost", "at least %d training steps, %s", f.LostSteps, lost)
+		p.Add("  Lost", "at least %d training steps, and %s of this attempt%s", f.LostSteps, lost, f.lossCaveat)
 	case f.LostSeconds > 0:
-		p.Add("  Lost", "%s of training", lost)
+		p.Add("  Lost", "%s of this attempt's training%s", lost, f.lossCaveat)
 	}
 	p.Add("  Action", "%s", f.actionTaken)
 	p.Add("  Request", "%s", f.Restart)

@@ -61,13 +61,13 @@ func TestAPostmortemNamesWhatFailedFirstWhatItCostAndWhatFollows(t *testing.T) {
   Node condition  gpu: GPU 3 fell off the bus (XID 79)
   Ended           1970-01-01 00:03:32
   Detected        12 s after the failure
-  Lost            at least 10 training steps, 0:10
+  Lost            at least 10 training steps, and 0:10 of this attempt
   Action          restarted in place; lost nodes are replaced
   Next            attempt 2 started at 1970-01-01 00:03:34, from step 90 (/data/s90)
 Job 17 gpt, attempt 2 of 2: user-code
   First failed task  rank 9 of step 17.0 on n8: signal 6 (Aborted)
   Ended              1970-01-01 00:04:34
-  Lost               at least 10 training steps, 0:14
+  Lost               at least 10 training steps, and 0:14 of this attempt
   Action             requeued
   Next               the job is pending (Resources: waits for 2 nodes) and will restart from step 120 (/data/s120)
   Last output:
@@ -102,6 +102,22 @@ func TestAHoldForALostCheckpointPredictsNoResumePoint(t *testing.T) {
 	q.detail.Attempts[1].LackedCheckpoint = true
 	if failures, err := q.attempts(2); err != nil || failures[0].Next != "the job is held: copy the file" {
 		t.Errorf("%v, %v", failures, err)
+	}
+}
+
+func TestARestartWithoutAKnownCheckpointIsNotCalledACertainLoss(t *testing.T) {
+	q := tragedy()
+	q.detail.Attempts[1].Resume = nil
+	failures, err := q.attempts(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	failures[0].print(&cli.App{Out: &out}, q)
+	for _, want := range []string{"of this attempt" + unlessResumedAlone, "from the beginning" + unlessResumedAlone} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("want %q in\n%s", want, out.String())
+		}
 	}
 }
 
