@@ -168,3 +168,34 @@ func TestSavesWithoutAStepAreNotCalledNoProgress(t *testing.T) {
 		}
 	}
 }
+
+func TestALongRunWithUnverifiedSavesIsProgress(t *testing.T) {
+	const hourMs = 3_600_000
+	for name, c := range map[string]struct {
+		level                 uint32
+		runMs                 int64
+		savesOnce, hasExports bool
+		want                  string
+	}{
+		"it saves in a long run":     {level: level.Max, runMs: hourMs, want: "it has made progress"},
+		"it saves in a short run":    {level: level.Max, want: "its saves cannot be verified"},
+		"it has stopped saving":      {level: level.Max, runMs: hourMs, savesOnce: true, want: "without progress"},
+		"the files are only exports": {level: level.Max, runMs: hourMs, hasExports: true, want: "without progress"},
+		"at the level before":        {level: level.VerifiedResumes - 1, runMs: hourMs, want: "without progress"},
+	} {
+		s := startScript(t, c.level)
+		if c.hasExports {
+			s.save("/out", 10)
+		}
+		for attempt := range 2 {
+			s.ms += c.runMs
+			if attempt == 0 || !c.savesOnce {
+				s.saveAs("/out/snapshot.pt", 0, apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNKNOWN)
+			}
+			s.failAndBegin()
+		}
+		if got := s.m.s.Attempt(s.job, 2).Diagnosis.ActionMessage; !strings.Contains(got, c.want) {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+}

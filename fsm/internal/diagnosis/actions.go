@@ -93,8 +93,11 @@ func (q *inquiry) retry() {
 }
 
 func (q *inquiry) describeStall() string {
-	if q.SavedWithoutStep {
+	switch {
+	case q.SavedWithoutStep:
 		return "without proof of progress (its saves have no step; save or print global_step)"
+	case q.SavedUnverified:
+		return "without proof of progress (its saves cannot be verified; muster checkpoint list says why)"
 	}
 	return "without progress"
 }

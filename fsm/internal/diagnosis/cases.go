@@ -49,6 +49,7 @@ func OfAttempt(v *state.View, a *apiv1.Attempt, found *apiv1.Diagnosis) Case {
 	c.FailedToResume = resumed > 0 && resumed == c.SavedStep && a.Progress.GetStep() <= resumed
 	// HasSaved is never set below level.VerifiedResumes.
 	c.SavedWithoutStep = a.HasSaved && len(candidates) > 0 && c.SavedStep == 0 && a.FirstTrainingStep == 0
+	c.SavedUnverified = hasUnverifiedSave(v, a)
 	isOlder := func(e *apiv1.Checkpoint) bool {
 		savesOnlyWeights := v.Level() >= level.OutlastedOutages && candidates[0].WeightsOnly && a.LocalResume == nil
 		canBeChosen := e.FoundDirectory == ""
@@ -87,10 +88,23 @@ func progressOfAttempt(v *state.View, job *apiv1.Job, a *apiv1.Attempt) Progress
 		return NoProgress
 	case checkpoint.Advanced(ledger, a.Number) && !hasOnlySavedAgain(v, a):
 		return Saved
-	case maySaveUnseen && ranS(v, a) >= int64(v.Settings().ProgressAfterS):
+	case (maySaveUnseen || hasUnverifiedSave(v, a)) && ranS(v, a) >= int64(v.Settings().ProgressAfterS):
 		return RanLong
 	}
 	return NoProgress
+}
+
+// hasUnverifiedSave reports whether an attempt has saved, but only files whose verdict is unknown, such as a snapshot
+// without an optimizer. Beside complete checkpoints, such a file is probably an export.
+func hasUnverifiedSave(v *state.View, a *apiv1.Attempt) bool {
+	ledger := v.Ledger(a.JobId)
+	if v.Level() < level.VerifiedResumes || len(checkpoint.Candidates(ledger, nil)) > 0 {
+		return false
+	}
+	unverified := checkpoint.Candidates(ledger, &apiv1.CheckpointOptions{AcceptUnknown: true})
+	return slices.ContainsFunc(unverified, func(c *apiv1.Checkpoint) bool {
+		return c.Fence.GetAttempt() == a.Number && records.Later(c.ModifyTime, a.StartTime)
+	})
 }
 
 // hasOnlySavedAgain is for an attempt that has saved the job's best checkpoint. It is judged once it has ended.

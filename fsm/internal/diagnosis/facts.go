@@ -43,6 +43,8 @@ type Case struct {
 	FailedToResume bool
 	// SavedWithoutStep says that the attempt has saved, but that no step shows whether it got further.
 	SavedWithoutStep bool
+	// SavedUnverified says that the attempt has saved, but that the job has only checkpoints whose verdict is unknown.
+	SavedUnverified bool
 	// ResumedLocally is set if it began from a local checkpoint.
 	ResumedLocally bool
 	// FailedAtStart is set if it failed before it trained, and HasTrained if an earlier attempt with the same code has trained.
