@@ -26,7 +26,7 @@ export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
 SLURM   := $(shell cat cmd/internal/slurm/slurmnames/names.txt)
 PKGS    := ./checkpoint/... ./cmd/... ./fsm/... ./rpc/... ./proto/... ./node/... ./sched/... ./ops/... ./examples/...
 # The newest release; the exported Go names and the protos stay compatible with it.
-RELEASE := 9d5d074abd431e2c21cc73723a255f085232e904
+RELEASE := 597a9d0e188b2a2592be3325db786d27c18558d1
 
 .DEFAULT_GOAL := help
 
