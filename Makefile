@@ -90,6 +90,8 @@ TEST = PGO=off $(TEST_RUNNER) $(GO) test -vet=off $(TEST_FLAGS)
 SIDE := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 # On a busy machine, the tests of fsm can outlast the default timeout of 10 minutes.
 UNIT_TEST = $(TEST) -p $(SIDE) -timeout 45m
+# Go's test cache does not see the programs that a test runs in another process, so it could repeat a stale pass.
+CLUSTER_TEST = $(TEST) -tags integration -count 1
 # A cluster under test takes about a third of a processor. More than three for each processor are no faster, and starve each other.
 CLUSTER_SIDE := $(shell echo $$((3 * $$(getconf _NPROCESSORS_ONLN) / 2)))
 # `make test` takes the main packages of the agent, the state machine, the scheduler, checkpoints and Slurm's commands.
@@ -138,22 +140,22 @@ test-integration: build ## slow cluster tests, and tests that need root or other
 
 .PHONY: test-parallel
 test-parallel: ## the tests that mostly wait, side by side (part of test-integration)
-	$(TEST) -tags integration -count 1 -timeout 45m -run TheReleasesUnderTestBuild ./e2e/upgrade
-	$(TEST) -tags integration -p $(CLUSTER_SIDE) -parallel 2 -timeout 45m -skip '$(TIMED_TESTS)|$(HEAVY_TESTS)' $(LONG_SUITES) $(SLOW_SUITES) $(TAGGED)
+	$(CLUSTER_TEST) -timeout 45m -run TheReleasesUnderTestBuild ./e2e/upgrade
+	$(CLUSTER_TEST) -p $(CLUSTER_SIDE) -parallel 2 -timeout 45m -skip '$(TIMED_TESTS)|$(HEAVY_TESTS)' $(LONG_SUITES) $(SLOW_SUITES) $(TAGGED)
 
 .PHONY: test-alone
 test-alone: ## the tests with tight bounds of time, one at a time (part of test-integration)
-	$(TEST) -tags integration -p 1 -timeout 45m -run '$(TIMED_TESTS)' $(TIMED_SUITES)
+	$(CLUSTER_TEST) -p 1 -timeout 45m -run '$(TIMED_TESTS)' $(TIMED_SUITES)
 
 .PHONY: test-outages
 test-outages: ## outages of the controllers and networks, and a mass failure among 100 agents (part of test-integration)
-	$(TEST) -tags integration -timeout 45m -skip '$(HEAVY_TESTS)' ./e2e/outage
+	$(CLUSTER_TEST) -timeout 45m -skip '$(HEAVY_TESTS)' ./e2e/outage
 
 .PHONY: test-heavy
 test-heavy: ## long real trainings, the table of e2e/programs, and outages under 100 agents (part of test-integration; CI runs a share)
-	$(TEST) -tags integration -p 1 -timeout 45m -run '$(HEAVY_TESTS)' $(filter-out ./e2e/programs,$(HEAVY_SUITES))
-	$(TEST) -tags integration -parallel $(SIDE) -timeout 45m -run '$(HEAVY_TESTS)' -skip FromAHang ./e2e/programs
-	$(TEST) -tags integration -parallel 8 -timeout 45m -run FromAHang ./e2e/programs
+	$(CLUSTER_TEST) -p 1 -timeout 45m -run '$(HEAVY_TESTS)' $(filter-out ./e2e/programs,$(HEAVY_SUITES))
+	$(CLUSTER_TEST) -parallel $(SIDE) -timeout 45m -run '$(HEAVY_TESTS)' -skip FromAHang ./e2e/programs
+	$(CLUSTER_TEST) -parallel 8 -timeout 45m -run FromAHang ./e2e/programs
 
 RUN_SHARE = TEST='$(TEST)' .ci/share '$(HEAVY_TESTS)' $(HEAVY_SUITES)
 
