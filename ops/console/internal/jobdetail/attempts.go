@@ -125,11 +125,16 @@ func (v *view) workLost(i int) string {
 	if resume := v.ledger.GetResume(); resume != nil {
 		upcoming = checkpoint.Point(resume)
 	}
-	steps, seconds := jobreport.Loss(attempt, jobreport.ResumeAfter(v.Attempts, i, upcoming))
-	if steps == 0 {
-		return ui.Duration(secondsOf(seconds))
+	resume := jobreport.ResumeAfter(v.Attempts, i, upcoming)
+	steps, seconds := jobreport.Loss(attempt, resume)
+	lost := ui.Duration(secondsOf(seconds))
+	if steps > 0 {
+		lost += ", at least " + ui.Count(steps, "step")
 	}
-	return ui.Duration(secondsOf(seconds)) + ", at least " + ui.Count(steps, "step")
+	if resume == nil && steps+seconds > 0 { // Muster has no checkpoint, but the program may have its own.
+		lost += ", unless the program resumes by itself"
+	}
+	return lost
 }
 
 func (v *view) cause(attempt *apiv1.Attempt, faultyNode *apiv1.Node) g.Node {

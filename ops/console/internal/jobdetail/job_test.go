@@ -186,6 +186,18 @@ func TestALongRunShowsEveryFailureWithBoundedMarks(t *testing.T) {
 	console.Screenshot("job-long", "/jobs/12")
 }
 
+func TestLostWorkIsCertainOnlyWithACheckpointToResumeFrom(t *testing.T) {
+	const caveat = "unless the program resumes by itself"
+	c := longRun()
+	if strings.Contains(c.console(t).Get("/jobs/12").Body, caveat) {
+		t.Error("the page doubts a loss although each restart had a checkpoint")
+	}
+	c.job.Attempts[1].Resume = nil
+	if caveats := strings.Count(c.console(t).Get("/jobs/12").Body, caveat); caveats != 1 {
+		t.Errorf("%d losses allow for a program that resumes by itself, want 1", caveats)
+	}
+}
+
 func TestAnotherUserSeesNoOutputAndNoButtons(t *testing.T) {
 	c := longRun()
 	c.isForeign = true
