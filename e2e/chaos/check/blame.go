@@ -1,7 +1,6 @@
 package check
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -22,10 +21,8 @@ func checkJobsBlamed(r history.Record) Result {
 			if attempt.Failure != history.UserCode || countEvents(events[job.ID], attempt, history.Failed) > 0 {
 				continue
 			}
-			message := fmt.Sprintf("attempt %d of job %d on %v failed as user code at %s (%s), but its program did not fail",
+			result.addViolation("attempt %d of job %d on %v failed as user code at %s (%s), but its program did not fail",
 				attempt.Number, job.ID, attempt.Nodes, clock(attempt.End), attempt.Message)
-			isExcused := countEvents(events[job.ID], attempt, history.Started) < len(attempt.Nodes) && isBeforeRaise(r, attempt.Start)
-			result.addCase(message, isExcused, "a step was not launched, at the previous feature level")
 		}
 	}
 	return result
@@ -51,8 +48,8 @@ func checkNodesCharged(r history.Record) Result {
 			return strikes(f, []string{charge.Node}) && isOfKind(f, powerFaults, pauses, networkFaults, diskFaults, []string{brokenHardware})
 		})
 		if !hasOwnFault {
-			message := fmt.Sprintf("%s had no fault, but was charged at %s for job %d: %s", charge.Node, clock(charge.Time), charge.JobID, charge.Message)
-			result.addCase(message, isBeforeRaise(r, from), "at the previous feature level")
+			result.addViolation("%s had no fault, but was charged at %s for job %d: %s",
+				charge.Node, clock(charge.Time), charge.JobID, charge.Message)
 		}
 	}
 	return result

@@ -40,10 +40,8 @@ func checkNewestResume(r history.Record) Result {
 					result.Checked++
 				}
 				if e.Step < save.Step {
-					message := fmt.Sprintf("job %d: rank %d of attempt %d resumed from step %d at %s, but attempt %d had saved step %d on %s at %s",
+					result.addViolation("job %d: rank %d of attempt %d resumed from step %d at %s, but attempt %d had saved step %d on %s at %s",
 						job.ID, e.Rank, e.Attempt, e.Step, clock(e.Time), save.Attempt, save.Step, save.Node, clock(save.Time))
-					isExcused := wasCutOff(r, save) && metPreviousRelease(r, save.Time, e.Time)
-					result.addCase(message, isExcused, "the previous release misses the last saves of a cut-off node")
 				}
 			}
 		}
@@ -67,12 +65,6 @@ func furthestOnBranch(job history.Job, events []history.Event, attempt int) (fur
 		}
 	}
 	return furthest
-}
-
-func wasCutOff(r history.Record, e history.Event) bool {
-	return slices.ContainsFunc(r.Faults, func(f history.Fault) bool {
-		return isOfKind(f, networkFaults) && strikes(f, []string{e.Node}) && isActive(f, e.Time, e.Time)
-	})
 }
 
 // checkCheckpointsKept checks retention: a whole checkpoint disappears only while Keep newer whole ones exist.

@@ -27,8 +27,6 @@ var (
 	// networkFaults and diskFaults degrade a host that keeps running.
 	networkFaults = []string{"partition", "one-way-partition", "packet-loss"}
 	diskFaults    = []string{"slow-disk", "full-disk", "frozen-disk", "unusable-directory"}
-	// agentFaults leave the node to its lease keeper, so by G3 they end nothing.
-	agentFaults = []string{"kill-agent", "pause-agent", "agent-outage"}
 	// releaseChanges are the periods in which members may run the previous release. They restart one controller at a time.
 	releaseChanges = []string{upgrade, rollback}
 	// harmlessFaults cost no node its lease, whichever hosts they hit. Two only announce an entry that names the host.
@@ -51,14 +49,4 @@ func strikes(f history.Fault, hosts []string) bool {
 		struck = struck[:1]
 	}
 	return slices.ContainsFunc(struck, func(host string) bool { return slices.Contains(hosts, host) })
-}
-
-// metPreviousRelease reports whether a member may have run the previous release in a period.
-func metPreviousRelease(r history.Record, from, to time.Time) bool {
-	return slices.ContainsFunc(r.Faults, func(f history.Fault) bool { return isOfKind(f, releaseChanges) && isActive(f, from, to) })
-}
-
-// isBeforeRaise reports whether the cluster still had the previous release's feature level.
-func isBeforeRaise(r history.Record, t time.Time) bool {
-	return slices.ContainsFunc(r.Faults, func(f history.Fault) bool { return f.Kind == raiseLevel && t.Before(f.End) })
 }

@@ -14,8 +14,6 @@ const (
 	faultAftermath = 20 * time.Second
 	// heartbeatGap is how long after its last line a rank may still have been alive, on a busy machine.
 	heartbeatGap = 5 * time.Second
-	// briefReturn is the time in which controllers boot, elect a leader and give every node a lease.
-	briefReturn = 10 * time.Second
 	// The causes of the notices that an elastic job gets for its own sake.
 	resizeNotice, drainNotice = "RESIZE", "DRAIN"
 )
@@ -49,11 +47,8 @@ func checkRestartsCaused(r history.Record) Result {
 				attempt.Number, job.ID, attempt.Nodes, clock(to), attempt.Failure, attempt.Message)
 			to = to.Add(heartbeatGap)
 			recent := findRecentFaults(r, from, to)
-			switch {
-			case isExplained(r, attempt, recent, from, to), countEvents(events[job.ID], attempt, history.Failed) > 0:
-			case attempt.Failure != history.UserCode && isBeforeRaise(r, to) && hasBriefReturn(recent, r.Controllers):
-				result.Exceptions = append(result.Exceptions, message+", after the controllers had returned only briefly, at the previous feature level")
-			default:
+			hasProgramFailed := countEvents(events[job.ID], attempt, history.Failed) > 0
+			if !hasProgramFailed && !isExplained(r, attempt, recent, from, to) {
 				result.addViolation("%s, and no fault explains that", message)
 			}
 		}
@@ -73,23 +68,6 @@ func findRecentFaults(r history.Record, from, to time.Time) []history.Fault {
 	return slices.DeleteFunc(slices.Clone(r.Faults), func(f history.Fault) bool {
 		return !isActive(f, from.Add(-faultAftermath), to) || isOfKind(f, harmlessFaults)
 	})
-}
-
-// hasBriefReturn reports whether a fault hit a controller just as an outage of the controllers had ended. Some nodes may then have a
-// lease, so that the others self-fence unless they have witnesses.
-func hasBriefReturn(faults []history.Fault, controllers []string) bool {
-	for _, next := range faults {
-		earlier := slices.DeleteFunc(slices.Clone(faults), func(f history.Fault) bool {
-			return !f.Start.Before(next.Start) || !isActive(f, next.Start.Add(-briefReturn), next.Start)
-		})
-		hasHealed := slices.ContainsFunc(earlier, func(f history.Fault) bool {
-			return strikes(f, controllers) && !isActive(f, next.Start, next.Start)
-		})
-		if strikes(next, controllers) && hasHealed && mayStopGrants(earlier, controllers) {
-			return true
-		}
-	}
-	return false
 }
 
 func mayPreempt(r history.Record, id uint32) bool {
@@ -127,10 +105,10 @@ func stopPeriod(attempt history.Attempt, events []history.Event) (from, to time.
 // isExplained reports whether recent faults may have ended an attempt in a period. These may:
 //   - a loss of power or of a supervisor, a pause, or a fault of the hardware, the network or the disk on one of its nodes;
 //   - a mild one of those only together with another fault;
-//   - a fault of the agent there, if the attempt ran beside the previous release, which has no lease keeper;
 //   - an outage of the controllers while a fault silences a node, because a silent peer counts as having a lease.
 //
-// The power fence explains nothing by itself, because Muster decides to call it.
+// The power fence explains nothing by itself, because Muster decides to call it. Nor does a fault of the agent, which
+// leaves the node to its lease keeper.
 func isExplained(r history.Record, attempt history.Attempt, recent []history.Fault, from, to time.Time) bool {
 	isNodeSilent := false
 	for _, f := range recent {
@@ -147,8 +125,6 @@ func isExplained(r history.Record, attempt history.Attempt, recent []history.Fau
 		case isOfKind(f, powerFaults, []string{powerCut}) && isActive(f, from, to), f.Kind == lostSupervisor, f.Kind == brokenHardware:
 			return true
 		case isOfKind(f, pauses, networkFaults, diskFaults) && (!f.IsMild || hasCompany):
-			return true
-		case isOfKind(f, agentFaults) && metPreviousRelease(r, attempt.Start, to):
 			return true
 		}
 	}

@@ -46,8 +46,8 @@ func (h *Host) IsInstalledByHand() bool {
 // upgradeProgram is the site's command for `muster cluster upgrade`.
 func (b *Testbed) upgradeProgram() string { return filepath.Join(b.Dir, "upgrade-host") }
 
-// installRelease founds the cluster with the previous release. That has no `muster init` and no configuration files, so
-// certificates are made by hand and daemons get flags.
+// installRelease founds the cluster with the previous release, as a site does without `muster init`: certificates are
+// made by hand, and daemons get flags.
 func (b *Testbed) installRelease(ctx context.Context, bin string) error {
 	copied := filepath.Join(b.Dir, "bin-previous")
 	if err := copyPrograms(bin, copied); err != nil {
