@@ -31,7 +31,8 @@ func RunCommand(a *cli.App) *cobra.Command {
 		Short: "Run a command on every node of a new job, attached to this terminal",
 		Long: `Run a command as the tasks of a new job, without a script. Output and stdin are attached to this terminal, and the exit code is
 the highest of the tasks' (128 plus the number for a signal). An interrupt cancels the job.
-The job restarts after a failure only with --recover or --on-failure; the output then continues with the next attempt.`,
+The job restarts after a failure only with --auto-resume, --recover or --on-failure.
+The output then continues with the next attempt.`,
 		Example: `  muster run -N4 --gpus-per-node 8 nvidia-smi -L
   muster run -n16 --label hostname
   muster run --pty --gpus-per-node 1 bash
