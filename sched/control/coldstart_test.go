@@ -123,3 +123,45 @@ func TestATermIsColdIfNoLeaderHasCommittedForALease(t *testing.T) {
 		}
 	})
 }
+
+// The controllers may be back within a lease, so that the log has no gap, and hold another election before the nodes
+// return.
+func TestTheSecondLeaderAfterAShortPowerCutChargesNoNodeForIt(t *testing.T) {
+	for _, nodesKeptPower := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t, nil, Faults{})
+			defer r.end()
+			agents := r.cluster(3)
+			s := spec(3)
+			s.AutomaticRecovery = true
+			job := r.submit(s)
+			r.eventually(time.Second, "the job runs", r.running(job))
+			for _, agent := range agents {
+				agent.mute.Store(!nodesKeptPower)
+			}
+			r.restartCold()
+			time.Sleep(time.Second)
+			for _, agent := range agents {
+				if nodesKeptPower {
+					agent.sync() // Unlike the rig's agents, a real one retries at once while there is no leader.
+				}
+			}
+			time.Sleep(2 * time.Second)
+
+			agents[0].stop()
+			r.depose()
+			r.control.cfg.Leaderless = func() time.Duration { return time.Second }
+			r.lead()
+			time.Sleep(liveness.TimingOf(r.log.View()).Lease) // Until then the node's name is kept for its former agent.
+			if _, err := r.join("n1", "next boot", "x"); err != nil {
+				t.Fatal(err)
+			}
+			if attempt := r.log.View().Attempt(job, 1); attempt.Failure != apiv1.FailureClass_FAILURE_CLASS_HARDWARE {
+				t.Errorf("nodes kept power %t: the attempt is %v", nodesKeptPower, attempt)
+			}
+			if faults := r.log.View().Node(1).Faults; (len(faults) > 0) != nodesKeptPower {
+				t.Errorf("nodes kept power %t: the node has the faults %v", nodesKeptPower, faults)
+			}
+		})
+	}
+}

@@ -101,13 +101,14 @@ func (c *Control) Silent() []*apiv1.SilentNode {
 		return nil
 	}
 	v, now := c.cfg.Replica.View(), time.Now()
-	lease := liveness.TimingOf(v).Lease
+	timing := liveness.TimingOf(v)
 	var list []*apiv1.SilentNode
 	for n := range v.Nodes() {
 		if n.State != apiv1.NodeState_NODE_STATE_UP {
 			continue
 		}
-		if silence := r.nodes.SilenceOf(n, now); silence >= lease || silence >= lease/5 && r.nodes.IsUnreported(n) {
+		silence := r.nodes.SilenceOf(n, now)
+		if silence >= timing.Lease || silence >= timing.FirstReportDue() && r.nodes.IsUnreported(n) {
 			list = append(list, &apiv1.SilentNode{Node: n.Number, SilentMs: uint64(silence.Milliseconds())})
 		}
 	}

@@ -49,10 +49,12 @@ func (p *pass) clearSuspects() {
 	}
 }
 
-// recordOutage tells the state machine, twice a lease, that more nodes are overdue than the limit allows.
+// recordOutage tells the state machine, twice a lease, that more nodes are overdue than the limit allows. After a cold
+// start it does not wait until they are overdue, because the next leader would not know that they were never heard.
 func (p *pass) recordOutage() {
 	isRecorded := p.at.Sub(clustertime.ToLocal(p.view.Outage().GetEndTime().AsTime())) < p.timing.UsualLease()/2
-	if p.Overdue > p.Limit && p.view.Level() >= level.ControlPlaneFailures && !isRecorded {
+	isOverLimit := max(p.Overdue, p.missingSinceColdStart) > p.Limit
+	if isOverLimit && p.view.Level() >= level.ControlPlaneFailures && !isRecorded {
 		p.decide(nil, "", &logv1.Command{Op: &logv1.Command_Tick{Tick: &logv1.Tick{Outage: true}}})
 	}
 }

@@ -59,6 +59,8 @@ type pass struct {
 	decided  map[decisionKey]bool
 	// unavailable is as in Tracker.
 	unavailable map[uint32]bool
+	// missingSinceColdStart counts the unreported nodes that are up and should have reported by now.
+	missingSinceColdStart int
 	// gangs caches the nodes of attempts, which would otherwise be searched once for each of their absent nodes.
 	gangs map[*apiv1.Attempt]map[uint32]bool
 }
@@ -78,9 +80,7 @@ func (t *Tracker) Survey(v *fsm.View, at time.Time) Survey {
 	mayStillPoll := t.polling.findUnfenceable(p)
 	p.publish(isMassOutage)
 	p.clearSuspects()
-	if isMassOutage {
-		p.recordOutage()
-	}
+	p.recordOutage()
 	for _, n := range p.absent {
 		switch {
 		case !isMassOutage:
@@ -111,6 +111,9 @@ func (p *pass) classify() {
 		}
 		if isUp(n) && (silence > p.timing.Lease || t.unreported[n.Number]) {
 			p.unavailable[n.Number] = true
+		}
+		if isUp(n) && t.unreported[n.Number] && silence >= p.timing.FirstReportDue() {
+			p.missingSinceColdStart++
 		}
 		if isUp(n) && state == Healthy {
 			continue

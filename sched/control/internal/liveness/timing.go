@@ -40,6 +40,9 @@ func milliseconds(n uint32) time.Duration { return time.Duration(n) * time.Milli
 // Overdue is the silence after which a node has missed a renewal.
 func (t Timing) Overdue() time.Duration { return t.Lease * overduePercent / 100 }
 
+// FirstReportDue is the time after a cold start within which a running node usually reports, because it keeps retrying.
+func (t Timing) FirstReportDue() time.Duration { return t.Lease / 5 }
+
 // Deadline is the time from a grant until the node self-fences, unless it obtains an extension.
 func (t Timing) Deadline() time.Duration { return t.Lease + t.FenceWindow }
 
