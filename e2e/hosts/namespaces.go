@@ -29,6 +29,8 @@ type network struct {
 	bridge *namespaces
 	// links numbers the veth pairs. That of a killed host disappears only after a while.
 	links int
+	// ports has the bridge's end of the newest pair of each host.
+	ports map[*Host]string
 }
 
 // namespaces are those of one process, which is the first of its process tree and ends with the test.
@@ -61,7 +63,7 @@ func InNamespaces(t testing.TB) *Site {
 	s.writeSystemFile("hosts", "127.0.0.1 localhost\n")
 	s.writeSystemFile("passwd", fmt.Sprintf("root:x:0:0::/root:/bin/bash\n%s:x:%d:%[2]d::%s:/bin/bash\n", OrdinaryUser, OrdinaryID, s.Shared))
 	s.writeSystemFile("group", fmt.Sprintf("root:x:0:\n%s:x:%d:\n", OrdinaryUser, OrdinaryID))
-	s.network = &network{site: s, bridge: startNamespaces(t, "true")}
+	s.network = &network{site: s, bridge: startNamespaces(t, "true"), ports: map[*Host]string{}}
 	s.network.bridge.configure(t, "link add switch type bridge", "address add "+gateway+"/24 dev switch", "link set switch up")
 	return s
 }
@@ -89,8 +91,10 @@ func (n *network) boot(h *Host) *namespaces {
 	n.site.writeSystemFile("hosts", addresses)
 
 	machine := startNamespaces(t, fmt.Sprintf(hostSetup, h.Name, n.site.Dir))
+	n.unplugFormerBoot(h)
 	n.links++
 	link := fmt.Sprint("port", n.links)
+	n.ports[h] = link
 	n.bridge.configure(t, "link add "+link+" type veth peer name eth0 netns "+machine.pid(), "link set "+link+" master switch up")
 	// The hardware address outlasts a reboot, as the neighbours' caches expect.
 	number, err := strconv.Atoi(strings.TrimPrefix(h.Address, namespaceSubnet))
@@ -98,6 +102,15 @@ func (n *network) boot(h *Host) *namespaces {
 	machine.configure(t, "link set lo up", fmt.Sprintf("link set eth0 address 02:00:00:00:00:%02x up", number),
 		"address add "+h.Address+"/24 dev eth0", "route add default via "+gateway)
 	return machine
+}
+
+// unplugFormerBoot removes what is left of a killed host from the switch. Its network namespace lasts as long as its
+// sockets linger, and would answer for the host's address and reset the connections of the next boot.
+func (n *network) unplugFormerBoot(h *Host) {
+	if port, hasBooted := n.ports[h]; hasBooted {
+		remove := exec.Command("nsenter", "--target", n.bridge.pid(), "--net", "ip", "link", "delete", port)
+		_ = remove.Run() // It fails if the kernel has removed the pair already.
+	}
 }
 
 // startNamespaces runs setup in new namespaces. Their first process, a bash that reaps orphans, then waits for its input to close.
