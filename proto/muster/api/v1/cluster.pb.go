@@ -2442,7 +2442,7 @@ type Settings struct {
 	RecoveryGraceS uint32 `protobuf:"varint,21,opt,name=recovery_grace_s,json=recoveryGraceS,proto3" json:"recovery_grace_s,omitempty"`
 	// Consecutive restarts without progress after which a job is held; default 3.
 	StalledTries uint32 `protobuf:"varint,22,opt,name=stalled_tries,json=stalledTries,proto3" json:"stalled_tries,omitempty"`
-	// Seconds of run time that count as progress for a job without checkpoints; default 600.
+	// Seconds of run time that count as progress if no checkpoint can show it; default 600.
 	ProgressAfterS uint32 `protobuf:"varint,23,opt,name=progress_after_s,json=progressAfterS,proto3" json:"progress_after_s,omitempty"`
 	// Recovery rules for failure classes that a job has no rule for.
 	Recovery []*RecoveryRule `protobuf:"bytes,24,rep,name=recovery,proto3" json:"recovery,omitempty"`
@@ -2463,7 +2463,7 @@ type Settings struct {
 	PreemptGraceS uint32 `protobuf:"varint,31,opt,name=preempt_grace_s,json=preemptGraceS,proto3" json:"preempt_grace_s,omitempty"`
 	// Seconds after its start during which an attempt is not preempted; default 0.
 	PreemptExemptS uint32 `protobuf:"varint,32,opt,name=preempt_exempt_s,json=preemptExemptS,proto3" json:"preempt_exempt_s,omitempty"`
-	// GPU-hours of other jobs' work that may be preempted for one attempt; default 1,000.
+	// GPU-hours of other jobs' work that may be preempted for one job until it makes progress; default 1,000.
 	PreemptBudgetGpuHours uint32 `protobuf:"varint,33,opt,name=preempt_budget_gpu_hours,json=preemptBudgetGpuHours,proto3" json:"preempt_budget_gpu_hours,omitempty"`
 	// Require a known account and an association for each job, and apply limits. Otherwise an account is only a label.
 	EnforceAccounts bool `protobuf:"varint,34,opt,name=enforce_accounts,json=enforceAccounts,proto3" json:"enforce_accounts,omitempty"`

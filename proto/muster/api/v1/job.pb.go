@@ -5527,7 +5527,7 @@ type JobStatus struct {
 	// Unsatisfied dependencies as Slurm shows them: "afterok:17(unfulfilled),singleton(unfulfilled)", or "afterok:17(failed)" for one
 	// that can never be satisfied. The job stays pending until this is empty.
 	Dependency string `protobuf:"bytes,33,opt,name=dependency,proto3" json:"dependency,omitempty"`
-	// GPU-seconds of other jobs' work that were preempted for the current attempt.
+	// GPU-seconds of other jobs' work that were preempted for this job since it last made progress.
 	PreemptedGpuS uint64 `protobuf:"varint,34,opt,name=preempted_gpu_s,json=preemptedGpuS,proto3" json:"preempted_gpu_s,omitempty"`
 	// SHA-256 of the job's outputs, set when it completes successfully; empty if it has none. GetOutputs returns them.
 	OutputsBlob string `protobuf:"bytes,35,opt,name=outputs_blob,json=outputsBlob,proto3" json:"outputs_blob,omitempty"`
