@@ -139,14 +139,9 @@ func TestTheSecondLeaderAfterAShortPowerCutChargesNoNodeForIt(t *testing.T) {
 			for _, agent := range agents {
 				agent.mute.Store(!nodesKeptPower)
 			}
+			time.Sleep(2 * time.Second) // The rig's agents sync every 3 s, so they report a second into the next term.
 			r.restartCold()
-			time.Sleep(time.Second)
-			for _, agent := range agents {
-				if nodesKeptPower {
-					agent.sync() // Unlike the rig's agents, a real one retries at once while there is no leader.
-				}
-			}
-			time.Sleep(2 * time.Second)
+			time.Sleep(3 * time.Second)
 
 			agents[0].stop()
 			r.depose()
