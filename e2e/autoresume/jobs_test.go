@@ -214,7 +214,8 @@ func TestAPostmortemNamesBothOfTwoDeadNodes(t *testing.T) {
 			s.awaitStarts(id, "n2", "n3", "n4", "n5")
 			s.Dev("kill", "n3")
 			s.Dev("kill", "n4")
-			asOneKind := strings.NewReplacer("stopped responding", "is dead", "did not respond", "is dead") // Either may be noticed first.
+			// The words depend on which node is noticed first, and on whether the other is marked silent before it is fenced.
+			asOneKind := strings.NewReplacer("did not respond", "is dead", "stopped responding", "is dead", "went down", "is dead")
 			s.await(id, func() string { return asOneKind.Replace(s.output("muster", "postmortem", id)()) }, "n3 is dead", "n4 is dead")
 		})
 	}
