@@ -334,3 +334,9 @@ const (
 	// ObservedProtection measures a job's step rate, and warns in its output of what it would not survive.
 	ObservedProtection = 11
 )
+
+// Level 12.
+const (
+	// ContinuedRuns lets a restart cross maintenance, and caps its attempt at the end of a reservation or a budget.
+	ContinuedRuns = 12
+)
