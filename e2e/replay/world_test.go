@@ -142,7 +142,7 @@ func (w *world) tick() time.Duration {
 // takeTurn lets the nodes sync, and the leader decide until it has nothing left to decide.
 func (w *world) takeTurn() {
 	w.syncNodes()
-	for _, command := range w.leader.Watch(w.view, w.now()) {
+	for _, command := range slices.Concat(w.leader.Watch(w.view, w.now()), w.leader.Tend(w.view, w.now())) {
 		w.propose(controller, command, mayBeRefused)
 	}
 	w.leader.AskWitnesses(w.answerAsWitness)

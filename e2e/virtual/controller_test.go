@@ -17,7 +17,7 @@ const (
 	dutyWait     = 20 * time.Millisecond
 	planEvery    = 60 * time.Second
 	watchEvery   = 60 * time.Second
-	expireEvery  = 10 * time.Minute
+	tendEvery    = 10 * time.Minute
 	beatWait     = 60 * time.Second // Syncs that carry no readiness wait this long for others
 	tickWait     = 60 * time.Second // so long acknowledgements wait for an entry that is written anyway; else they are half of all entries
 	forwardLimit = 30 * time.Second
@@ -93,7 +93,7 @@ func (c *controller) beginLeading() {
 	c.manual = control.NewManual(c.principal().Name, c.disk.term, c.wall(), c.s.bugs.control)
 	c.every(planEvery, c.duties)
 	c.every(watchEvery, c.watchNodes)
-	c.every(expireEvery, func() { c.decide(c.manual.Expire(c.view, c.wall())) })
+	c.every(tendEvery, func() { c.decide(c.manual.Tend(c.view, c.wall())) })
 	c.duties()
 }
 

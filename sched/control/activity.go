@@ -2,7 +2,6 @@ package control
 
 import (
 	"cmp"
-	"context"
 	"math"
 	"slices"
 	"time"
@@ -11,7 +10,6 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/shape"
-	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -26,23 +24,28 @@ const (
 	maxStragglers = 16
 	// stragglerPause bounds the log entries of one attempt.
 	stragglerPause = time.Minute
+	// activityEvery is the least time between two comparisons.
+	activityEvery = time.Second
 )
 
-// watchActivity is the duty that compares the nodes of running attempts. Their measurements come with each Sync and stay in memory; only
-// a change of the result is logged. It looks once in a lease, by when every node has reported to a new leader.
-func (r *leaderTerm) watchActivity(ctx context.Context) error {
-	for wake.Sleep(ctx, max(time.Second, time.Duration(r.cfg.Replica.View().Settings().GetLeaseMs())*time.Millisecond)) {
-		v := r.cfg.Replica.View()
-		if !v.Bootstrapped() || v.Level() < level.Suspects {
-			continue
+// beginActivity begins the control loop that compares the nodes of running attempts. Their measurements come with each Sync and stay in
+// memory; only a change of the result is logged. It looks once in a lease, by when every node has reported to a new leader.
+func (r *leaderTerm) beginActivity() step {
+	var looked time.Time
+	return func(v *fsm.View, at time.Time) (commands []*logv1.Command) {
+		if looked.IsZero() {
+			looked = at.Add(-activityEvery)
 		}
-		for _, observe := range observeAttempts(v, r.nodes.Activities(), now(v)) {
-			if _, err := r.decide(ctx, &logv1.Command{Op: &logv1.Command_ObserveAttempt{ObserveAttempt: observe}}); err != nil {
-				break // The next look finds the same.
-			}
+		lease := time.Duration(v.Settings().GetLeaseMs()) * time.Millisecond
+		if v.Level() < level.Suspects || at.Sub(looked).Abs() < lease {
+			return nil
 		}
+		looked = at
+		for _, observe := range observeAttempts(v, r.nodes.Activities(), at) {
+			commands = append(commands, &logv1.Command{Op: &logv1.Command_ObserveAttempt{ObserveAttempt: observe}})
+		}
+		return commands
 	}
-	return nil
 }
 
 // nodeActivities are those of one attempt, by node number.

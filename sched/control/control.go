@@ -210,34 +210,12 @@ func (c *Control) runLoops(ctx context.Context, term uint64, surveyPause time.Du
 	c.mu.Lock()
 	c.term, c.status = r, apiv1.SchedulerStatus{Since: stamp(clustertime.Now())}
 	c.mu.Unlock()
-	for _, duty := range []struct {
-		name string
-		do   func(context.Context) error
-	}{
-		{"plan", r.planWhenConfirmed},
-		{"history", r.watchRollbacks},
-		{"restore", r.followRestore},
-		{"barrier", r.barrier},
-		{"commit", r.commit},
-		{"liveness", r.watchNodes},
-		{"power", r.power},
-		{"repairs", r.runRepairs},
-		{"expiry", r.afterRestore(r.expire)},
-		{"limits", r.afterRestore(r.limits)},
-		{"activity", r.afterRestore(r.watchActivity)},
-		{"reservations", r.afterRestore(r.reservations)},
-		{"refill", r.afterRestore(r.refillReservations)},
-		{"pools", r.tendPools},
-		{"charge", r.charge},
-		{"digests", r.digests},
-		{"members", r.members},
-		{"set aside", r.tendSetAside},
-	} {
+	for _, l := range r.loops() {
 		group.Go(func() error {
 			var err error
-			wake.Supervise(ctx, duty.name, func(ctx context.Context) { err = duty.do(ctx) })
+			wake.Supervise(ctx, l.name, func(ctx context.Context) { err = r.runLoop(ctx, l) })
 			if err != nil && ctx.Err() == nil {
-				return fmt.Errorf("control loop %s of term %d: %w", duty.name, term, err)
+				return fmt.Errorf("control loop %s of term %d: %w", l.name, term, err)
 			}
 			return nil
 		})

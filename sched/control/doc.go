@@ -15,6 +15,7 @@
 //   - Only package internal/mirror translates the state for the planner.
 //   - A panic ends no controller. The loop starts again with new memory, and a job that causes the panic is set aside (culprits.go,
 //     setaside.go). A panic in liveness discards the memory of the whole term, so no lease is granted from it.
+//   - loops.go has the only list of the control loops. Manual runs each in virtual time, unless the list says why it cannot.
 //   - Every goroutine belongs to the errgroup of Lead, which waits for all of them.
 //
 // cmd/muster-controller passes Lead to the replica; rpc/server calls ReportLiveness, JoinNode and Status. It calls no agents but the

@@ -54,6 +54,18 @@ func (r *leaderTerm) expire(ctx context.Context) error {
 	return nil
 }
 
+// beginExpiry begins expire for Manual, which has no history store.
+func beginExpiry() step {
+	var from uint32
+	return func(v *fsm.View, at time.Time) []*logv1.Command {
+		var prune *logv1.Prune
+		if prune, from = expired(v, at, from); prune == nil {
+			return nil
+		}
+		return []*logv1.Command{{Op: &logv1.Command_Prune{Prune: prune}}}
+	}
+}
+
 // expired finds what may be removed at a time, among jobs from an id on, and where to go on; nil if nothing may.
 func expired(v *fsm.View, at time.Time, from uint32) (*logv1.Prune, uint32) {
 	p := &logv1.Prune{}

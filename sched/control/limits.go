@@ -2,10 +2,7 @@ package control
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
@@ -18,28 +15,12 @@ import (
 // limitsEvery is how often allocations are checked against their time limits, which are given in minutes.
 const limitsEvery = time.Second
 
-// limits is the duty that ends allocations at their time limit. Other work is ended by its supervisors, which measure the time; an
-// allocation has none of its own.
-func (r *leaderTerm) limits(ctx context.Context) error {
-	for wake.Sleep(ctx, limitsEvery) {
-		v := r.cfg.Replica.View()
-		if !v.Bootstrapped() {
-			continue
-		}
-		r.deadlines(ctx, v, now(v))
-		for _, cmd := range r.dueEnds(v, now(v)) {
-			result, err := r.decide(ctx, cmd)
-			switch job := slices.Max(append(cmd.GetCancelJobs().GetJobIds(), cmd.GetEndAttempt().GetJobId())); {
-			case ctx.Err() != nil:
-				return nil
-			case err != nil:
-				r.log.Warn("could not terminate an allocation at its time limit; retrying", "job", job, "error", err)
-			case result.GetRefusal() != nil && result.Refusal.Reason != "ATTEMPT_ENDED":
-				r.log.Warn("terminating an allocation was refused", "job", job, "sentence", result.Refusal.Sentence)
-			}
-		}
+// beginLimits begins the control loop that ends allocations at their time limit. Other work is ended by its supervisors, which measure
+// the time; an allocation has none of its own.
+func (r *leaderTerm) beginLimits() step {
+	return func(v *fsm.View, at time.Time) []*logv1.Command {
+		return append(missedDeadlines(v, at), r.dueEnds(v, at)...)
 	}
-	return nil
 }
 
 // dueEnds returns the commands that end attempts at a time. A panic on one attempt does not spare the others.
@@ -106,8 +87,8 @@ func abandoned(v *fsm.View, a *apiv1.Attempt, at time.Time) *logv1.Command {
 // deadlinesMost is how many jobs one command ends because they can't end before their deadline any more.
 const deadlinesMost = 1000
 
-// deadlines ends jobs that wait and can't end before their deadline any more.
-func (r *leaderTerm) deadlines(ctx context.Context, v *fsm.View, at time.Time) {
+// missedDeadlines returns the command that ends jobs that wait and can't end before their deadline any more, if there are some.
+func missedDeadlines(v *fsm.View, at time.Time) []*logv1.Command {
 	cmd := &logv1.CancelJobs{MissedDeadline: true}
 	for job := range v.Overdue(at.Unix()) {
 		if cmd.JobIds = append(cmd.JobIds, job.Id); len(cmd.JobIds) == deadlinesMost {
@@ -115,13 +96,7 @@ func (r *leaderTerm) deadlines(ctx context.Context, v *fsm.View, at time.Time) {
 		}
 	}
 	if len(cmd.JobIds) == 0 {
-		return
+		return nil
 	}
-	result, err := r.decide(ctx, &logv1.Command{Op: &logv1.Command_CancelJobs{CancelJobs: cmd}})
-	if err == nil && result.GetRefusal() != nil {
-		err = errors.New(result.Refusal.Sentence)
-	}
-	if err != nil && ctx.Err() == nil {
-		r.log.Warn("could not terminate jobs that missed their deadline; retrying", "jobs", len(cmd.JobIds), "error", err)
-	}
+	return []*logv1.Command{{Op: &logv1.Command_CancelJobs{CancelJobs: cmd}}}
 }

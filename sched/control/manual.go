@@ -30,6 +30,7 @@ type Manual struct {
 	questions []liveness.Question
 	pruning   uint32
 	requests  openRequests
+	loops     []manualLoop
 }
 
 // NewManual begins a term. id is the member that leads, began the time at which every lease counts as granted. Faults has no effect.
@@ -40,7 +41,7 @@ func NewManual(id string, term uint64, began time.Time, _ Faults) *Manual {
 		c: c, cfg: &c.cfg, log: c.cfg.Log.With("member", id), term: term, began: began, nodes: liveness.New(began, began), suspects: wake.NewSignal(),
 		ready: wake.NewSignal(), found: wake.NewSignal(), alarms: map[string]string{}, joining: map[string]chan struct{}{},
 	}
-	m.plans = newPlanning(m.r)
+	m.plans, m.loops = newPlanning(m.r), beginManualLoops(m.r)
 	m.gate = newLaunchBarrier(m.r, func() time.Time { return m.at })
 	return m
 }

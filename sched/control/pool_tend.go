@@ -170,6 +170,11 @@ func (r *leaderTerm) tendPools(ctx context.Context) error {
 	return nil
 }
 
+// beginPools begins tendPools for Manual.
+func (r *leaderTerm) beginPools() step {
+	return func(v *fsm.View, at time.Time) []*logv1.Command { return r.checkPools(v, r.demand(), at).commands }
+}
+
 // changePower proposes a request or a release, and reports whether all of it was accepted.
 func (r *leaderTerm) changePower(ctx context.Context, v *fsm.View, cmd *logv1.Command) bool {
 	change := cmd.GetChangePower()

@@ -1,7 +1,6 @@
 package control
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -9,7 +8,6 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
-	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched/control/internal/liveness"
@@ -40,31 +38,11 @@ type upkeep struct {
 	unused map[string]time.Time
 }
 
-// reservations is the duty that tells jobs in time of maintenance, and gives reservations other nodes for those that failed.
-func (r *leaderTerm) reservations(ctx context.Context) error {
+// beginUpkeep begins the control loop that tells jobs in time of maintenance, and gives reservations other nodes for those that failed.
+func (r *leaderTerm) beginUpkeep() step {
 	u := &upkeep{r: r, failed: map[uint32]time.Time{}, tried: map[string]time.Time{}}
-	for wake.Sleep(ctx, reserveEvery) {
-		v := r.cfg.Replica.View()
-		if !v.Bootstrapped() {
-			continue
-		}
-		commands := slices.Concat(u.forewarn(v, now(v)), u.replace(v, now(v)), u.followFlags(v, now(v)))
-		for _, cmd := range commands {
-			r.proposeForReservation(ctx, cmd)
-		}
-	}
-	return nil
-}
-
-// proposeForReservation only logs a failure, because the loop's next round tries again.
-func (r *leaderTerm) proposeForReservation(ctx context.Context, cmd *logv1.Command) {
-	result, err := r.decide(ctx, cmd)
-	switch {
-	case ctx.Err() != nil:
-	case err != nil:
-		r.log.Warn("could not update a reservation; retrying", "error", err)
-	case result.GetRefusal() != nil:
-		r.log.Info("a reservation update was refused", "reason", result.Refusal.Reason, "sentence", result.Refusal.Sentence)
+	return func(v *fsm.View, at time.Time) []*logv1.Command {
+		return slices.Concat(u.forewarn(v, at), u.replace(v, at), u.followFlags(v, at))
 	}
 }
 
