@@ -3,9 +3,11 @@ package diagnosis
 import (
 	"crypto/sha256"
 	"fmt"
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -67,20 +69,76 @@ func (d *dice) caseAtLevel10() Case {
 	return c
 }
 
-func TestLevel10DecidesAsItDidWhenItWasReleased(t *testing.T) {
-	const want = "e95f45fb86354fd47a558fe1"
-	d, digest := new(dice), sha256.New()
-	for range 50_000 {
-		made := Diagnose(d.caseAtLevel10())
-		made.CauseMessage, made.ActionMessage = "", ""
-		encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(made)
-		if err != nil {
-			t.Fatal(err)
-		}
-		digest.Write(encoded)
+func (d *dice) programError() *apiv1.ProgramError {
+	e := &apiv1.ProgramError{
+		Kind: oneOf[apiv1.ErrorKind](d, 1, 2, 3, 4, 5, 6, 7), Fingerprint: oneOf[uint64](d, 1, 1, 2),
+		Nodes: oneOf(d, nil, []string{"a"}, []string{"a", "b"}), TaskFailed: d.seldom(), WorkerExitCode: d.exitCode(),
 	}
-	if got := fmt.Sprintf("%.12x", digest.Sum(nil)); got != want {
-		t.Errorf("the digest of the decisions is %s, not %s", got, want)
+	e.NodeCount = uint32(len(e.Nodes))
+	return oneOf(d, nil, e, e)
+}
+
+func (d *dice) exitCode() uint32 { return oneOf[uint32](d, 0, 1, 1, 42, 43) }
+
+func (d *dice) caseAtLevel11() Case {
+	const now = 100_000
+	c := d.caseAtLevel10()
+	c.Level, c.Now = 11, &timestamppb.Timestamp{Seconds: now}
+	if c.IsGroup && d.seldom() {
+		c.Symptom = outOfMemory
+	}
+	c.SavedWithoutStep, c.SavedUnverified, c.ResumedLocally = d.seldom(), d.seldom(), d.seldom()
+	c.FailedAtStart, c.HasTrained = oneOf(d, true, false), oneOf(d, true, false)
+	c.NeverMoved, c.HasAllNodes, c.HasDiverged, c.IsThorough = d.seldom(), d.seldom(), d.seldom(), d.seldom()
+	c.Error, c.PriorError = d.programError(), d.programError()
+	c.PriorRanS, c.Suspects = oneOf[int64](d, 0, 2, 700), oneOf(d, nil, nil, []string{"c"})
+	if d.seldom() {
+		c.Trial = &apiv1.CheckpointTrial{Phase: oneOf[apiv1.CheckpointTrial_Phase](d, 1, 2, 3)}
+	}
+	if d.seldom() {
+		c.Evidence = append(c.Evidence, on(oneOf[apiv1.Evidence_Kind](d, 9, 10), "a")...)
+	}
+	c.Streak.SuccessfulSearches = oneOf[uint32](d, 0, 2, 3)
+	if c.Streak.Pauses = oneOf[uint32](d, 0, 0, 0, 1, 3, 4, 7); c.Streak.Pauses > 0 {
+		c.Streak.FirstPauseTime = &timestamppb.Timestamp{Seconds: now - oneOf[int64](d, 60, 1200, 1201, 21_599, 21_600)}
+	}
+
+	c.Spec.Kind = apiv1.JobKind_JOB_KIND_BATCH
+	c.TaskExitCode, c.JobExitCode = d.exitCode(), d.exitCode()
+	c.RuledExitCodes = slices.Repeat([]uint32{42}, oneOf(d, 0, 0, 1, 2, 7))
+	if d.seldom() {
+		c.Settings.RequeueExit, c.Settings.RequeueExitHold = []uint32{42}, []uint32{43}
+	}
+	if d.seldom() {
+		c.Spec.Recovery.ExitRules = []*apiv1.ExitRule{
+			{FirstCode: 42, LastCode: 43, Action: oneOf[apiv1.RecoveryAction](d, 1, 2, 3, 4, 5), Tries: oneOf[uint32](d, 0, 2)},
+		}
+	}
+	return c
+}
+
+func TestReleasedLevelsDecideAsTheReleaseDid(t *testing.T) {
+	for _, released := range []struct {
+		level    int
+		nextCase func(*dice) Case
+		want     string
+	}{
+		{10, (*dice).caseAtLevel10, "e95f45fb86354fd47a558fe1"},
+		{11, (*dice).caseAtLevel11, "3462ec167496874d9a9fc2cf"},
+	} {
+		d, digest := new(dice), sha256.New()
+		for range 50_000 {
+			made := Diagnose(released.nextCase(d))
+			made.CauseMessage, made.ActionMessage = "", ""
+			encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(made)
+			if err != nil {
+				t.Fatal(err)
+			}
+			digest.Write(encoded)
+		}
+		if got := fmt.Sprintf("%.12x", digest.Sum(nil)); got != released.want {
+			t.Errorf("the digest of the decisions at level %d is %s, not %s", released.level, got, released.want)
+		}
 	}
 }
 
