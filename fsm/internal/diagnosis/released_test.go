@@ -87,6 +87,10 @@ func (d *dice) caseAtLevel11() Case {
 	if c.IsGroup && d.seldom() {
 		c.Symptom = outOfMemory
 	}
+	if isPlainCrash := oneOf(d, true, false); isPlainCrash { // Otherwise earlier rows would decide nearly every case.
+		c.Symptom, c.HasStarted, c.Progress, c.IsGroup, c.Circumstances = userCode, true, NoProgress, false, Circumstances{}
+		c.Spec.Requeue, c.Spec.Recovery, c.Settings.Recovery = true, &apiv1.RecoveryPolicy{AutoResume: new(true)}, nil
+	}
 	c.SavedWithoutStep, c.SavedUnverified, c.ResumedLocally = d.seldom(), d.seldom(), d.seldom()
 	c.FailedAtStart, c.HasTrained = oneOf(d, true, false), oneOf(d, true, false)
 	c.NeverMoved, c.HasAllNodes, c.HasDiverged, c.IsThorough = d.seldom(), d.seldom(), d.seldom(), d.seldom()
@@ -124,7 +128,7 @@ func TestReleasedLevelsDecideAsTheReleaseDid(t *testing.T) {
 		want     string
 	}{
 		{10, (*dice).caseAtLevel10, "e95f45fb86354fd47a558fe1"},
-		{11, (*dice).caseAtLevel11, "3462ec167496874d9a9fc2cf"},
+		{11, (*dice).caseAtLevel11, "fc1233b2b96b9b2e825c7b99"},
 	} {
 		d, digest := new(dice), sha256.New()
 		for range 50_000 {
