@@ -102,7 +102,7 @@ GUIDE     := docs/user/run-jobs.md
 QUICK_SUITES := $(wildcard ./e2e/manual ./e2e/api ./e2e/ettr ./e2e/house) $(addprefix ./e2e/chaos/,check history planted workload)
 QUICK_SUITES += ./e2e/internal/retest
 # These suites only compute, and wait for no clock.
-MODEL_SUITES := ./e2e/virtual ./e2e/replay ./e2e/leasemodel
+MODEL_SUITES := ./e2e/virtual ./e2e/site ./e2e/replay ./e2e/leasemodel
 SLOW_SUITES  := $(filter-out $(QUICK_SUITES) $(MODEL_SUITES) ./e2e/cluster ./e2e/internal ./e2e/outage,$(patsubst %/,%,$(wildcard ./e2e/*/)))
 LONG_SUITES  := $(addprefix ./e2e/,pytorch recovery programs containers disaster kubernetes inslurm packages clients failover upgrade)
 # These tests assert tight bounds of time, so nothing else runs beside them.
