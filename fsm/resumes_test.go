@@ -127,17 +127,19 @@ func TestARollbackLeavesAnEarlierTrainingAlone(t *testing.T) {
 }
 
 func TestATrainingRunsOnWhenTheLevelIsRaisedAndResumesFromItsEarlierSave(t *testing.T) {
-	s := startScript(t, MaxLevel-1)
-	s.save("/out", 100)
-	s.must(member, &logv1.AnnounceMember{Member: &apiv1.Member{Id: "c1", SupportedLevel: MaxLevel}})
-	s.must(root, &logv1.RaiseLevel{Level: MaxLevel})
-	s.logSteps(101, 102)
-	if a := s.attempt(); a.EndTime != nil {
-		t.Fatalf("the attempt has ended: %s", text(a))
-	}
-	s.failAndBegin()
-	if a := s.attempt(); a.Number != 2 || a.Resume.GetStep() != 100 {
-		t.Errorf("after a crash: %s", text(a))
+	for from := uint32(level.VerifiedResumes - 1); from < MaxLevel; from++ {
+		s := startScript(t, from)
+		s.save("/out", 100)
+		s.must(member, &logv1.AnnounceMember{Member: &apiv1.Member{Id: "c1", SupportedLevel: MaxLevel}})
+		s.must(root, &logv1.RaiseLevel{Level: MaxLevel})
+		s.logSteps(101, 102)
+		if a := s.attempt(); a.EndTime != nil {
+			t.Fatalf("from level %d, the attempt has ended: %s", from, text(a))
+		}
+		s.failAndBegin()
+		if a := s.attempt(); a.Number != 2 || a.Resume.GetStep() != 100 {
+			t.Errorf("from level %d, after a crash: %s", from, text(a))
+		}
 	}
 }
 
