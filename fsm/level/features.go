@@ -337,6 +337,10 @@ const (
 
 // Level 12.
 const (
+	// DelayedFencing lets the passing of time prove the death of a node for jobs without automatic recovery too.
+	DelayedFencing = 12
+	// IgnoredJobs records when maintenance with IGNORE_JOBS was announced, which tells the jobs that ran then from later ones.
+	IgnoredJobs = 12
 	// ContinuedRuns lets a restart cross maintenance, and caps its attempt at the end of a reservation or a budget.
 	ContinuedRuns = 12
 )

@@ -551,6 +551,15 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Attempt.drill":           Drills,
 	"muster.api.v1.SignalOrder.victim_rank": Drills,
 
+	"muster.api.v1.Settings.node_fail_after_s":     DelayedFencing,
+	"muster.api.v1.Settings.node_fail_needs_proof": DelayedFencing,
+	"muster.api.v1.NodeSpec.delays_fencing":        DelayedFencing,
+	"muster.api.v1.Node.delays_fencing_since":      DelayedFencing,
+	"muster.api.v1.Attempt.fence_delay_ms":         DelayedFencing,
+	"muster.api.v1.JobStatus.failed_node":          DelayedFencing,
+
+	"muster.api.v1.Reservation.announce_time": IgnoredJobs,
+
 	"muster.api.v1.HangReport.lags":   CollectiveCounts,
 	"muster.log.v1.HangInspected.lag": CollectiveCounts,
 

@@ -94,6 +94,7 @@ func copyJobStatusInto(to, from *apiv1.JobStatus) {
 		EndingState:           from.EndingState,
 		VerifiedCheckpoints:   from.VerifiedCheckpoints,
 		EvaluatedJobId:        from.EvaluatedJobId,
+		FailedNode:            from.FailedNode,
 	}
 }
 
@@ -225,6 +226,7 @@ func CopyAttempt(from *apiv1.Attempt) *apiv1.Attempt {
 		Inspection:           from.Inspection,
 		LastInspection:       from.LastInspection,
 		Drill:                from.Drill,
+		FenceDelayMs:         from.FenceDelayMs,
 	}
 }
 
@@ -326,6 +328,7 @@ func CopyNode(from *apiv1.Node) *apiv1.Node {
 		AgentFeatures:       from.AgentFeatures,
 		Repair:              from.Repair,
 		Repairs:             from.Repairs,
+		DelaysFencingSince:  from.DelaysFencingSince,
 	}
 }
 

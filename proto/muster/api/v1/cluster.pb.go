@@ -915,8 +915,10 @@ type NodeSpec struct {
 	RunsContainers *bool `protobuf:"varint,320,opt,name=runs_containers,json=runsContainers,proto3,oneof" json:"runs_containers,omitempty"`
 	// IP addresses at which the agent also answers, one for each further network; at most 8 (feature level 10).
 	OtherAddresses []string `protobuf:"bytes,34,rep,name=other_addresses,json=otherAddresses,proto3" json:"other_addresses,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The agent enforces Attempt.fence_delay_ms (feature level 12).
+	DelaysFencing bool `protobuf:"varint,560,opt,name=delays_fencing,json=delaysFencing,proto3" json:"delays_fencing,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeSpec) Reset() {
@@ -1144,6 +1146,13 @@ func (x *NodeSpec) GetOtherAddresses() []string {
 		return x.OtherAddresses
 	}
 	return nil
+}
+
+func (x *NodeSpec) GetDelaysFencing() bool {
+	if x != nil {
+		return x.DelaysFencing
+	}
+	return false
 }
 
 // NodeFault is a failure that was attributed to a node.
@@ -1618,9 +1627,11 @@ type Node struct {
 	// The automatic repair that is not finished; unset if there is none (feature level 10).
 	Repair *NodeRepair `protobuf:"bytes,40,opt,name=repair,proto3" json:"repair,omitempty"`
 	// The automatic repairs of the last 7 days, oldest first, at most 16. An operator's repair clears them (feature level 10).
-	Repairs       []*RepairRecord `protobuf:"bytes,41,rep,name=repairs,proto3" json:"repairs,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Repairs []*RepairRecord `protobuf:"bytes,41,rep,name=repairs,proto3" json:"repairs,omitempty"`
+	// Since when every agent of the node has had spec.delays_fencing; unset if the present one lacks it (feature level 12).
+	DelaysFencingSince *timestamppb.Timestamp `protobuf:"bytes,560,opt,name=delays_fencing_since,json=delaysFencingSince,proto3" json:"delays_fencing_since,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
@@ -1958,6 +1969,13 @@ func (x *Node) GetRepair() *NodeRepair {
 func (x *Node) GetRepairs() []*RepairRecord {
 	if x != nil {
 		return x.Repairs
+	}
+	return nil
+}
+
+func (x *Node) GetDelaysFencingSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DelaysFencingSince
 	}
 	return nil
 }
@@ -2537,9 +2555,14 @@ type Settings struct {
 	// after a third of them. 0 means 210 (feature level 11).
 	HangStillS uint32 `protobuf:"varint,66,opt,name=hang_still_s,json=hangStillS,proto3" json:"hang_still_s,omitempty"`
 	// Seconds without progress after which such a job is ended although it may work; 0 means 14,400 (feature level 11).
-	HangWorkingS  uint32 `protobuf:"varint,67,opt,name=hang_working_s,json=hangWorkingS,proto3" json:"hang_working_s,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	HangWorkingS uint32 `protobuf:"varint,67,opt,name=hang_working_s,json=hangWorkingS,proto3" json:"hang_working_s,omitempty"`
+	// Seconds after a node's last contact at which its jobs without automatic_recovery are requeued or end as NODE_FAIL, as Slurm's
+	// SlurmdTimeout. 0 means 300. A change applies to attempts that are placed afterwards (feature level 12).
+	NodeFailAfterS uint32 `protobuf:"varint,560,opt,name=node_fail_after_s,json=nodeFailAfterS,proto3" json:"node_fail_after_s,omitempty"`
+	// Such jobs never self-fence. They wait for other proof that a silent node is dead, such as a power fence (feature level 12).
+	NodeFailNeedsProof bool `protobuf:"varint,561,opt,name=node_fail_needs_proof,json=nodeFailNeedsProof,proto3" json:"node_fail_needs_proof,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -3019,6 +3042,20 @@ func (x *Settings) GetHangWorkingS() uint32 {
 		return x.HangWorkingS
 	}
 	return 0
+}
+
+func (x *Settings) GetNodeFailAfterS() uint32 {
+	if x != nil {
+		return x.NodeFailAfterS
+	}
+	return 0
+}
+
+func (x *Settings) GetNodeFailNeedsProof() bool {
+	if x != nil {
+		return x.NodeFailNeedsProof
+	}
+	return false
 }
 
 // ErrorRule says what some lines in the output of a failed job point to (feature level 11).
@@ -5847,7 +5884,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\aexpires\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12\x1b\n" +
 	"\tends_work\x18\n" +
 	" \x01(\bR\bendsWork\x12\x16\n" +
-	"\x06waived\x18\v \x01(\bR\x06waived\"\x96\b\n" +
+	"\x06waived\x18\v \x01(\bR\x06waived\"\xbe\b\n" +
 	"\bNodeSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
 	"\ragent_address\x18\x02 \x01(\tR\fagentAddress\x12!\n" +
@@ -5878,7 +5915,8 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"can_reboot\x18! \x01(\bH\x01R\tcanReboot\x88\x01\x01\x12\x1f\n" +
 	"\vtmp_disk_mb\x18\xd4\x02 \x01(\x04R\ttmpDiskMb\x12-\n" +
 	"\x0fruns_containers\x18\xc0\x02 \x01(\bH\x02R\x0erunsContainers\x88\x01\x01\x12'\n" +
-	"\x0fother_addresses\x18\" \x03(\tR\x0eotherAddressesB\x10\n" +
+	"\x0fother_addresses\x18\" \x03(\tR\x0eotherAddresses\x12&\n" +
+	"\x0edelays_fencing\x18\xb0\x04 \x01(\bR\rdelaysFencingB\x10\n" +
 	"\x0e_imex_channelsB\r\n" +
 	"\v_can_rebootB\x12\n" +
 	"\x10_runs_containers\"\x9e\x02\n" +
@@ -5912,7 +5950,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\frequested_by\x18\x05 \x01(\tR\vrequestedBy\x12=\n" +
 	"\frequest_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vrequestTime\x129\n" +
 	"\n" +
-	"issue_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tissueTime\"\xc0\x0f\n" +
+	"issue_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tissueTime\"\x8f\x10\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12+\n" +
@@ -5964,7 +6002,8 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\fwitness_sets\x18& \x03(\v2\x19.muster.api.v1.WitnessSetR\vwitnessSets\x12B\n" +
 	"\x0eagent_features\x18' \x01(\v2\x1b.muster.api.v1.NodeFeaturesR\ragentFeatures\x121\n" +
 	"\x06repair\x18( \x01(\v2\x19.muster.api.v1.NodeRepairR\x06repair\x125\n" +
-	"\arepairs\x18) \x03(\v2\x1b.muster.api.v1.RepairRecordR\arepairs\"$\n" +
+	"\arepairs\x18) \x03(\v2\x1b.muster.api.v1.RepairRecordR\arepairs\x12M\n" +
+	"\x14delays_fencing_since\x18\xb0\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x12delaysFencingSince\"$\n" +
 	"\fNodeFeatures\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\"\xc9\x01\n" +
 	"\n" +
@@ -6008,7 +6047,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\vauto_resume\x18\x18 \x01(\bR\n" +
 	"autoResume\x12'\n" +
 	"\x0fenvironment_dir\x18\x19 \x01(\tR\x0eenvironmentDir\x12/\n" +
-	"\x13environment_version\x18\x1a \x01(\rR\x12environmentVersion\"\xcf\x16\n" +
+	"\x13environment_version\x18\x1a \x01(\rR\x12environmentVersion\"\xaf\x17\n" +
 	"\bSettings\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12&\n" +
 	"\x0ffence_window_ms\x18\x02 \x01(\rR\rfenceWindowMs\x12\"\n" +
@@ -6085,7 +6124,9 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x11requeue_exit_hold\x18A \x03(\rR\x0frequeueExitHold\x12 \n" +
 	"\fhang_still_s\x18B \x01(\rR\n" +
 	"hangStillS\x12$\n" +
-	"\x0ehang_working_s\x18C \x01(\rR\fhangWorkingSB\x17\n" +
+	"\x0ehang_working_s\x18C \x01(\rR\fhangWorkingS\x12*\n" +
+	"\x11node_fail_after_s\x18\xb0\x04 \x01(\rR\x0enodeFailAfterS\x122\n" +
+	"\x15node_fail_needs_proof\x18\xb1\x04 \x01(\bR\x12nodeFailNeedsProofB\x17\n" +
 	"\x15_user_max_active_jobsB\x15\n" +
 	"\x13_user_max_stored_mbB\x13\n" +
 	"\x11_user_calls_per_s\"i\n" +
@@ -6497,81 +6538,82 @@ var file_muster_api_v1_cluster_proto_depIdxs = []int32{
 	18, // 31: muster.api.v1.Node.agent_features:type_name -> muster.api.v1.NodeFeatures
 	59, // 32: muster.api.v1.Node.repair:type_name -> muster.api.v1.NodeRepair
 	60, // 33: muster.api.v1.Node.repairs:type_name -> muster.api.v1.RepairRecord
-	56, // 34: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
-	6,  // 35: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	28, // 36: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
-	61, // 37: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
-	24, // 38: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
-	6,  // 39: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	26, // 40: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
-	27, // 41: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
-	62, // 42: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
-	23, // 43: muster.api.v1.Settings.idle_gpus:type_name -> muster.api.v1.IdleGpuPolicy
-	63, // 44: muster.api.v1.Settings.repairs:type_name -> muster.api.v1.RepairRule
-	53, // 45: muster.api.v1.Settings.job_options:type_name -> muster.api.v1.SiteOption
-	22, // 46: muster.api.v1.Settings.error_rules:type_name -> muster.api.v1.ErrorRule
-	64, // 47: muster.api.v1.ErrorRule.kind:type_name -> muster.api.v1.ErrorKind
-	25, // 48: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
-	5,  // 49: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
-	1,  // 50: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
-	20, // 51: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
-	21, // 52: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
-	65, // 53: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
-	66, // 54: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
-	55, // 55: muster.api.v1.ListNodesRequest.events_start_time:type_name -> google.protobuf.Timestamp
-	55, // 56: muster.api.v1.ListNodesRequest.events_end_time:type_name -> google.protobuf.Timestamp
-	55, // 57: muster.api.v1.NodeEvent.start_time:type_name -> google.protobuf.Timestamp
-	55, // 58: muster.api.v1.NodeEvent.end_time:type_name -> google.protobuf.Timestamp
-	34, // 59: muster.api.v1.NodeEvents.events:type_name -> muster.api.v1.NodeEvent
-	55, // 60: muster.api.v1.NodeEvents.complete_time:type_name -> google.protobuf.Timestamp
-	17, // 61: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
-	20, // 62: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
-	67, // 63: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
-	31, // 64: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
-	32, // 65: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
-	35, // 66: muster.api.v1.ListNodesResponse.events:type_name -> muster.api.v1.NodeEvents
-	18, // 67: muster.api.v1.UpdateNodesRequest.features:type_name -> muster.api.v1.NodeFeatures
-	68, // 68: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	56, // 69: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
-	66, // 70: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
-	29, // 71: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
-	30, // 72: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
-	67, // 73: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
-	44, // 74: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
-	54, // 75: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
-	40, // 76: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
-	42, // 77: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
-	55, // 78: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
-	21, // 79: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
-	43, // 80: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
-	43, // 81: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
-	55, // 82: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
-	55, // 83: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
-	29, // 84: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
-	56, // 85: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
-	56, // 86: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
-	30, // 87: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
-	30, // 88: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
-	7,  // 89: muster.api.v1.SiteOption.type:type_name -> muster.api.v1.SiteOption.Type
-	33, // 90: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
-	37, // 91: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
-	39, // 92: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
-	45, // 93: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
-	47, // 94: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
-	49, // 95: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
-	51, // 96: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
-	36, // 97: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
-	38, // 98: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
-	41, // 99: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
-	46, // 100: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
-	48, // 101: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
-	50, // 102: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
-	52, // 103: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
-	97, // [97:104] is the sub-list for method output_type
-	90, // [90:97] is the sub-list for method input_type
-	90, // [90:90] is the sub-list for extension type_name
-	90, // [90:90] is the sub-list for extension extendee
-	0,  // [0:90] is the sub-list for field type_name
+	55, // 34: muster.api.v1.Node.delays_fencing_since:type_name -> google.protobuf.Timestamp
+	56, // 35: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
+	6,  // 36: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	28, // 37: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
+	61, // 38: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
+	24, // 39: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
+	6,  // 40: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	26, // 41: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
+	27, // 42: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
+	62, // 43: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
+	23, // 44: muster.api.v1.Settings.idle_gpus:type_name -> muster.api.v1.IdleGpuPolicy
+	63, // 45: muster.api.v1.Settings.repairs:type_name -> muster.api.v1.RepairRule
+	53, // 46: muster.api.v1.Settings.job_options:type_name -> muster.api.v1.SiteOption
+	22, // 47: muster.api.v1.Settings.error_rules:type_name -> muster.api.v1.ErrorRule
+	64, // 48: muster.api.v1.ErrorRule.kind:type_name -> muster.api.v1.ErrorKind
+	25, // 49: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
+	5,  // 50: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
+	1,  // 51: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
+	20, // 52: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
+	21, // 53: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
+	65, // 54: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
+	66, // 55: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
+	55, // 56: muster.api.v1.ListNodesRequest.events_start_time:type_name -> google.protobuf.Timestamp
+	55, // 57: muster.api.v1.ListNodesRequest.events_end_time:type_name -> google.protobuf.Timestamp
+	55, // 58: muster.api.v1.NodeEvent.start_time:type_name -> google.protobuf.Timestamp
+	55, // 59: muster.api.v1.NodeEvent.end_time:type_name -> google.protobuf.Timestamp
+	34, // 60: muster.api.v1.NodeEvents.events:type_name -> muster.api.v1.NodeEvent
+	55, // 61: muster.api.v1.NodeEvents.complete_time:type_name -> google.protobuf.Timestamp
+	17, // 62: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
+	20, // 63: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
+	67, // 64: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
+	31, // 65: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
+	32, // 66: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
+	35, // 67: muster.api.v1.ListNodesResponse.events:type_name -> muster.api.v1.NodeEvents
+	18, // 68: muster.api.v1.UpdateNodesRequest.features:type_name -> muster.api.v1.NodeFeatures
+	68, // 69: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	56, // 70: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
+	66, // 71: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
+	29, // 72: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
+	30, // 73: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
+	67, // 74: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
+	44, // 75: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
+	54, // 76: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
+	40, // 77: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
+	42, // 78: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
+	55, // 79: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
+	21, // 80: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
+	43, // 81: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
+	43, // 82: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
+	55, // 83: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
+	55, // 84: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
+	29, // 85: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
+	56, // 86: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
+	56, // 87: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
+	30, // 88: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
+	30, // 89: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
+	7,  // 90: muster.api.v1.SiteOption.type:type_name -> muster.api.v1.SiteOption.Type
+	33, // 91: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
+	37, // 92: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
+	39, // 93: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
+	45, // 94: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
+	47, // 95: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
+	49, // 96: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
+	51, // 97: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
+	36, // 98: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
+	38, // 99: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
+	41, // 100: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
+	46, // 101: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
+	48, // 102: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
+	50, // 103: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
+	52, // 104: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
+	98, // [98:105] is the sub-list for method output_type
+	91, // [91:98] is the sub-list for method input_type
+	91, // [91:91] is the sub-list for extension type_name
+	91, // [91:91] is the sub-list for extension extendee
+	0,  // [0:91] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_cluster_proto_init) }

@@ -5589,8 +5589,10 @@ type JobStatus struct {
 	VerifiedCheckpoints *VerifiedCheckpoints `protobuf:"bytes,380,opt,name=verified_checkpoints,json=verifiedCheckpoints,proto3" json:"verified_checkpoints,omitempty"`
 	// For an evaluation job: the job whose checkpoint it evaluates (feature level 11).
 	EvaluatedJobId uint32 `protobuf:"varint,381,opt,name=evaluated_job_id,json=evaluatedJobId,proto3" json:"evaluated_job_id,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The node whose failure last ended an attempt of the job; empty if none has (feature level 12).
+	FailedNode    string `protobuf:"bytes,560,opt,name=failed_node,json=failedNode,proto3" json:"failed_node,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobStatus) Reset() {
@@ -6063,6 +6065,13 @@ func (x *JobStatus) GetEvaluatedJobId() uint32 {
 		return x.EvaluatedJobId
 	}
 	return 0
+}
+
+func (x *JobStatus) GetFailedNode() string {
+	if x != nil {
+		return x.FailedNode
+	}
+	return ""
 }
 
 // Obstacle refines the reason of a pending job.
@@ -6867,7 +6876,10 @@ type Attempt struct {
 	// The last complete inspection of its present silence; unset while it makes progress (feature level 11).
 	LastInspection *HangReport `protobuf:"bytes,62,opt,name=last_inspection,json=lastInspection,proto3" json:"last_inspection,omitempty"`
 	// The failure that its owner has ordered as a test; unset if none (feature level 11).
-	Drill         *Drill `protobuf:"bytes,70,opt,name=drill,proto3" json:"drill,omitempty"`
+	Drill *Drill `protobuf:"bytes,70,opt,name=drill,proto3" json:"drill,omitempty"`
+	// For a job without automatic_recovery: its tasks are killed this many milliseconds after their node's fencing deadline. 0 means
+	// never (feature level 12).
+	FenceDelayMs  uint32 `protobuf:"varint,560,opt,name=fence_delay_ms,json=fenceDelayMs,proto3" json:"fence_delay_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7349,6 +7361,13 @@ func (x *Attempt) GetDrill() *Drill {
 		return x.Drill
 	}
 	return nil
+}
+
+func (x *Attempt) GetFenceDelayMs() uint32 {
+	if x != nil {
+		return x.FenceDelayMs
+	}
+	return 0
 }
 
 // Observations is what the leader has found by comparing the nodes of a running attempt.
@@ -14492,7 +14511,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\xde\x16\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\x80\x17\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -14573,7 +14592,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\vtime_used_s\x18A \x01(\rR\ttimeUsedS\x12:\n" +
 	"\fending_state\x18B \x01(\x0e2\x17.muster.api.v1.JobStateR\vendingState\x12V\n" +
 	"\x14verified_checkpoints\x18\xfc\x02 \x01(\v2\".muster.api.v1.VerifiedCheckpointsR\x13verifiedCheckpoints\x12)\n" +
-	"\x10evaluated_job_id\x18\xfd\x02 \x01(\rR\x0eevaluatedJobId\"\xef\x03\n" +
+	"\x10evaluated_job_id\x18\xfd\x02 \x01(\rR\x0eevaluatedJobId\x12 \n" +
+	"\vfailed_node\x18\xb0\x04 \x01(\tR\n" +
+	"failedNode\"\xef\x03\n" +
 	"\bObstacle\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.muster.api.v1.Obstacle.KindR\x04kind\x12<\n" +
 	"\bresource\x18\x02 \x01(\x0e2 .muster.api.v1.Obstacle.ResourceR\bresource\"\xa4\x01\n" +
@@ -14643,7 +14664,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\vvictim_rank\x18\a \x01(\rH\x01R\n" +
 	"victimRank\x88\x01\x01B\a\n" +
 	"\x05_stepB\x0e\n" +
-	"\f_victim_rank\"\x94\x1a\n" +
+	"\f_victim_rank\"\xbb\x1a\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -14729,7 +14750,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"inspection\x18= \x01(\v2\x19.muster.api.v1.HangReportR\n" +
 	"inspection\x12B\n" +
 	"\x0flast_inspection\x18> \x01(\v2\x19.muster.api.v1.HangReportR\x0elastInspection\x12*\n" +
-	"\x05drill\x18F \x01(\v2\x14.muster.api.v1.DrillR\x05drillB\x19\n" +
+	"\x05drill\x18F \x01(\v2\x14.muster.api.v1.DrillR\x05drill\x12%\n" +
+	"\x0efence_delay_ms\x18\xb0\x04 \x01(\rR\ffenceDelayMsB\x19\n" +
 	"\x17_unused_checkpoint_stepB\x10\n" +
 	"\x0e_diverged_step\"\xbc\x01\n" +
 	"\fObservations\x12.\n" +

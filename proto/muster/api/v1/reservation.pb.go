@@ -166,7 +166,9 @@ type Reservation struct {
 	// With gpus: use only nodes whose GPUs are all of this type.
 	GpuType string `protobuf:"bytes,35,opt,name=gpu_type,json=gpuType,proto3" json:"gpu_type,omitempty"`
 	// With cores or gpus: what it has of each node, in the order of nodes. Set by the cluster.
-	Shares        []*ReservedShare `protobuf:"bytes,36,rep,name=shares,proto3" json:"shares,omitempty"`
+	Shares []*ReservedShare `protobuf:"bytes,36,rep,name=shares,proto3" json:"shares,omitempty"`
+	// Output only: since when it has both maintenance and ignore_jobs; unset otherwise (feature level 12).
+	AnnounceTime  *timestamppb.Timestamp `protobuf:"bytes,560,opt,name=announce_time,json=announceTime,proto3" json:"announce_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -450,6 +452,13 @@ func (x *Reservation) GetGpuType() string {
 func (x *Reservation) GetShares() []*ReservedShare {
 	if x != nil {
 		return x.Shares
+	}
+	return nil
+}
+
+func (x *Reservation) GetAnnounceTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AnnounceTime
 	}
 	return nil
 }
@@ -1006,7 +1015,7 @@ var File_muster_api_v1_reservation_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_reservation_proto_rawDesc = "" +
 	"\n" +
-	"\x1fmuster/api/v1/reservation.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xf7\b\n" +
+	"\x1fmuster/api/v1/reservation.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xb9\t\n" +
 	"\vReservation\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x129\n" +
 	"\n" +
@@ -1052,7 +1061,8 @@ const file_muster_api_v1_reservation_proto_rawDesc = "" +
 	"\x05cores\x18! \x03(\rR\x05cores\x12\x12\n" +
 	"\x04gpus\x18\" \x01(\rR\x04gpus\x12\x19\n" +
 	"\bgpu_type\x18# \x01(\tR\agpuType\x124\n" +
-	"\x06shares\x18$ \x03(\v2\x1c.muster.api.v1.ReservedShareR\x06shares\"7\n" +
+	"\x06shares\x18$ \x03(\v2\x1c.muster.api.v1.ReservedShareR\x06shares\x12@\n" +
+	"\rannounce_time\x18\xb0\x04 \x01(\v2\x1a.google.protobuf.TimestampR\fannounceTime\"7\n" +
 	"\rReservedShare\x12\x12\n" +
 	"\x04cpus\x18\x01 \x01(\rR\x04cpus\x12\x12\n" +
 	"\x04gpus\x18\x02 \x01(\rR\x04gpus\"\xad\x02\n" +
@@ -1136,30 +1146,31 @@ var file_muster_api_v1_reservation_proto_depIdxs = []int32{
 	9,  // 1: muster.api.v1.Reservation.end_time:type_name -> google.protobuf.Timestamp
 	0,  // 2: muster.api.v1.Reservation.recurrence:type_name -> muster.api.v1.Recurrence
 	2,  // 3: muster.api.v1.Reservation.shares:type_name -> muster.api.v1.ReservedShare
-	9,  // 4: muster.api.v1.ReservationUsage.start_time:type_name -> google.protobuf.Timestamp
-	9,  // 5: muster.api.v1.ReservationUsage.end_time:type_name -> google.protobuf.Timestamp
-	4,  // 6: muster.api.v1.ReservationUsage.reserved:type_name -> muster.api.v1.DeviceTime
-	4,  // 7: muster.api.v1.ReservationUsage.used:type_name -> muster.api.v1.DeviceTime
-	4,  // 8: muster.api.v1.ReservationUsage.lent:type_name -> muster.api.v1.DeviceTime
-	1,  // 9: muster.api.v1.ChangeReservationRequest.create:type_name -> muster.api.v1.Reservation
-	1,  // 10: muster.api.v1.ChangeReservationRequest.update:type_name -> muster.api.v1.Reservation
-	1,  // 11: muster.api.v1.ChangeReservationResponse.reservation:type_name -> muster.api.v1.Reservation
-	10, // 12: muster.api.v1.ChangeReservationResponse.revision:type_name -> muster.api.v1.Revision
-	11, // 13: muster.api.v1.ListReservationsRequest.read:type_name -> muster.api.v1.ReadOptions
-	9,  // 14: muster.api.v1.ListReservationsRequest.usage_start_time:type_name -> google.protobuf.Timestamp
-	9,  // 15: muster.api.v1.ListReservationsRequest.usage_end_time:type_name -> google.protobuf.Timestamp
-	1,  // 16: muster.api.v1.ListReservationsResponse.reservations:type_name -> muster.api.v1.Reservation
-	12, // 17: muster.api.v1.ListReservationsResponse.info:type_name -> muster.api.v1.ReadInfo
-	3,  // 18: muster.api.v1.ListReservationsResponse.usage:type_name -> muster.api.v1.ReservationUsage
-	7,  // 19: muster.api.v1.ReservationService.ListReservations:input_type -> muster.api.v1.ListReservationsRequest
-	5,  // 20: muster.api.v1.ReservationService.ChangeReservation:input_type -> muster.api.v1.ChangeReservationRequest
-	8,  // 21: muster.api.v1.ReservationService.ListReservations:output_type -> muster.api.v1.ListReservationsResponse
-	6,  // 22: muster.api.v1.ReservationService.ChangeReservation:output_type -> muster.api.v1.ChangeReservationResponse
-	21, // [21:23] is the sub-list for method output_type
-	19, // [19:21] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	9,  // 4: muster.api.v1.Reservation.announce_time:type_name -> google.protobuf.Timestamp
+	9,  // 5: muster.api.v1.ReservationUsage.start_time:type_name -> google.protobuf.Timestamp
+	9,  // 6: muster.api.v1.ReservationUsage.end_time:type_name -> google.protobuf.Timestamp
+	4,  // 7: muster.api.v1.ReservationUsage.reserved:type_name -> muster.api.v1.DeviceTime
+	4,  // 8: muster.api.v1.ReservationUsage.used:type_name -> muster.api.v1.DeviceTime
+	4,  // 9: muster.api.v1.ReservationUsage.lent:type_name -> muster.api.v1.DeviceTime
+	1,  // 10: muster.api.v1.ChangeReservationRequest.create:type_name -> muster.api.v1.Reservation
+	1,  // 11: muster.api.v1.ChangeReservationRequest.update:type_name -> muster.api.v1.Reservation
+	1,  // 12: muster.api.v1.ChangeReservationResponse.reservation:type_name -> muster.api.v1.Reservation
+	10, // 13: muster.api.v1.ChangeReservationResponse.revision:type_name -> muster.api.v1.Revision
+	11, // 14: muster.api.v1.ListReservationsRequest.read:type_name -> muster.api.v1.ReadOptions
+	9,  // 15: muster.api.v1.ListReservationsRequest.usage_start_time:type_name -> google.protobuf.Timestamp
+	9,  // 16: muster.api.v1.ListReservationsRequest.usage_end_time:type_name -> google.protobuf.Timestamp
+	1,  // 17: muster.api.v1.ListReservationsResponse.reservations:type_name -> muster.api.v1.Reservation
+	12, // 18: muster.api.v1.ListReservationsResponse.info:type_name -> muster.api.v1.ReadInfo
+	3,  // 19: muster.api.v1.ListReservationsResponse.usage:type_name -> muster.api.v1.ReservationUsage
+	7,  // 20: muster.api.v1.ReservationService.ListReservations:input_type -> muster.api.v1.ListReservationsRequest
+	5,  // 21: muster.api.v1.ReservationService.ChangeReservation:input_type -> muster.api.v1.ChangeReservationRequest
+	8,  // 22: muster.api.v1.ReservationService.ListReservations:output_type -> muster.api.v1.ListReservationsResponse
+	6,  // 23: muster.api.v1.ReservationService.ChangeReservation:output_type -> muster.api.v1.ChangeReservationResponse
+	22, // [22:24] is the sub-list for method output_type
+	20, // [20:22] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_reservation_proto_init) }

@@ -1881,8 +1881,10 @@ type DesiredAttempt struct {
 	Watch *DesiredWatch `protobuf:"bytes,51,opt,name=watch,proto3" json:"watch,omitempty"`
 	// The directories in which the job was found saving; only on its first node (feature level 11).
 	FoundDirectories []string `protobuf:"bytes,60,rep,name=found_directories,json=foundDirectories,proto3" json:"found_directories,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Its supervisors stop it this many milliseconds after the lease deadline; 0 if stops_itself alone decides (feature level 12).
+	FenceDelayMs  uint32 `protobuf:"varint,560,opt,name=fence_delay_ms,json=fenceDelayMs,proto3" json:"fence_delay_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DesiredAttempt) Reset() {
@@ -2284,6 +2286,13 @@ func (x *DesiredAttempt) GetFoundDirectories() []string {
 		return x.FoundDirectories
 	}
 	return nil
+}
+
+func (x *DesiredAttempt) GetFenceDelayMs() uint32 {
+	if x != nil {
+		return x.FenceDelayMs
+	}
+	return 0
 }
 
 // DesiredWatch is what a node needs of a ProgressWatch.
@@ -4597,7 +4606,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x04rank\x18\x04 \x01(\rR\x04rank\x12%\n" +
 	"\x0emaster_address\x18\x05 \x01(\tR\rmasterAddress\x12\x1f\n" +
 	"\vmaster_port\x18\x06 \x01(\rR\n" +
-	"masterPort\"\xa2\x13\n" +
+	"masterPort\"\xc9\x13\n" +
 	"\x0eDesiredAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12-\n" +
@@ -4662,7 +4671,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tlast_save\x181 \x01(\v2\x19.muster.api.v1.CheckpointR\blastSave\x12<\n" +
 	"\tpair_test\x182 \x01(\v2\x1f.muster.node.v1.DesiredPairTestR\bpairTest\x122\n" +
 	"\x05watch\x183 \x01(\v2\x1c.muster.node.v1.DesiredWatchR\x05watch\x12+\n" +
-	"\x11found_directories\x18< \x03(\tR\x10foundDirectories\"\xf5\x01\n" +
+	"\x11found_directories\x18< \x03(\tR\x10foundDirectories\x12%\n" +
+	"\x0efence_delay_ms\x18\xb0\x04 \x01(\rR\ffenceDelayMs\"\xf5\x01\n" +
 	"\fDesiredWatch\x12@\n" +
 	"\x0elast_sign_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\flastSignTime\x12#\n" +
 	"\rmeasures_work\x18\x02 \x01(\bR\fmeasuresWork\x12.\n" +
