@@ -343,4 +343,6 @@ const (
 	IgnoredJobs = 12
 	// ContinuedRuns lets a restart cross maintenance, and caps its attempt at the end of a reservation or a budget.
 	ContinuedRuns = 12
+	// ReplacedReservedNodes lets a reservation change in spite of maintenance and failed nodes, and preempt for replacements.
+	ReplacedReservedNodes = 12
 )

@@ -559,6 +559,7 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.JobStatus.failed_node":          DelayedFencing,
 
 	"muster.api.v1.Reservation.announce_time": IgnoredJobs,
+	"muster.api.v1.Reservation.preempt": ReplacedReservedNodes,
 
 	"muster.api.v1.HangReport.lags":   CollectiveCounts,
 	"muster.log.v1.HangInspected.lag": CollectiveCounts,

@@ -131,7 +131,7 @@ func copyReservation(r *apiv1.Reservation) *apiv1.Reservation {
 		Overlap: r.Overlap, Flex: r.Flex, Magnetic: r.Magnetic, Spares: r.Spares, Lend: r.Lend, Licenses: r.Licenses, Owner: r.Owner, Comment: r.Comment,
 		IgnoreJobs: r.IgnoreJobs, UtcOffsetS: r.UtcOffsetS, StaticNodes: r.StaticNodes, ReplaceAllocated: r.ReplaceAllocated,
 		PartitionNodes: r.PartitionNodes, PurgeAfterS: r.PurgeAfterS, FloatS: r.FloatS, Groups: r.Groups, MaxStartDelayS: r.MaxStartDelayS,
-		AnyNodes: r.AnyNodes, Cores: r.Cores, Gpus: r.Gpus, GpuType: r.GpuType, Shares: r.Shares,
+		AnyNodes: r.AnyNodes, Cores: r.Cores, Gpus: r.Gpus, GpuType: r.GpuType, Shares: r.Shares, Preempt: r.Preempt,
 	}
 }
 

@@ -168,7 +168,9 @@ type Reservation struct {
 	// With cores or gpus: what it has of each node, in the order of nodes. Set by the cluster.
 	Shares []*ReservedShare `protobuf:"bytes,36,rep,name=shares,proto3" json:"shares,omitempty"`
 	// Output only: since when it has both maintenance and ignore_jobs; unset otherwise (feature level 12).
-	AnnounceTime  *timestamppb.Timestamp `protobuf:"bytes,560,opt,name=announce_time,json=announceTime,proto3" json:"announce_time,omitempty"`
+	AnnounceTime *timestamppb.Timestamp `protobuf:"bytes,560,opt,name=announce_time,json=announceTime,proto3" json:"announce_time,omitempty"`
+	// While it is in force, preemptible jobs are preempted to free replacements for its failed nodes (PREEMPT, feature level 12).
+	Preempt       bool `protobuf:"varint,520,opt,name=preempt,proto3" json:"preempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -463,6 +465,96 @@ func (x *Reservation) GetAnnounceTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Reservation) GetPreempt() bool {
+	if x != nil {
+		return x.Preempt
+	}
+	return false
+}
+
+// ReservationShortage describes the nodes of a reservation that do not work, and what is done about them.
+type ReservationShortage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the reservation.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Number of its nodes that are down, drained, removed or no longer suitable.
+	FailedCount uint32 `protobuf:"varint,2,opt,name=failed_count,json=failedCount,proto3" json:"failed_count,omitempty"`
+	// Those nodes as a host list.
+	FailedNodeList string `protobuf:"bytes,3,opt,name=failed_node_list,json=failedNodeList,proto3" json:"failed_node_list,omitempty"`
+	// Host list of the nodes that take no new jobs because they are next to replace them; empty if there are none.
+	ClaimedNodeList string `protobuf:"bytes,4,opt,name=claimed_node_list,json=claimedNodeList,proto3" json:"claimed_node_list,omitempty"`
+	// What the reservation waits for, or what an operator can do.
+	Message       string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReservationShortage) Reset() {
+	*x = ReservationShortage{}
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReservationShortage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReservationShortage) ProtoMessage() {}
+
+func (x *ReservationShortage) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReservationShortage.ProtoReflect.Descriptor instead.
+func (*ReservationShortage) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ReservationShortage) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ReservationShortage) GetFailedCount() uint32 {
+	if x != nil {
+		return x.FailedCount
+	}
+	return 0
+}
+
+func (x *ReservationShortage) GetFailedNodeList() string {
+	if x != nil {
+		return x.FailedNodeList
+	}
+	return ""
+}
+
+func (x *ReservationShortage) GetClaimedNodeList() string {
+	if x != nil {
+		return x.ClaimedNodeList
+	}
+	return ""
+}
+
+func (x *ReservationShortage) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // ReservedShare is the part of a node that a reservation has.
 type ReservedShare struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -476,7 +568,7 @@ type ReservedShare struct {
 
 func (x *ReservedShare) Reset() {
 	*x = ReservedShare{}
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[1]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -489,7 +581,7 @@ func (*ReservedShare) ProtoMessage() {}
 
 func (x *ReservedShare) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[1]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -502,7 +594,7 @@ func (x *ReservedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReservedShare.ProtoReflect.Descriptor instead.
 func (*ReservedShare) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{1}
+	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ReservedShare) GetCpus() uint32 {
@@ -540,7 +632,7 @@ type ReservationUsage struct {
 
 func (x *ReservationUsage) Reset() {
 	*x = ReservationUsage{}
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[2]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -553,7 +645,7 @@ func (*ReservationUsage) ProtoMessage() {}
 
 func (x *ReservationUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[2]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -566,7 +658,7 @@ func (x *ReservationUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReservationUsage.ProtoReflect.Descriptor instead.
 func (*ReservationUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{2}
+	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ReservationUsage) GetName() string {
@@ -624,7 +716,7 @@ type DeviceTime struct {
 
 func (x *DeviceTime) Reset() {
 	*x = DeviceTime{}
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[3]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -637,7 +729,7 @@ func (*DeviceTime) ProtoMessage() {}
 
 func (x *DeviceTime) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[3]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -650,7 +742,7 @@ func (x *DeviceTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceTime.ProtoReflect.Descriptor instead.
 func (*DeviceTime) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{3}
+	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *DeviceTime) GetCpuS() uint64 {
@@ -689,7 +781,7 @@ type ChangeReservationRequest struct {
 
 func (x *ChangeReservationRequest) Reset() {
 	*x = ChangeReservationRequest{}
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[4]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -702,7 +794,7 @@ func (*ChangeReservationRequest) ProtoMessage() {}
 
 func (x *ChangeReservationRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[4]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -715,7 +807,7 @@ func (x *ChangeReservationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReservationRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReservationRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{4}
+	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ChangeReservationRequest) GetRequestId() string {
@@ -822,7 +914,7 @@ type ChangeReservationResponse struct {
 
 func (x *ChangeReservationResponse) Reset() {
 	*x = ChangeReservationResponse{}
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[5]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -835,7 +927,7 @@ func (*ChangeReservationResponse) ProtoMessage() {}
 
 func (x *ChangeReservationResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[5]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -848,7 +940,7 @@ func (x *ChangeReservationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReservationResponse.ProtoReflect.Descriptor instead.
 func (*ChangeReservationResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{5}
+	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ChangeReservationResponse) GetReservation() *Reservation {
@@ -889,7 +981,7 @@ type ListReservationsRequest struct {
 
 func (x *ListReservationsRequest) Reset() {
 	*x = ListReservationsRequest{}
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[6]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -902,7 +994,7 @@ func (*ListReservationsRequest) ProtoMessage() {}
 
 func (x *ListReservationsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[6]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -915,7 +1007,7 @@ func (x *ListReservationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReservationsRequest.ProtoReflect.Descriptor instead.
 func (*ListReservationsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{6}
+	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListReservationsRequest) GetNames() []string {
@@ -954,14 +1046,16 @@ type ListReservationsResponse struct {
 	// Revision and age of the answer.
 	Info *ReadInfo `protobuf:"bytes,2,opt,name=info,proto3" json:"info,omitempty"`
 	// Usage in the period by name, also of reservations that have ended. It is recorded from feature level 9.
-	Usage         []*ReservationUsage `protobuf:"bytes,3,rep,name=usage,proto3" json:"usage,omitempty"`
+	Usage []*ReservationUsage `protobuf:"bytes,3,rep,name=usage,proto3" json:"usage,omitempty"`
+	// One entry for each listed reservation that lacks nodes, sorted by name. Maintenance lacks none.
+	Shortages     []*ReservationShortage `protobuf:"bytes,520,rep,name=shortages,proto3" json:"shortages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListReservationsResponse) Reset() {
 	*x = ListReservationsResponse{}
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[7]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1068,7 @@ func (*ListReservationsResponse) ProtoMessage() {}
 
 func (x *ListReservationsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[7]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1081,7 @@ func (x *ListReservationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReservationsResponse.ProtoReflect.Descriptor instead.
 func (*ListReservationsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{7}
+	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListReservationsResponse) GetReservations() []*Reservation {
@@ -1011,11 +1105,18 @@ func (x *ListReservationsResponse) GetUsage() []*ReservationUsage {
 	return nil
 }
 
+func (x *ListReservationsResponse) GetShortages() []*ReservationShortage {
+	if x != nil {
+		return x.Shortages
+	}
+	return nil
+}
+
 var File_muster_api_v1_reservation_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_reservation_proto_rawDesc = "" +
 	"\n" +
-	"\x1fmuster/api/v1/reservation.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xb9\t\n" +
+	"\x1fmuster/api/v1/reservation.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xd4\t\n" +
 	"\vReservation\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x129\n" +
 	"\n" +
@@ -1062,7 +1163,14 @@ const file_muster_api_v1_reservation_proto_rawDesc = "" +
 	"\x04gpus\x18\" \x01(\rR\x04gpus\x12\x19\n" +
 	"\bgpu_type\x18# \x01(\tR\agpuType\x124\n" +
 	"\x06shares\x18$ \x03(\v2\x1c.muster.api.v1.ReservedShareR\x06shares\x12@\n" +
-	"\rannounce_time\x18\xb0\x04 \x01(\v2\x1a.google.protobuf.TimestampR\fannounceTime\"7\n" +
+	"\rannounce_time\x18\xb0\x04 \x01(\v2\x1a.google.protobuf.TimestampR\fannounceTime\x12\x19\n" +
+	"\apreempt\x18\x88\x04 \x01(\bR\apreempt\"\xbc\x01\n" +
+	"\x13ReservationShortage\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
+	"\ffailed_count\x18\x02 \x01(\rR\vfailedCount\x12(\n" +
+	"\x10failed_node_list\x18\x03 \x01(\tR\x0efailedNodeList\x12*\n" +
+	"\x11claimed_node_list\x18\x04 \x01(\tR\x0fclaimedNodeList\x12\x18\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\"7\n" +
 	"\rReservedShare\x12\x12\n" +
 	"\x04cpus\x18\x01 \x01(\rR\x04cpus\x12\x12\n" +
 	"\x04gpus\x18\x02 \x01(\rR\x04gpus\"\xad\x02\n" +
@@ -1095,11 +1203,12 @@ const file_muster_api_v1_reservation_proto_rawDesc = "" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12.\n" +
 	"\x04read\x18\x02 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\x12D\n" +
 	"\x10usage_start_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x0eusageStartTime\x12@\n" +
-	"\x0eusage_end_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\fusageEndTime\"\xbe\x01\n" +
+	"\x0eusage_end_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\fusageEndTime\"\x81\x02\n" +
 	"\x18ListReservationsResponse\x12>\n" +
 	"\freservations\x18\x01 \x03(\v2\x1a.muster.api.v1.ReservationR\freservations\x12+\n" +
 	"\x04info\x18\x02 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\x125\n" +
-	"\x05usage\x18\x03 \x03(\v2\x1f.muster.api.v1.ReservationUsageR\x05usage*\x9c\x01\n" +
+	"\x05usage\x18\x03 \x03(\v2\x1f.muster.api.v1.ReservationUsageR\x05usage\x12A\n" +
+	"\tshortages\x18\x88\x04 \x03(\v2\".muster.api.v1.ReservationShortageR\tshortages*\x9c\x01\n" +
 	"\n" +
 	"Recurrence\x12\x1a\n" +
 	"\x16RECURRENCE_UNSPECIFIED\x10\x00\x12\x15\n" +
@@ -1125,52 +1234,54 @@ func file_muster_api_v1_reservation_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_reservation_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_api_v1_reservation_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_muster_api_v1_reservation_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_muster_api_v1_reservation_proto_goTypes = []any{
 	(Recurrence)(0),                   // 0: muster.api.v1.Recurrence
 	(*Reservation)(nil),               // 1: muster.api.v1.Reservation
-	(*ReservedShare)(nil),             // 2: muster.api.v1.ReservedShare
-	(*ReservationUsage)(nil),          // 3: muster.api.v1.ReservationUsage
-	(*DeviceTime)(nil),                // 4: muster.api.v1.DeviceTime
-	(*ChangeReservationRequest)(nil),  // 5: muster.api.v1.ChangeReservationRequest
-	(*ChangeReservationResponse)(nil), // 6: muster.api.v1.ChangeReservationResponse
-	(*ListReservationsRequest)(nil),   // 7: muster.api.v1.ListReservationsRequest
-	(*ListReservationsResponse)(nil),  // 8: muster.api.v1.ListReservationsResponse
-	(*timestamppb.Timestamp)(nil),     // 9: google.protobuf.Timestamp
-	(*Revision)(nil),                  // 10: muster.api.v1.Revision
-	(*ReadOptions)(nil),               // 11: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),                  // 12: muster.api.v1.ReadInfo
+	(*ReservationShortage)(nil),       // 2: muster.api.v1.ReservationShortage
+	(*ReservedShare)(nil),             // 3: muster.api.v1.ReservedShare
+	(*ReservationUsage)(nil),          // 4: muster.api.v1.ReservationUsage
+	(*DeviceTime)(nil),                // 5: muster.api.v1.DeviceTime
+	(*ChangeReservationRequest)(nil),  // 6: muster.api.v1.ChangeReservationRequest
+	(*ChangeReservationResponse)(nil), // 7: muster.api.v1.ChangeReservationResponse
+	(*ListReservationsRequest)(nil),   // 8: muster.api.v1.ListReservationsRequest
+	(*ListReservationsResponse)(nil),  // 9: muster.api.v1.ListReservationsResponse
+	(*timestamppb.Timestamp)(nil),     // 10: google.protobuf.Timestamp
+	(*Revision)(nil),                  // 11: muster.api.v1.Revision
+	(*ReadOptions)(nil),               // 12: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),                  // 13: muster.api.v1.ReadInfo
 }
 var file_muster_api_v1_reservation_proto_depIdxs = []int32{
-	9,  // 0: muster.api.v1.Reservation.start_time:type_name -> google.protobuf.Timestamp
-	9,  // 1: muster.api.v1.Reservation.end_time:type_name -> google.protobuf.Timestamp
+	10, // 0: muster.api.v1.Reservation.start_time:type_name -> google.protobuf.Timestamp
+	10, // 1: muster.api.v1.Reservation.end_time:type_name -> google.protobuf.Timestamp
 	0,  // 2: muster.api.v1.Reservation.recurrence:type_name -> muster.api.v1.Recurrence
-	2,  // 3: muster.api.v1.Reservation.shares:type_name -> muster.api.v1.ReservedShare
-	9,  // 4: muster.api.v1.Reservation.announce_time:type_name -> google.protobuf.Timestamp
-	9,  // 5: muster.api.v1.ReservationUsage.start_time:type_name -> google.protobuf.Timestamp
-	9,  // 6: muster.api.v1.ReservationUsage.end_time:type_name -> google.protobuf.Timestamp
-	4,  // 7: muster.api.v1.ReservationUsage.reserved:type_name -> muster.api.v1.DeviceTime
-	4,  // 8: muster.api.v1.ReservationUsage.used:type_name -> muster.api.v1.DeviceTime
-	4,  // 9: muster.api.v1.ReservationUsage.lent:type_name -> muster.api.v1.DeviceTime
+	3,  // 3: muster.api.v1.Reservation.shares:type_name -> muster.api.v1.ReservedShare
+	10, // 4: muster.api.v1.Reservation.announce_time:type_name -> google.protobuf.Timestamp
+	10, // 5: muster.api.v1.ReservationUsage.start_time:type_name -> google.protobuf.Timestamp
+	10, // 6: muster.api.v1.ReservationUsage.end_time:type_name -> google.protobuf.Timestamp
+	5,  // 7: muster.api.v1.ReservationUsage.reserved:type_name -> muster.api.v1.DeviceTime
+	5,  // 8: muster.api.v1.ReservationUsage.used:type_name -> muster.api.v1.DeviceTime
+	5,  // 9: muster.api.v1.ReservationUsage.lent:type_name -> muster.api.v1.DeviceTime
 	1,  // 10: muster.api.v1.ChangeReservationRequest.create:type_name -> muster.api.v1.Reservation
 	1,  // 11: muster.api.v1.ChangeReservationRequest.update:type_name -> muster.api.v1.Reservation
 	1,  // 12: muster.api.v1.ChangeReservationResponse.reservation:type_name -> muster.api.v1.Reservation
-	10, // 13: muster.api.v1.ChangeReservationResponse.revision:type_name -> muster.api.v1.Revision
-	11, // 14: muster.api.v1.ListReservationsRequest.read:type_name -> muster.api.v1.ReadOptions
-	9,  // 15: muster.api.v1.ListReservationsRequest.usage_start_time:type_name -> google.protobuf.Timestamp
-	9,  // 16: muster.api.v1.ListReservationsRequest.usage_end_time:type_name -> google.protobuf.Timestamp
+	11, // 13: muster.api.v1.ChangeReservationResponse.revision:type_name -> muster.api.v1.Revision
+	12, // 14: muster.api.v1.ListReservationsRequest.read:type_name -> muster.api.v1.ReadOptions
+	10, // 15: muster.api.v1.ListReservationsRequest.usage_start_time:type_name -> google.protobuf.Timestamp
+	10, // 16: muster.api.v1.ListReservationsRequest.usage_end_time:type_name -> google.protobuf.Timestamp
 	1,  // 17: muster.api.v1.ListReservationsResponse.reservations:type_name -> muster.api.v1.Reservation
-	12, // 18: muster.api.v1.ListReservationsResponse.info:type_name -> muster.api.v1.ReadInfo
-	3,  // 19: muster.api.v1.ListReservationsResponse.usage:type_name -> muster.api.v1.ReservationUsage
-	7,  // 20: muster.api.v1.ReservationService.ListReservations:input_type -> muster.api.v1.ListReservationsRequest
-	5,  // 21: muster.api.v1.ReservationService.ChangeReservation:input_type -> muster.api.v1.ChangeReservationRequest
-	8,  // 22: muster.api.v1.ReservationService.ListReservations:output_type -> muster.api.v1.ListReservationsResponse
-	6,  // 23: muster.api.v1.ReservationService.ChangeReservation:output_type -> muster.api.v1.ChangeReservationResponse
-	22, // [22:24] is the sub-list for method output_type
-	20, // [20:22] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	13, // 18: muster.api.v1.ListReservationsResponse.info:type_name -> muster.api.v1.ReadInfo
+	4,  // 19: muster.api.v1.ListReservationsResponse.usage:type_name -> muster.api.v1.ReservationUsage
+	2,  // 20: muster.api.v1.ListReservationsResponse.shortages:type_name -> muster.api.v1.ReservationShortage
+	8,  // 21: muster.api.v1.ReservationService.ListReservations:input_type -> muster.api.v1.ListReservationsRequest
+	6,  // 22: muster.api.v1.ReservationService.ChangeReservation:input_type -> muster.api.v1.ChangeReservationRequest
+	9,  // 23: muster.api.v1.ReservationService.ListReservations:output_type -> muster.api.v1.ListReservationsResponse
+	7,  // 24: muster.api.v1.ReservationService.ChangeReservation:output_type -> muster.api.v1.ChangeReservationResponse
+	23, // [23:25] is the sub-list for method output_type
+	21, // [21:23] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_reservation_proto_init) }
@@ -1179,7 +1290,7 @@ func file_muster_api_v1_reservation_proto_init() {
 		return
 	}
 	file_muster_api_v1_common_proto_init()
-	file_muster_api_v1_reservation_proto_msgTypes[4].OneofWrappers = []any{
+	file_muster_api_v1_reservation_proto_msgTypes[5].OneofWrappers = []any{
 		(*ChangeReservationRequest_Create)(nil),
 		(*ChangeReservationRequest_Update)(nil),
 		(*ChangeReservationRequest_Remove)(nil),
@@ -1191,7 +1302,7 @@ func file_muster_api_v1_reservation_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_reservation_proto_rawDesc), len(file_muster_api_v1_reservation_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
