@@ -91,6 +91,7 @@ var operations = map[protoreflect.Name]operation{
 	// Notifications.
 	"change_webhook":      {apply: function(notify.ChangeWebhook), callers: webhookManagers, forward: forUsers},
 	"acknowledge_webhook": {apply: function(notify.AcknowledgeWebhook), callers: controllers},
+	"announce_attention":  {apply: function(notify.AnnounceAttention), callers: controllers},
 	"report_mail":         {apply: function(notify.ReportMail), callers: controllers},
 
 	// History.

@@ -345,4 +345,6 @@ const (
 	ContinuedRuns = 12
 	// ReplacedReservedNodes lets a reservation change in spite of maintenance and failed nodes, and preempt for replacements.
 	ReplacedReservedNodes = 12
+	// Attention tells webhooks why a job was interrupted, when it has recovered, and what else needs a person.
+	Attention = 12
 )

@@ -62,6 +62,7 @@ var operationLevels = map[protoreflect.Name]uint32{
 
 	"change_webhook":      Webhooks,
 	"acknowledge_webhook": Webhooks,
+	"announce_attention":  Attention,
 
 	"report_mail": Mail,
 
@@ -560,6 +561,12 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 
 	"muster.api.v1.Reservation.announce_time": IgnoredJobs,
 	"muster.api.v1.Reservation.preempt": ReplacedReservedNodes,
+	"muster.api.v1.JobStatus.interruptions":    Attention,
+	"muster.api.v1.WebhookEventData.attention": Attention,
+	"muster.api.v1.WebhookJob.failure_class":   Attention,
+	"muster.api.v1.WebhookJob.cause_message":   Attention,
+	"muster.api.v1.WebhookJob.interruptions":   Attention,
+	"muster.log.v1.WebhookRecord.announced":    Attention,
 
 	"muster.api.v1.HangReport.lags":   CollectiveCounts,
 	"muster.log.v1.HangInspected.lag": CollectiveCounts,

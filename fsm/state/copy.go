@@ -90,6 +90,7 @@ func copyJobStatusInto(to, from *apiv1.JobStatus) {
 		ReviewTime:            from.ReviewTime,
 		OldCodeAttempt:        from.OldCodeAttempt,
 		Intervention:          from.Intervention,
+		Interruptions:         from.Interruptions,
 		TimeUsedS:             from.TimeUsedS,
 		EndingState:           from.EndingState,
 		VerifiedCheckpoints:   from.VerifiedCheckpoints,

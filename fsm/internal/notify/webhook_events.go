@@ -50,6 +50,8 @@ const (
 	eventNodeNeedsPerson = "node.needs_intervention"
 	// eventCheckpointVerified is frequent, so it goes only to the webhooks that select it.
 	eventCheckpointVerified = "checkpoint.verified"
+	// eventClusterNeedsPerson is about neither a job nor a node, so it too goes only to the webhooks that select it.
+	eventClusterNeedsPerson = "cluster.needs_attention"
 	// eventOverflow goes to a webhook whatever types it has selected.
 	eventOverflow = "webhook.overflow"
 )
@@ -113,7 +115,7 @@ func subscribers(v *state.View, eventType string, owner *apiv1.JobOwner) []*logv
 		}
 		selectors := record.Webhook.EventTypes
 		isSelected := slices.ContainsFunc(selectors, func(selector string) bool { return selectsEvent(selector, eventType) })
-		isDefault := len(selectors) == 0 && eventType != eventCheckpointVerified
+		isDefault := len(selectors) == 0 && eventType != eventCheckpointVerified && eventType != eventClusterNeedsPerson
 		if isSelected || isDefault {
 			records = append(records, record)
 		}

@@ -189,7 +189,9 @@ func putWebhook(tx txn.Tx, record *logv1.WebhookRecord) {
 
 // copyWebhookRecord returns a record whose status may be changed.
 func copyWebhookRecord(old *logv1.WebhookRecord) *logv1.WebhookRecord {
-	return &logv1.WebhookRecord{Webhook: old.Webhook, Status: proto.CloneOf(old.Status), Added: old.Added, Owner: old.Owner}
+	return &logv1.WebhookRecord{
+		Webhook: old.Webhook, Status: proto.CloneOf(old.Status), Added: old.Added, Owner: old.Owner, Announced: old.Announced,
+	}
 }
 
 // lastSequence returns the sequence number of a webhook's newest event.

@@ -4606,7 +4606,9 @@ type GetClusterRequest struct {
 	// Consistency of the read; unset means linearizable.
 	Read *ReadOptions `protobuf:"bytes,1,opt,name=read,proto3" json:"read,omitempty"`
 	// Also return the counters of calls.
-	WithCalls     bool `protobuf:"varint,360,opt,name=with_calls,json=withCalls,proto3" json:"with_calls,omitempty"`
+	WithCalls bool `protobuf:"varint,360,opt,name=with_calls,json=withCalls,proto3" json:"with_calls,omitempty"`
+	// Also return what needs a person.
+	WithAttention bool `protobuf:"varint,580,opt,name=with_attention,json=withAttention,proto3" json:"with_attention,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4652,6 +4654,13 @@ func (x *GetClusterRequest) GetRead() *ReadOptions {
 func (x *GetClusterRequest) GetWithCalls() bool {
 	if x != nil {
 		return x.WithCalls
+	}
+	return false
+}
+
+func (x *GetClusterRequest) GetWithAttention() bool {
+	if x != nil {
+		return x.WithAttention
 	}
 	return false
 }
@@ -4756,8 +4765,10 @@ type GetClusterResponse struct {
 	ControllerTime *timestamppb.Timestamp `protobuf:"bytes,362,opt,name=controller_time,json=controllerTime,proto3" json:"controller_time,omitempty"`
 	// The settings of configuration with their defaults.
 	EffectiveSettings *Settings `protobuf:"bytes,10,opt,name=effective_settings,json=effectiveSettings,proto3" json:"effective_settings,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// What needs a person, if requested; unset if the controller is too old to say.
+	Attention     *Attention `protobuf:"bytes,580,opt,name=attention,proto3" json:"attention,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetClusterResponse) Reset() {
@@ -4899,6 +4910,13 @@ func (x *GetClusterResponse) GetControllerTime() *timestamppb.Timestamp {
 func (x *GetClusterResponse) GetEffectiveSettings() *Settings {
 	if x != nil {
 		return x.EffectiveSettings
+	}
+	return nil
+}
+
+func (x *GetClusterResponse) GetAttention() *Attention {
+	if x != nil {
+		return x.Attention
 	}
 	return nil
 }
@@ -5852,7 +5870,7 @@ var File_muster_api_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/api/v1/cluster.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x17muster/api/v1/job.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1amuster/api/v1/repair.proto\"\x91\x02\n" +
+	"\x1bmuster/api/v1/cluster.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dmuster/api/v1/attention.proto\x1a\x1amuster/api/v1/common.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x17muster/api/v1/job.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1amuster/api/v1/repair.proto\"\x91\x02\n" +
 	"\x03Gpu\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x12\n" +
@@ -6258,16 +6276,17 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x06change\"\x82\x01\n" +
 	"\x13UpdateNodesResponse\x126\n" +
 	"\brefusals\x18\x01 \x03(\v2\x1a.muster.api.v1.ErrorDetailR\brefusals\x123\n" +
-	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"c\n" +
+	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"\x8b\x01\n" +
 	"\x11GetClusterRequest\x12.\n" +
 	"\x04read\x18\x01 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\x12\x1e\n" +
 	"\n" +
-	"with_calls\x18\xe8\x02 \x01(\bR\twithCalls\"x\n" +
+	"with_calls\x18\xe8\x02 \x01(\bR\twithCalls\x12&\n" +
+	"\x0ewith_attention\x18\xc4\x04 \x01(\bR\rwithAttention\"x\n" +
 	"\n" +
 	"UserLimits\x12&\n" +
 	"\x0fmax_active_jobs\x18\x01 \x01(\rR\rmaxActiveJobs\x12\"\n" +
 	"\rmax_stored_mb\x18\x02 \x01(\rR\vmaxStoredMb\x12\x1e\n" +
-	"\vcalls_per_s\x18\x03 \x01(\rR\tcallsPerS\"\x8c\a\n" +
+	"\vcalls_per_s\x18\x03 \x01(\rR\tcallsPerS\"\xc5\a\n" +
 	"\x12GetClusterResponse\x12B\n" +
 	"\rconfiguration\x18\x01 \x01(\v2\x1c.muster.api.v1.ConfigurationR\rconfiguration\x12/\n" +
 	"\amembers\x18\x02 \x03(\v2\x15.muster.api.v1.MemberR\amembers\x12\x14\n" +
@@ -6287,7 +6306,8 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x0econtroller_uid\x18\xe9\x02 \x01(\rH\x00R\rcontrollerUid\x88\x01\x01\x12D\n" +
 	"\x0fcontroller_time\x18\xea\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x0econtrollerTime\x12F\n" +
 	"\x12effective_settings\x18\n" +
-	" \x01(\v2\x17.muster.api.v1.SettingsR\x11effectiveSettings\x1a>\n" +
+	" \x01(\v2\x17.muster.api.v1.SettingsR\x11effectiveSettings\x127\n" +
+	"\tattention\x18\xc4\x04 \x01(\v2\x18.muster.api.v1.AttentionR\tattention\x1a>\n" +
 	"\x10JobsByStateEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\x11\n" +
@@ -6502,6 +6522,7 @@ var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(*ReadOptions)(nil),           // 66: muster.api.v1.ReadOptions
 	(*ReadInfo)(nil),              // 67: muster.api.v1.ReadInfo
 	(*ErrorDetail)(nil),           // 68: muster.api.v1.ErrorDetail
+	(*Attention)(nil),             // 69: muster.api.v1.Attention
 }
 var file_muster_api_v1_cluster_proto_depIdxs = []int32{
 	1,  // 0: muster.api.v1.Condition.severity:type_name -> muster.api.v1.ConditionSeverity
@@ -6585,35 +6606,36 @@ var file_muster_api_v1_cluster_proto_depIdxs = []int32{
 	42, // 78: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
 	55, // 79: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
 	21, // 80: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
-	43, // 81: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
-	43, // 82: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
-	55, // 83: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
-	55, // 84: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
-	29, // 85: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
-	56, // 86: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
-	56, // 87: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
-	30, // 88: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
-	30, // 89: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
-	7,  // 90: muster.api.v1.SiteOption.type:type_name -> muster.api.v1.SiteOption.Type
-	33, // 91: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
-	37, // 92: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
-	39, // 93: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
-	45, // 94: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
-	47, // 95: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
-	49, // 96: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
-	51, // 97: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
-	36, // 98: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
-	38, // 99: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
-	41, // 100: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
-	46, // 101: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
-	48, // 102: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
-	50, // 103: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
-	52, // 104: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
-	98, // [98:105] is the sub-list for method output_type
-	91, // [91:98] is the sub-list for method input_type
-	91, // [91:91] is the sub-list for extension type_name
-	91, // [91:91] is the sub-list for extension extendee
-	0,  // [0:91] is the sub-list for field type_name
+	69, // 81: muster.api.v1.GetClusterResponse.attention:type_name -> muster.api.v1.Attention
+	43, // 82: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
+	43, // 83: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
+	55, // 84: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
+	55, // 85: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
+	29, // 86: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
+	56, // 87: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
+	56, // 88: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
+	30, // 89: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
+	30, // 90: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
+	7,  // 91: muster.api.v1.SiteOption.type:type_name -> muster.api.v1.SiteOption.Type
+	33, // 92: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
+	37, // 93: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
+	39, // 94: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
+	45, // 95: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
+	47, // 96: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
+	49, // 97: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
+	51, // 98: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
+	36, // 99: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
+	38, // 100: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
+	41, // 101: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
+	46, // 102: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
+	48, // 103: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
+	50, // 104: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
+	52, // 105: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
+	99, // [99:106] is the sub-list for method output_type
+	92, // [92:99] is the sub-list for method input_type
+	92, // [92:92] is the sub-list for extension type_name
+	92, // [92:92] is the sub-list for extension extendee
+	0,  // [0:92] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_cluster_proto_init) }
@@ -6621,6 +6643,7 @@ func file_muster_api_v1_cluster_proto_init() {
 	if File_muster_api_v1_cluster_proto != nil {
 		return
 	}
+	file_muster_api_v1_attention_proto_init()
 	file_muster_api_v1_common_proto_init()
 	file_muster_api_v1_identity_proto_init()
 	file_muster_api_v1_job_proto_init()

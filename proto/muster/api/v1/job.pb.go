@@ -1941,7 +1941,7 @@ func (x Intervention_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Intervention_Kind.Descriptor instead.
 func (Intervention_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{101, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{102, 0}
 }
 
 // Kind says what was observed.
@@ -2028,7 +2028,7 @@ func (x AttemptWarning_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AttemptWarning_Kind.Descriptor instead.
 func (AttemptWarning_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{103, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{104, 0}
 }
 
 // RecoveryRule sets the action for one class of failures.
@@ -5581,6 +5581,8 @@ type JobStatus struct {
 	OldCodeAttempt uint32 `protobuf:"varint,69,opt,name=old_code_attempt,json=oldCodeAttempt,proto3" json:"old_code_attempt,omitempty"`
 	// What a person must do before the job can go on; unset if nothing (feature level 10).
 	Intervention *Intervention `protobuf:"bytes,64,opt,name=intervention,proto3" json:"intervention,omitempty"`
+	// Its latest series of interruptions. Kept only for webhooks that report restarts or recoveries (feature level 12).
+	Interruptions *Interruptions `protobuf:"bytes,580,opt,name=interruptions,proto3" json:"interruptions,omitempty"`
 	// Seconds that restarts on request and resizes have taken off time_limit_s. Any other restart gives them back (feature level 10).
 	TimeUsedS uint32 `protobuf:"varint,65,opt,name=time_used_s,json=timeUsedS,proto3" json:"time_used_s,omitempty"`
 	// While completing: CANCELLED, COMPLETED or TIMEOUT if the job is going to have that state; otherwise unset (feature level 10).
@@ -6035,6 +6037,13 @@ func (x *JobStatus) GetOldCodeAttempt() uint32 {
 func (x *JobStatus) GetIntervention() *Intervention {
 	if x != nil {
 		return x.Intervention
+	}
+	return nil
+}
+
+func (x *JobStatus) GetInterruptions() *Interruptions {
+	if x != nil {
+		return x.Interruptions
 	}
 	return nil
 }
@@ -13121,6 +13130,117 @@ func (x *StoppedGroup) GetMessage() string {
 	return ""
 }
 
+// Interruptions is a series of restarts of one job. A restart begins a new series if the job has recovered, and has then run
+// for 10 minutes.
+type Interruptions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of restarts.
+	Count uint32 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	// When the first happened.
+	FirstTime *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=first_time,json=firstTime,proto3" json:"first_time,omitempty"`
+	// When the last happened.
+	LastTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
+	// When chats were last told of one. They are not told of each restart of a crash loop.
+	AnnounceTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=announce_time,json=announceTime,proto3" json:"announce_time,omitempty"`
+	// The value of count at that time.
+	AnnouncedCount uint32 `protobuf:"varint,5,opt,name=announced_count,json=announcedCount,proto3" json:"announced_count,omitempty"`
+	// Seconds for which the next attempt must run before the job counts as recovered.
+	SteadyS uint32 `protobuf:"varint,6,opt,name=steady_s,json=steadyS,proto3" json:"steady_s,omitempty"`
+	// The job has shown progress before, so it has not recovered until it shows progress again.
+	ExpectsProgress bool `protobuf:"varint,7,opt,name=expects_progress,json=expectsProgress,proto3" json:"expects_progress,omitempty"`
+	// When the job recovered from the last restart; unset until it has.
+	RecoverTime   *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=recover_time,json=recoverTime,proto3" json:"recover_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Interruptions) Reset() {
+	*x = Interruptions{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[101]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Interruptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Interruptions) ProtoMessage() {}
+
+func (x *Interruptions) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[101]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Interruptions.ProtoReflect.Descriptor instead.
+func (*Interruptions) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{101}
+}
+
+func (x *Interruptions) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Interruptions) GetFirstTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.FirstTime
+	}
+	return nil
+}
+
+func (x *Interruptions) GetLastTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastTime
+	}
+	return nil
+}
+
+func (x *Interruptions) GetAnnounceTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AnnounceTime
+	}
+	return nil
+}
+
+func (x *Interruptions) GetAnnouncedCount() uint32 {
+	if x != nil {
+		return x.AnnouncedCount
+	}
+	return 0
+}
+
+func (x *Interruptions) GetSteadyS() uint32 {
+	if x != nil {
+		return x.SteadyS
+	}
+	return 0
+}
+
+func (x *Interruptions) GetExpectsProgress() bool {
+	if x != nil {
+		return x.ExpectsProgress
+	}
+	return false
+}
+
+func (x *Interruptions) GetRecoverTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RecoverTime
+	}
+	return nil
+}
+
 // Intervention says that a job cannot go on until a person acts.
 type Intervention struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -13140,7 +13260,7 @@ type Intervention struct {
 
 func (x *Intervention) Reset() {
 	*x = Intervention{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[101]
+	mi := &file_muster_api_v1_job_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13153,7 +13273,7 @@ func (*Intervention) ProtoMessage() {}
 
 func (x *Intervention) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[101]
+	mi := &file_muster_api_v1_job_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13166,7 +13286,7 @@ func (x *Intervention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Intervention.ProtoReflect.Descriptor instead.
 func (*Intervention) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{101}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Intervention) GetKind() Intervention_Kind {
@@ -13219,7 +13339,7 @@ type ProgressSample struct {
 
 func (x *ProgressSample) Reset() {
 	*x = ProgressSample{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[102]
+	mi := &file_muster_api_v1_job_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13232,7 +13352,7 @@ func (*ProgressSample) ProtoMessage() {}
 
 func (x *ProgressSample) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[102]
+	mi := &file_muster_api_v1_job_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13245,7 +13365,7 @@ func (x *ProgressSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressSample.ProtoReflect.Descriptor instead.
 func (*ProgressSample) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{102}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ProgressSample) GetTime() *timestamppb.Timestamp {
@@ -13282,7 +13402,7 @@ type AttemptWarning struct {
 
 func (x *AttemptWarning) Reset() {
 	*x = AttemptWarning{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[103]
+	mi := &file_muster_api_v1_job_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13295,7 +13415,7 @@ func (*AttemptWarning) ProtoMessage() {}
 
 func (x *AttemptWarning) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[103]
+	mi := &file_muster_api_v1_job_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13308,7 +13428,7 @@ func (x *AttemptWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptWarning.ProtoReflect.Descriptor instead.
 func (*AttemptWarning) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{103}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *AttemptWarning) GetKind() AttemptWarning_Kind {
@@ -13340,7 +13460,7 @@ type BadOutput struct {
 
 func (x *BadOutput) Reset() {
 	*x = BadOutput{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[104]
+	mi := &file_muster_api_v1_job_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13353,7 +13473,7 @@ func (*BadOutput) ProtoMessage() {}
 
 func (x *BadOutput) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[104]
+	mi := &file_muster_api_v1_job_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13366,7 +13486,7 @@ func (x *BadOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BadOutput.ProtoReflect.Descriptor instead.
 func (*BadOutput) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{104}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *BadOutput) GetGoodStep() uint64 {
@@ -13407,7 +13527,7 @@ type GpuUsage struct {
 
 func (x *GpuUsage) Reset() {
 	*x = GpuUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[105]
+	mi := &file_muster_api_v1_job_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13420,7 +13540,7 @@ func (*GpuUsage) ProtoMessage() {}
 
 func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[105]
+	mi := &file_muster_api_v1_job_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13433,7 +13553,7 @@ func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GpuUsage.ProtoReflect.Descriptor instead.
 func (*GpuUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{105}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *GpuUsage) GetSampledMs() uint64 {
@@ -13495,7 +13615,7 @@ type HangReport struct {
 
 func (x *HangReport) Reset() {
 	*x = HangReport{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[106]
+	mi := &file_muster_api_v1_job_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13508,7 +13628,7 @@ func (*HangReport) ProtoMessage() {}
 
 func (x *HangReport) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[106]
+	mi := &file_muster_api_v1_job_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13521,7 +13641,7 @@ func (x *HangReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HangReport.ProtoReflect.Descriptor instead.
 func (*HangReport) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{106}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *HangReport) GetDeadline() *timestamppb.Timestamp {
@@ -13616,7 +13736,7 @@ type CollectiveLag struct {
 
 func (x *CollectiveLag) Reset() {
 	*x = CollectiveLag{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[107]
+	mi := &file_muster_api_v1_job_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13629,7 +13749,7 @@ func (*CollectiveLag) ProtoMessage() {}
 
 func (x *CollectiveLag) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[107]
+	mi := &file_muster_api_v1_job_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13642,7 +13762,7 @@ func (x *CollectiveLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectiveLag.ProtoReflect.Descriptor instead.
 func (*CollectiveLag) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{107}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *CollectiveLag) GetNode() string {
@@ -13683,7 +13803,7 @@ type RankProgress struct {
 
 func (x *RankProgress) Reset() {
 	*x = RankProgress{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[108]
+	mi := &file_muster_api_v1_job_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13696,7 +13816,7 @@ func (*RankProgress) ProtoMessage() {}
 
 func (x *RankProgress) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[108]
+	mi := &file_muster_api_v1_job_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13709,7 +13829,7 @@ func (x *RankProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankProgress.ProtoReflect.Descriptor instead.
 func (*RankProgress) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *RankProgress) GetRank() uint32 {
@@ -13757,7 +13877,7 @@ type StackGroup struct {
 
 func (x *StackGroup) Reset() {
 	*x = StackGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[109]
+	mi := &file_muster_api_v1_job_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13770,7 +13890,7 @@ func (*StackGroup) ProtoMessage() {}
 
 func (x *StackGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[109]
+	mi := &file_muster_api_v1_job_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13783,7 +13903,7 @@ func (x *StackGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackGroup.ProtoReflect.Descriptor instead.
 func (*StackGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{109}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *StackGroup) GetNodes() []uint32 {
@@ -13829,7 +13949,7 @@ type Stack struct {
 
 func (x *Stack) Reset() {
 	*x = Stack{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[110]
+	mi := &file_muster_api_v1_job_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13842,7 +13962,7 @@ func (*Stack) ProtoMessage() {}
 
 func (x *Stack) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[110]
+	mi := &file_muster_api_v1_job_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13855,7 +13975,7 @@ func (x *Stack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stack.ProtoReflect.Descriptor instead.
 func (*Stack) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{110}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Stack) GetFrames() string {
@@ -13894,7 +14014,7 @@ type JobAnnotation struct {
 
 func (x *JobAnnotation) Reset() {
 	*x = JobAnnotation{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[111]
+	mi := &file_muster_api_v1_job_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13907,7 +14027,7 @@ func (*JobAnnotation) ProtoMessage() {}
 
 func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[111]
+	mi := &file_muster_api_v1_job_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13920,7 +14040,7 @@ func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAnnotation.ProtoReflect.Descriptor instead.
 func (*JobAnnotation) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{111}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *JobAnnotation) GetComment() string {
@@ -13957,7 +14077,7 @@ type SiteOptionValue struct {
 
 func (x *SiteOptionValue) Reset() {
 	*x = SiteOptionValue{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[112]
+	mi := &file_muster_api_v1_job_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13970,7 +14090,7 @@ func (*SiteOptionValue) ProtoMessage() {}
 
 func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[112]
+	mi := &file_muster_api_v1_job_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13983,7 +14103,7 @@ func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SiteOptionValue.ProtoReflect.Descriptor instead.
 func (*SiteOptionValue) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{112}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *SiteOptionValue) GetName() string {
@@ -14013,7 +14133,7 @@ type PairSearch_Member struct {
 
 func (x *PairSearch_Member) Reset() {
 	*x = PairSearch_Member{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[115]
+	mi := &file_muster_api_v1_job_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14026,7 +14146,7 @@ func (*PairSearch_Member) ProtoMessage() {}
 
 func (x *PairSearch_Member) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[115]
+	mi := &file_muster_api_v1_job_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14075,7 +14195,7 @@ type PairSearch_Test struct {
 
 func (x *PairSearch_Test) Reset() {
 	*x = PairSearch_Test{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[116]
+	mi := &file_muster_api_v1_job_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14088,7 +14208,7 @@ func (*PairSearch_Test) ProtoMessage() {}
 
 func (x *PairSearch_Test) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[116]
+	mi := &file_muster_api_v1_job_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14511,7 +14631,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\x80\x17\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xc5\x17\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -14588,7 +14708,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\vreview_time\x18D \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"reviewTime\x12(\n" +
 	"\x10old_code_attempt\x18E \x01(\rR\x0eoldCodeAttempt\x12?\n" +
-	"\fintervention\x18@ \x01(\v2\x1b.muster.api.v1.InterventionR\fintervention\x12\x1e\n" +
+	"\fintervention\x18@ \x01(\v2\x1b.muster.api.v1.InterventionR\fintervention\x12C\n" +
+	"\rinterruptions\x18\xc4\x04 \x01(\v2\x1c.muster.api.v1.InterruptionsR\rinterruptions\x12\x1e\n" +
 	"\vtime_used_s\x18A \x01(\rR\ttimeUsedS\x12:\n" +
 	"\fending_state\x18B \x01(\x0e2\x17.muster.api.v1.JobStateR\vendingState\x12V\n" +
 	"\x14verified_checkpoints\x18\xfc\x02 \x01(\v2\".muster.api.v1.VerifiedCheckpointsR\x13verifiedCheckpoints\x12)\n" +
@@ -15319,7 +15440,17 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\rPHASE_SKIPPED\x10\x03\">\n" +
 	"\fStoppedGroup\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"\xfc\x02\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\x88\x03\n" +
+	"\rInterruptions\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\x129\n" +
+	"\n" +
+	"first_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tfirstTime\x127\n" +
+	"\tlast_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\blastTime\x12?\n" +
+	"\rannounce_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\fannounceTime\x12'\n" +
+	"\x0fannounced_count\x18\x05 \x01(\rR\x0eannouncedCount\x12\x19\n" +
+	"\bsteady_s\x18\x06 \x01(\rR\asteadyS\x12)\n" +
+	"\x10expects_progress\x18\a \x01(\bR\x0fexpectsProgress\x12=\n" +
+	"\frecover_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\vrecoverTime\"\xfc\x02\n" +
 	"\fIntervention\x124\n" +
 	"\x04kind\x18\x01 \x01(\x0e2 .muster.api.v1.Intervention.KindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12.\n" +
@@ -15603,7 +15734,7 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 27)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 117)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 118)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -15733,78 +15864,79 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(*Suspicion)(nil),              // 125: muster.api.v1.Suspicion
 	(*CheckpointTrial)(nil),        // 126: muster.api.v1.CheckpointTrial
 	(*StoppedGroup)(nil),           // 127: muster.api.v1.StoppedGroup
-	(*Intervention)(nil),           // 128: muster.api.v1.Intervention
-	(*ProgressSample)(nil),         // 129: muster.api.v1.ProgressSample
-	(*AttemptWarning)(nil),         // 130: muster.api.v1.AttemptWarning
-	(*BadOutput)(nil),              // 131: muster.api.v1.BadOutput
-	(*GpuUsage)(nil),               // 132: muster.api.v1.GpuUsage
-	(*HangReport)(nil),             // 133: muster.api.v1.HangReport
-	(*CollectiveLag)(nil),          // 134: muster.api.v1.CollectiveLag
-	(*RankProgress)(nil),           // 135: muster.api.v1.RankProgress
-	(*StackGroup)(nil),             // 136: muster.api.v1.StackGroup
-	(*Stack)(nil),                  // 137: muster.api.v1.Stack
-	(*JobAnnotation)(nil),          // 138: muster.api.v1.JobAnnotation
-	(*SiteOptionValue)(nil),        // 139: muster.api.v1.SiteOptionValue
-	nil,                            // 140: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 141: muster.api.v1.NodeShare.GresEntry
-	(*PairSearch_Member)(nil),      // 142: muster.api.v1.PairSearch.Member
-	(*PairSearch_Test)(nil),        // 143: muster.api.v1.PairSearch.Test
-	(*timestamppb.Timestamp)(nil),  // 144: google.protobuf.Timestamp
-	(*StepRate)(nil),               // 145: muster.api.v1.StepRate
-	(ProtectionCheck_Question)(0),  // 146: muster.api.v1.ProtectionCheck.Question
-	(*CheckpointOptions)(nil),      // 147: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 148: muster.api.v1.Revision
-	(*Fence)(nil),                  // 149: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 150: muster.api.v1.ResumePoint
-	(*FiniteLoss)(nil),             // 151: muster.api.v1.FiniteLoss
-	(*Drill)(nil),                  // 152: muster.api.v1.Drill
-	(*ErrorDetail)(nil),            // 153: muster.api.v1.ErrorDetail
-	(Drill_Kind)(0),                // 154: muster.api.v1.Drill.Kind
-	(*ReadOptions)(nil),            // 155: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 156: muster.api.v1.ReadInfo
-	(*Protection)(nil),             // 157: muster.api.v1.Protection
-	(*Page)(nil),                   // 158: muster.api.v1.Page
-	(*TaskExit)(nil),               // 159: muster.api.v1.TaskExit
+	(*Interruptions)(nil),          // 128: muster.api.v1.Interruptions
+	(*Intervention)(nil),           // 129: muster.api.v1.Intervention
+	(*ProgressSample)(nil),         // 130: muster.api.v1.ProgressSample
+	(*AttemptWarning)(nil),         // 131: muster.api.v1.AttemptWarning
+	(*BadOutput)(nil),              // 132: muster.api.v1.BadOutput
+	(*GpuUsage)(nil),               // 133: muster.api.v1.GpuUsage
+	(*HangReport)(nil),             // 134: muster.api.v1.HangReport
+	(*CollectiveLag)(nil),          // 135: muster.api.v1.CollectiveLag
+	(*RankProgress)(nil),           // 136: muster.api.v1.RankProgress
+	(*StackGroup)(nil),             // 137: muster.api.v1.StackGroup
+	(*Stack)(nil),                  // 138: muster.api.v1.Stack
+	(*JobAnnotation)(nil),          // 139: muster.api.v1.JobAnnotation
+	(*SiteOptionValue)(nil),        // 140: muster.api.v1.SiteOptionValue
+	nil,                            // 141: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 142: muster.api.v1.NodeShare.GresEntry
+	(*PairSearch_Member)(nil),      // 143: muster.api.v1.PairSearch.Member
+	(*PairSearch_Test)(nil),        // 144: muster.api.v1.PairSearch.Test
+	(*timestamppb.Timestamp)(nil),  // 145: google.protobuf.Timestamp
+	(*StepRate)(nil),               // 146: muster.api.v1.StepRate
+	(ProtectionCheck_Question)(0),  // 147: muster.api.v1.ProtectionCheck.Question
+	(*CheckpointOptions)(nil),      // 148: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 149: muster.api.v1.Revision
+	(*Fence)(nil),                  // 150: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 151: muster.api.v1.ResumePoint
+	(*FiniteLoss)(nil),             // 152: muster.api.v1.FiniteLoss
+	(*Drill)(nil),                  // 153: muster.api.v1.Drill
+	(*ErrorDetail)(nil),            // 154: muster.api.v1.ErrorDetail
+	(Drill_Kind)(0),                // 155: muster.api.v1.Drill.Kind
+	(*ReadOptions)(nil),            // 156: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 157: muster.api.v1.ReadInfo
+	(*Protection)(nil),             // 158: muster.api.v1.Protection
+	(*Page)(nil),                   // 159: muster.api.v1.Page
+	(*TaskExit)(nil),               // 160: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
 	4,   // 1: muster.api.v1.RecoveryRule.action:type_name -> muster.api.v1.RecoveryAction
 	16,  // 2: muster.api.v1.ProgressWatch.phase:type_name -> muster.api.v1.ProgressWatch.Phase
-	144, // 3: muster.api.v1.ProgressWatch.first_sign_time:type_name -> google.protobuf.Timestamp
-	144, // 4: muster.api.v1.ProgressWatch.last_sign_time:type_name -> google.protobuf.Timestamp
-	144, // 5: muster.api.v1.ProgressWatch.silent_since:type_name -> google.protobuf.Timestamp
-	144, // 6: muster.api.v1.ProgressWatch.watched_since:type_name -> google.protobuf.Timestamp
-	144, // 7: muster.api.v1.ProgressWatch.review_time:type_name -> google.protobuf.Timestamp
+	145, // 3: muster.api.v1.ProgressWatch.first_sign_time:type_name -> google.protobuf.Timestamp
+	145, // 4: muster.api.v1.ProgressWatch.last_sign_time:type_name -> google.protobuf.Timestamp
+	145, // 5: muster.api.v1.ProgressWatch.silent_since:type_name -> google.protobuf.Timestamp
+	145, // 6: muster.api.v1.ProgressWatch.watched_since:type_name -> google.protobuf.Timestamp
+	145, // 7: muster.api.v1.ProgressWatch.review_time:type_name -> google.protobuf.Timestamp
 	32,  // 8: muster.api.v1.ProgressWatch.work:type_name -> muster.api.v1.WorkSigns
 	30,  // 9: muster.api.v1.ProgressWatch.memory:type_name -> muster.api.v1.ProgressMemory
 	32,  // 10: muster.api.v1.ProgressWatch.answers:type_name -> muster.api.v1.WorkSigns
-	144, // 11: muster.api.v1.ProgressWatch.timed_out_since:type_name -> google.protobuf.Timestamp
+	145, // 11: muster.api.v1.ProgressWatch.timed_out_since:type_name -> google.protobuf.Timestamp
 	31,  // 12: muster.api.v1.ProgressMemory.hung_start:type_name -> muster.api.v1.HangVerdict
 	31,  // 13: muster.api.v1.ProgressMemory.hung_training:type_name -> muster.api.v1.HangVerdict
-	145, // 14: muster.api.v1.ProgressMemory.rate:type_name -> muster.api.v1.StepRate
-	146, // 15: muster.api.v1.ProgressMemory.announced:type_name -> muster.api.v1.ProtectionCheck.Question
+	146, // 14: muster.api.v1.ProgressMemory.rate:type_name -> muster.api.v1.StepRate
+	147, // 15: muster.api.v1.ProgressMemory.announced:type_name -> muster.api.v1.ProtectionCheck.Question
 	17,  // 16: muster.api.v1.WorkSigns.verdict:type_name -> muster.api.v1.WorkSigns.Verdict
 	27,  // 17: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
 	28,  // 18: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
 	34,  // 19: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
 	39,  // 20: muster.api.v1.RecoveryPolicy.exit_rules:type_name -> muster.api.v1.ExitRule
 	5,   // 21: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	144, // 22: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	144, // 23: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	145, // 22: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	145, // 23: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 24: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	144, // 25: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	144, // 26: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	145, // 25: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	145, // 26: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
 	6,   // 27: muster.api.v1.ProgramError.kind:type_name -> muster.api.v1.ErrorKind
-	144, // 28: muster.api.v1.ProgramError.time:type_name -> google.protobuf.Timestamp
+	145, // 28: muster.api.v1.ProgramError.time:type_name -> google.protobuf.Timestamp
 	4,   // 29: muster.api.v1.ExitRule.action:type_name -> muster.api.v1.RecoveryAction
-	144, // 30: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	145, // 30: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
 	43,  // 31: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
 	42,  // 32: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
 	41,  // 33: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
 	48,  // 34: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
 	49,  // 35: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
 	45,  // 36: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
-	139, // 37: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
+	140, // 37: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
 	46,  // 38: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
 	7,   // 39: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
 	8,   // 40: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
@@ -15812,12 +15944,12 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	0,   // 42: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
 	41,  // 43: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
 	44,  // 44: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	144, // 45: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	145, // 45: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
 	50,  // 46: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
 	33,  // 47: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	147, // 48: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	148, // 48: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
 	54,  // 49: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	144, // 50: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	145, // 50: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
 	10,  // 51: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
 	45,  // 52: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
 	52,  // 53: muster.api.v1.JobSpec.evaluation:type_name -> muster.api.v1.EvaluationOptions
@@ -15825,15 +15957,15 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	11,  // 55: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
 	1,   // 56: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
 	2,   // 57: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	144, // 58: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	144, // 59: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	144, // 60: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	144, // 61: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	144, // 62: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	145, // 58: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	145, // 59: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	145, // 60: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	145, // 61: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	145, // 62: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
 	36,  // 63: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
 	58,  // 64: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
 	115, // 65: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	148, // 66: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	149, // 66: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
 	116, // 67: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
 	117, // 68: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
 	118, // 69: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
@@ -15846,230 +15978,235 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	123, // 76: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
 	124, // 77: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
 	126, // 78: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
-	144, // 79: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
-	128, // 80: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
-	1,   // 81: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
-	53,  // 82: muster.api.v1.JobStatus.verified_checkpoints:type_name -> muster.api.v1.VerifiedCheckpoints
-	18,  // 83: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
-	19,  // 84: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	148, // 85: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
-	51,  // 86: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
-	55,  // 87: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
-	56,  // 88: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
-	60,  // 89: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
-	62,  // 90: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
-	61,  // 91: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	148, // 92: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	149, // 93: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
-	12,  // 94: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
-	63,  // 95: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
-	64,  // 96: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	144, // 97: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	144, // 98: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	144, // 99: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
-	3,   // 100: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
-	65,  // 101: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
-	1,   // 102: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	77,  // 103: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	76,  // 104: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	77,  // 105: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	144, // 106: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	150, // 107: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
-	4,   // 108: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	144, // 109: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
-	35,  // 110: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
-	37,  // 111: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	144, // 112: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	115, // 113: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	148, // 114: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
-	75,  // 115: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	150, // 116: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	69,  // 117: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
-	67,  // 118: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
-	119, // 119: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
-	127, // 120: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
-	133, // 121: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
-	129, // 122: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
-	131, // 123: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
-	132, // 124: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	92,  // 125: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
-	150, // 126: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
-	130, // 127: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
-	151, // 128: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	117, // 129: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
-	121, // 130: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
-	38,  // 131: muster.api.v1.Attempt.first_error:type_name -> muster.api.v1.ProgramError
-	29,  // 132: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
-	133, // 133: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
-	133, // 134: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
-	152, // 135: muster.api.v1.Attempt.drill:type_name -> muster.api.v1.Drill
-	144, // 136: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
-	68,  // 137: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
-	144, // 138: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
-	73,  // 139: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
-	71,  // 140: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
-	72,  // 141: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
-	70,  // 142: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
-	144, // 143: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
-	20,  // 144: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	144, // 145: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	144, // 146: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	144, // 147: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
-	144, // 148: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
-	74,  // 149: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
-	13,  // 150: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	144, // 151: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	62,  // 152: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	79,  // 153: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	51,  // 154: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	140, // 155: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	79,  // 156: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
-	81,  // 157: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	148, // 158: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	153, // 159: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	85,  // 160: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	153, // 161: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	148, // 162: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 163: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	144, // 164: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	144, // 165: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	84,  // 166: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	94,  // 167: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	144, // 168: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	144, // 169: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	41,  // 170: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	87,  // 171: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	93,  // 172: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	88,  // 173: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	89,  // 174: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
-	90,  // 175: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
-	138, // 176: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
-	84,  // 177: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	51,  // 178: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	91,  // 179: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
-	33,  // 180: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	147, // 181: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	154, // 182: muster.api.v1.RestartRequest.drill:type_name -> muster.api.v1.Drill.Kind
-	90,  // 183: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
-	144, // 184: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
-	54,  // 185: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	153, // 186: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	148, // 187: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	155, // 188: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	59,  // 189: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	66,  // 190: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	106, // 191: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	156, // 192: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	98,  // 193: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	157, // 194: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
-	141, // 195: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	85,  // 196: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	158, // 197: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	155, // 198: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	59,  // 199: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	106, // 200: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	156, // 201: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	85,  // 202: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	148, // 203: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	59,  // 204: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	106, // 205: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	148, // 206: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	41,  // 207: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	44,  // 208: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	103, // 209: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	50,  // 210: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	104, // 211: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	148, // 212: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	103, // 213: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	14,  // 214: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	63,  // 215: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	159, // 216: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	144, // 217: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	144, // 218: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	144, // 219: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	64,  // 220: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	14,  // 221: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	105, // 222: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	144, // 223: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	144, // 224: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	40,  // 225: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	60,  // 226: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	45,  // 227: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	150, // 228: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
-	119, // 229: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
-	37,  // 230: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
-	38,  // 231: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
-	103, // 232: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	106, // 233: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	98,  // 234: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	148, // 235: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	155, // 236: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	106, // 237: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	98,  // 238: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	156, // 239: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	148, // 240: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	155, // 241: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	156, // 242: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	144, // 243: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	144, // 244: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	144, // 245: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	144, // 246: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	3,   // 247: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
-	120, // 248: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
-	144, // 249: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
-	3,   // 250: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
-	4,   // 251: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
-	21,  // 252: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
-	123, // 253: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
-	22,  // 254: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
-	142, // 255: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
-	143, // 256: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
-	143, // 257: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
-	23,  // 258: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
-	144, // 259: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
-	144, // 260: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
-	125, // 261: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
-	144, // 262: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
-	24,  // 263: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
-	25,  // 264: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
-	144, // 265: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
-	144, // 266: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
-	26,  // 267: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
-	144, // 268: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
-	144, // 269: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
-	144, // 270: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
-	135, // 271: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
-	136, // 272: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
-	134, // 273: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
-	144, // 274: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
-	137, // 275: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
-	122, // 276: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
-	23,  // 277: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
-	78,  // 278: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	82,  // 279: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	86,  // 280: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	96,  // 281: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	99,  // 282: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	101, // 283: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	107, // 284: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	109, // 285: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	111, // 286: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	113, // 287: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	80,  // 288: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	83,  // 289: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	95,  // 290: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	97,  // 291: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	100, // 292: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	102, // 293: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	108, // 294: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	110, // 295: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	112, // 296: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	114, // 297: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	288, // [288:298] is the sub-list for method output_type
-	278, // [278:288] is the sub-list for method input_type
-	278, // [278:278] is the sub-list for extension type_name
-	278, // [278:278] is the sub-list for extension extendee
-	0,   // [0:278] is the sub-list for field type_name
+	145, // 79: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
+	129, // 80: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
+	128, // 81: muster.api.v1.JobStatus.interruptions:type_name -> muster.api.v1.Interruptions
+	1,   // 82: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
+	53,  // 83: muster.api.v1.JobStatus.verified_checkpoints:type_name -> muster.api.v1.VerifiedCheckpoints
+	18,  // 84: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
+	19,  // 85: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
+	149, // 86: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	51,  // 87: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
+	55,  // 88: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
+	56,  // 89: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
+	60,  // 90: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
+	62,  // 91: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
+	61,  // 92: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
+	149, // 93: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	150, // 94: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	12,  // 95: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
+	63,  // 96: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
+	64,  // 97: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
+	145, // 98: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	145, // 99: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	145, // 100: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	3,   // 101: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
+	65,  // 102: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
+	1,   // 103: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
+	77,  // 104: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	76,  // 105: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	77,  // 106: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	145, // 107: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	151, // 108: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	4,   // 109: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
+	145, // 110: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	35,  // 111: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
+	37,  // 112: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
+	145, // 113: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	115, // 114: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	149, // 115: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	75,  // 116: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
+	151, // 117: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	69,  // 118: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
+	67,  // 119: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
+	119, // 120: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
+	127, // 121: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
+	134, // 122: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
+	130, // 123: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
+	132, // 124: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
+	133, // 125: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	92,  // 126: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
+	151, // 127: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
+	131, // 128: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
+	152, // 129: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	117, // 130: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
+	121, // 131: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
+	38,  // 132: muster.api.v1.Attempt.first_error:type_name -> muster.api.v1.ProgramError
+	29,  // 133: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
+	134, // 134: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
+	134, // 135: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
+	153, // 136: muster.api.v1.Attempt.drill:type_name -> muster.api.v1.Drill
+	145, // 137: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	68,  // 138: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
+	145, // 139: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	73,  // 140: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
+	71,  // 141: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
+	72,  // 142: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
+	70,  // 143: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
+	145, // 144: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	20,  // 145: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
+	145, // 146: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	145, // 147: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	145, // 148: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	145, // 149: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	74,  // 150: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
+	13,  // 151: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	145, // 152: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	62,  // 153: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	79,  // 154: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	51,  // 155: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	141, // 156: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	79,  // 157: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
+	81,  // 158: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	149, // 159: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	154, // 160: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	85,  // 161: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	154, // 162: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	149, // 163: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 164: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	145, // 165: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	145, // 166: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	84,  // 167: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	94,  // 168: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	145, // 169: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	145, // 170: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	41,  // 171: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	87,  // 172: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	93,  // 173: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	88,  // 174: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	89,  // 175: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	90,  // 176: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
+	139, // 177: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
+	84,  // 178: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	51,  // 179: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	91,  // 180: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
+	33,  // 181: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	148, // 182: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	155, // 183: muster.api.v1.RestartRequest.drill:type_name -> muster.api.v1.Drill.Kind
+	90,  // 184: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
+	145, // 185: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
+	54,  // 186: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	154, // 187: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	149, // 188: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	156, // 189: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	59,  // 190: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	66,  // 191: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	106, // 192: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	157, // 193: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	98,  // 194: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	158, // 195: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
+	142, // 196: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	85,  // 197: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	159, // 198: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	156, // 199: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	59,  // 200: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	106, // 201: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	157, // 202: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	85,  // 203: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	149, // 204: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	59,  // 205: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	106, // 206: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	149, // 207: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	41,  // 208: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	44,  // 209: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	103, // 210: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	50,  // 211: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	104, // 212: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	149, // 213: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	103, // 214: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	14,  // 215: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	63,  // 216: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	160, // 217: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	145, // 218: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	145, // 219: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	145, // 220: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	64,  // 221: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	14,  // 222: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	105, // 223: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	145, // 224: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	145, // 225: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	40,  // 226: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	60,  // 227: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	45,  // 228: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	151, // 229: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	119, // 230: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
+	37,  // 231: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
+	38,  // 232: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
+	103, // 233: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	106, // 234: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	98,  // 235: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	149, // 236: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	156, // 237: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	106, // 238: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	98,  // 239: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	157, // 240: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	149, // 241: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	156, // 242: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	157, // 243: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	145, // 244: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	145, // 245: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	145, // 246: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	145, // 247: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	3,   // 248: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
+	120, // 249: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
+	145, // 250: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	3,   // 251: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
+	4,   // 252: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
+	21,  // 253: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
+	123, // 254: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
+	22,  // 255: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
+	143, // 256: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
+	144, // 257: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
+	144, // 258: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
+	23,  // 259: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
+	145, // 260: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
+	145, // 261: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
+	125, // 262: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
+	145, // 263: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
+	24,  // 264: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
+	145, // 265: muster.api.v1.Interruptions.first_time:type_name -> google.protobuf.Timestamp
+	145, // 266: muster.api.v1.Interruptions.last_time:type_name -> google.protobuf.Timestamp
+	145, // 267: muster.api.v1.Interruptions.announce_time:type_name -> google.protobuf.Timestamp
+	145, // 268: muster.api.v1.Interruptions.recover_time:type_name -> google.protobuf.Timestamp
+	25,  // 269: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
+	145, // 270: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	145, // 271: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
+	26,  // 272: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
+	145, // 273: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
+	145, // 274: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
+	145, // 275: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
+	136, // 276: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
+	137, // 277: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
+	135, // 278: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
+	145, // 279: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
+	138, // 280: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
+	122, // 281: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
+	23,  // 282: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
+	78,  // 283: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	82,  // 284: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	86,  // 285: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	96,  // 286: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	99,  // 287: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	101, // 288: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	107, // 289: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	109, // 290: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	111, // 291: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	113, // 292: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	80,  // 293: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	83,  // 294: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	95,  // 295: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	97,  // 296: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	100, // 297: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	102, // 298: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	108, // 299: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	110, // 300: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	112, // 301: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	114, // 302: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	293, // [293:303] is the sub-list for method output_type
+	283, // [283:293] is the sub-list for method input_type
+	283, // [283:283] is the sub-list for extension type_name
+	283, // [283:283] is the sub-list for extension extendee
+	0,   // [0:283] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -16125,16 +16262,16 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_job_proto_msgTypes[82].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[86].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[98].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[102].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[106].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[111].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[103].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[107].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[112].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
 			NumEnums:      27,
-			NumMessages:   117,
+			NumMessages:   118,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -365,7 +365,7 @@ func (x *WebhookEvent) GetData() *WebhookEventData {
 	return nil
 }
 
-// WebhookEventData has the details of an event. At most one of job, node and dropped is set.
+// WebhookEventData has the details of an event. At most one of job, node, dropped and attention is set.
 type WebhookEventData struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Random id of the cluster.
@@ -379,7 +379,9 @@ type WebhookEventData struct {
 	// For "node.*": the node after the change.
 	Node *WebhookNode `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
 	// For "webhook.overflow": the number of events that were dropped between the previous event and this one.
-	Dropped       uint64 `protobuf:"varint,6,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	Dropped uint64 `protobuf:"varint,6,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	// For "cluster.needs_attention": the matter (feature level 12).
+	Attention     *AttentionItem `protobuf:"bytes,580,opt,name=attention,proto3" json:"attention,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -457,6 +459,13 @@ func (x *WebhookEventData) GetDropped() uint64 {
 	return 0
 }
 
+func (x *WebhookEventData) GetAttention() *AttentionItem {
+	if x != nil {
+		return x.Attention
+	}
+	return nil
+}
+
 // WebhookJob is what an event says about a job. It never has the script, the arguments or the environment.
 type WebhookJob struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -504,8 +513,14 @@ type WebhookJob struct {
 	CheckpointPath string `protobuf:"bytes,40,opt,name=checkpoint_path,json=checkpointPath,proto3" json:"checkpoint_path,omitempty"`
 	// For "checkpoint.verified": its training step (feature level 11).
 	CheckpointStep *uint64 `protobuf:"varint,41,opt,name=checkpoint_step,json=checkpointStep,proto3,oneof" json:"checkpoint_step,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// For "job.restarted" and "job.ended_early": the class of the failure, such as "hardware" (feature level 12).
+	FailureClass string `protobuf:"bytes,580,opt,name=failure_class,json=failureClass,proto3" json:"failure_class,omitempty"`
+	// With failure_class: the cause, for people (feature level 12).
+	CauseMessage string `protobuf:"bytes,581,opt,name=cause_message,json=causeMessage,proto3" json:"cause_message,omitempty"`
+	// As in JobStatus (feature level 12).
+	Interruptions *Interruptions `protobuf:"bytes,582,opt,name=interruptions,proto3" json:"interruptions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WebhookJob) Reset() {
@@ -691,6 +706,27 @@ func (x *WebhookJob) GetCheckpointStep() uint64 {
 		return *x.CheckpointStep
 	}
 	return 0
+}
+
+func (x *WebhookJob) GetFailureClass() string {
+	if x != nil {
+		return x.FailureClass
+	}
+	return ""
+}
+
+func (x *WebhookJob) GetCauseMessage() string {
+	if x != nil {
+		return x.CauseMessage
+	}
+	return ""
+}
+
+func (x *WebhookJob) GetInterruptions() *Interruptions {
+	if x != nil {
+		return x.Interruptions
+	}
+	return nil
 }
 
 // WebhookNode is what an event says about a node.
@@ -1192,7 +1228,7 @@ var File_muster_api_v1_webhook_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/api/v1/webhook.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\"\xb4\x01\n" +
+	"\x1bmuster/api/v1/webhook.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dmuster/api/v1/attention.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\"\xb4\x01\n" +
 	"\aWebhook\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03url\x18\x02 \x01(\tR\x03url\x12\x1f\n" +
@@ -1219,7 +1255,7 @@ const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"\fWebhookEvent\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x128\n" +
 	"\ttimestamp\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\ttimestamp\x123\n" +
-	"\x04data\x18\x03 \x01(\v2\x1f.muster.api.v1.WebhookEventDataR\x04data\"\xf9\x01\n" +
+	"\x04data\x18\x03 \x01(\v2\x1f.muster.api.v1.WebhookEventDataR\x04data\"\xb6\x02\n" +
 	"\x10WebhookEventData\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1a\n" +
@@ -1227,7 +1263,8 @@ const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"\brevision\x18\x03 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12+\n" +
 	"\x03job\x18\x04 \x01(\v2\x19.muster.api.v1.WebhookJobR\x03job\x12.\n" +
 	"\x04node\x18\x05 \x01(\v2\x1a.muster.api.v1.WebhookNodeR\x04node\x12\x18\n" +
-	"\adropped\x18\x06 \x01(\x04R\adropped\"\xfb\x05\n" +
+	"\adropped\x18\x06 \x01(\x04R\adropped\x12;\n" +
+	"\tattention\x18\xc4\x04 \x01(\v2\x1c.muster.api.v1.AttentionItemR\tattention\"\x8c\a\n" +
 	"\n" +
 	"WebhookJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
@@ -1255,7 +1292,10 @@ const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"\x0fidempotency_key\x18\x13 \x01(\tR\x0eidempotencyKey\x12\x18\n" +
 	"\acomment\x18\x14 \x01(\tR\acomment\x12'\n" +
 	"\x0fcheckpoint_path\x18( \x01(\tR\x0echeckpointPath\x12,\n" +
-	"\x0fcheckpoint_step\x18) \x01(\x04H\x01R\x0echeckpointStep\x88\x01\x01B\f\n" +
+	"\x0fcheckpoint_step\x18) \x01(\x04H\x01R\x0echeckpointStep\x88\x01\x01\x12$\n" +
+	"\rfailure_class\x18\xc4\x04 \x01(\tR\ffailureClass\x12$\n" +
+	"\rcause_message\x18\xc5\x04 \x01(\tR\fcauseMessage\x12C\n" +
+	"\rinterruptions\x18\xc6\x04 \x01(\v2\x1c.muster.api.v1.InterruptionsR\rinterruptionsB\f\n" +
 	"\n" +
 	"_exit_codeB\x12\n" +
 	"\x10_checkpoint_step\"g\n" +
@@ -1326,10 +1366,12 @@ var file_muster_api_v1_webhook_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
 	(*JobOwner)(nil),              // 16: muster.api.v1.JobOwner
 	(*Revision)(nil),              // 17: muster.api.v1.Revision
-	(*NodeChange)(nil),            // 18: muster.api.v1.NodeChange
-	(*Observations)(nil),          // 19: muster.api.v1.Observations
-	(*ReadOptions)(nil),           // 20: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),              // 21: muster.api.v1.ReadInfo
+	(*AttentionItem)(nil),         // 18: muster.api.v1.AttentionItem
+	(*NodeChange)(nil),            // 19: muster.api.v1.NodeChange
+	(*Observations)(nil),          // 20: muster.api.v1.Observations
+	(*Interruptions)(nil),         // 21: muster.api.v1.Interruptions
+	(*ReadOptions)(nil),           // 22: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),              // 23: muster.api.v1.ReadInfo
 }
 var file_muster_api_v1_webhook_proto_depIdxs = []int32{
 	15, // 0: muster.api.v1.WebhookStatus.drop_time:type_name -> google.protobuf.Timestamp
@@ -1343,27 +1385,29 @@ var file_muster_api_v1_webhook_proto_depIdxs = []int32{
 	17, // 8: muster.api.v1.WebhookEventData.revision:type_name -> muster.api.v1.Revision
 	5,  // 9: muster.api.v1.WebhookEventData.job:type_name -> muster.api.v1.WebhookJob
 	6,  // 10: muster.api.v1.WebhookEventData.node:type_name -> muster.api.v1.WebhookNode
-	18, // 11: muster.api.v1.WebhookJob.node_change:type_name -> muster.api.v1.NodeChange
-	19, // 12: muster.api.v1.WebhookJob.observations:type_name -> muster.api.v1.Observations
-	0,  // 13: muster.api.v1.AddWebhookRequest.webhook:type_name -> muster.api.v1.Webhook
-	17, // 14: muster.api.v1.AddWebhookResponse.revision:type_name -> muster.api.v1.Revision
-	17, // 15: muster.api.v1.RemoveWebhookResponse.revision:type_name -> muster.api.v1.Revision
-	20, // 16: muster.api.v1.ListWebhooksRequest.read:type_name -> muster.api.v1.ReadOptions
-	2,  // 17: muster.api.v1.ListWebhooksResponse.webhooks:type_name -> muster.api.v1.WebhookInfo
-	21, // 18: muster.api.v1.ListWebhooksResponse.info:type_name -> muster.api.v1.ReadInfo
-	7,  // 19: muster.api.v1.WebhookService.AddWebhook:input_type -> muster.api.v1.AddWebhookRequest
-	9,  // 20: muster.api.v1.WebhookService.RemoveWebhook:input_type -> muster.api.v1.RemoveWebhookRequest
-	11, // 21: muster.api.v1.WebhookService.ListWebhooks:input_type -> muster.api.v1.ListWebhooksRequest
-	13, // 22: muster.api.v1.WebhookService.TestWebhook:input_type -> muster.api.v1.TestWebhookRequest
-	8,  // 23: muster.api.v1.WebhookService.AddWebhook:output_type -> muster.api.v1.AddWebhookResponse
-	10, // 24: muster.api.v1.WebhookService.RemoveWebhook:output_type -> muster.api.v1.RemoveWebhookResponse
-	12, // 25: muster.api.v1.WebhookService.ListWebhooks:output_type -> muster.api.v1.ListWebhooksResponse
-	14, // 26: muster.api.v1.WebhookService.TestWebhook:output_type -> muster.api.v1.TestWebhookResponse
-	23, // [23:27] is the sub-list for method output_type
-	19, // [19:23] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	18, // 11: muster.api.v1.WebhookEventData.attention:type_name -> muster.api.v1.AttentionItem
+	19, // 12: muster.api.v1.WebhookJob.node_change:type_name -> muster.api.v1.NodeChange
+	20, // 13: muster.api.v1.WebhookJob.observations:type_name -> muster.api.v1.Observations
+	21, // 14: muster.api.v1.WebhookJob.interruptions:type_name -> muster.api.v1.Interruptions
+	0,  // 15: muster.api.v1.AddWebhookRequest.webhook:type_name -> muster.api.v1.Webhook
+	17, // 16: muster.api.v1.AddWebhookResponse.revision:type_name -> muster.api.v1.Revision
+	17, // 17: muster.api.v1.RemoveWebhookResponse.revision:type_name -> muster.api.v1.Revision
+	22, // 18: muster.api.v1.ListWebhooksRequest.read:type_name -> muster.api.v1.ReadOptions
+	2,  // 19: muster.api.v1.ListWebhooksResponse.webhooks:type_name -> muster.api.v1.WebhookInfo
+	23, // 20: muster.api.v1.ListWebhooksResponse.info:type_name -> muster.api.v1.ReadInfo
+	7,  // 21: muster.api.v1.WebhookService.AddWebhook:input_type -> muster.api.v1.AddWebhookRequest
+	9,  // 22: muster.api.v1.WebhookService.RemoveWebhook:input_type -> muster.api.v1.RemoveWebhookRequest
+	11, // 23: muster.api.v1.WebhookService.ListWebhooks:input_type -> muster.api.v1.ListWebhooksRequest
+	13, // 24: muster.api.v1.WebhookService.TestWebhook:input_type -> muster.api.v1.TestWebhookRequest
+	8,  // 25: muster.api.v1.WebhookService.AddWebhook:output_type -> muster.api.v1.AddWebhookResponse
+	10, // 26: muster.api.v1.WebhookService.RemoveWebhook:output_type -> muster.api.v1.RemoveWebhookResponse
+	12, // 27: muster.api.v1.WebhookService.ListWebhooks:output_type -> muster.api.v1.ListWebhooksResponse
+	14, // 28: muster.api.v1.WebhookService.TestWebhook:output_type -> muster.api.v1.TestWebhookResponse
+	25, // [25:29] is the sub-list for method output_type
+	21, // [21:25] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_webhook_proto_init) }
@@ -1371,6 +1415,7 @@ func file_muster_api_v1_webhook_proto_init() {
 	if File_muster_api_v1_webhook_proto != nil {
 		return
 	}
+	file_muster_api_v1_attention_proto_init()
 	file_muster_api_v1_common_proto_init()
 	file_muster_api_v1_job_proto_init()
 	file_muster_api_v1_webhook_proto_msgTypes[5].OneofWrappers = []any{}

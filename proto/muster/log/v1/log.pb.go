@@ -138,6 +138,7 @@ type Command struct {
 	//	*Command_RecallJobs
 	//	*Command_ChangeWebhook
 	//	*Command_AcknowledgeWebhook
+	//	*Command_AnnounceAttention
 	//	*Command_RecordAudit
 	//	*Command_ReportMail
 	//	*Command_ChangePower
@@ -642,6 +643,15 @@ func (x *Command) GetAcknowledgeWebhook() *AcknowledgeWebhook {
 	return nil
 }
 
+func (x *Command) GetAnnounceAttention() *AnnounceAttention {
+	if x != nil {
+		if x, ok := x.Op.(*Command_AnnounceAttention); ok {
+			return x.AnnounceAttention
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetRecordAudit() *RecordAudit {
 	if x != nil {
 		if x, ok := x.Op.(*Command_RecordAudit); ok {
@@ -956,6 +966,11 @@ type Command_AcknowledgeWebhook struct {
 	AcknowledgeWebhook *AcknowledgeWebhook `protobuf:"bytes,251,opt,name=acknowledge_webhook,json=acknowledgeWebhook,proto3,oneof"`
 }
 
+type Command_AnnounceAttention struct {
+	// Tell webhooks what needs a person.
+	AnnounceAttention *AnnounceAttention `protobuf:"bytes,580,opt,name=announce_attention,json=announceAttention,proto3,oneof"`
+}
+
 type Command_RecordAudit struct {
 	// Add an audit record for a call that no other command reflects.
 	RecordAudit *RecordAudit `protobuf:"bytes,230,opt,name=record_audit,json=recordAudit,proto3,oneof"`
@@ -1093,6 +1108,8 @@ func (*Command_RecallJobs) isCommand_Op() {}
 func (*Command_ChangeWebhook) isCommand_Op() {}
 
 func (*Command_AcknowledgeWebhook) isCommand_Op() {}
+
+func (*Command_AnnounceAttention) isCommand_Op() {}
 
 func (*Command_RecordAudit) isCommand_Op() {}
 
@@ -7435,7 +7452,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x19muster/api/v1/audit.proto\x1a\x1fmuster/api/v1/certificate.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x1cmuster/api/v1/incident.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1amuster/api/v1/repair.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1bmuster/api/v1/webhook.proto\x1a\x1bmuster/log/v1/archive.proto\x1a\x19muster/log/v1/audit.proto\x1a\x1amuster/log/v1/backup.proto\x1a\x1fmuster/log/v1/certificate.proto\x1a\x1fmuster/log/v1/idempotency.proto\x1a\x18muster/log/v1/mail.proto\x1a\x18muster/log/v1/pool.proto\x1a#muster/log/v1/recovery_totals.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x19muster/log/v1/token.proto\x1a\x1bmuster/log/v1/webhook.proto\";\n" +
 	"\x05Batch\x122\n" +
-	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xee\x1e\n" +
+	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xc2\x1f\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12;\n" +
 	"\vproposed_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -7500,7 +7517,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\vrecall_jobs\x18\x86\x02 \x01(\v2\x19.muster.log.v1.RecallJobsH\x00R\n" +
 	"recallJobs\x12F\n" +
 	"\x0echange_webhook\x18\xfa\x01 \x01(\v2\x1c.muster.log.v1.ChangeWebhookH\x00R\rchangeWebhook\x12U\n" +
-	"\x13acknowledge_webhook\x18\xfb\x01 \x01(\v2!.muster.log.v1.AcknowledgeWebhookH\x00R\x12acknowledgeWebhook\x12@\n" +
+	"\x13acknowledge_webhook\x18\xfb\x01 \x01(\v2!.muster.log.v1.AcknowledgeWebhookH\x00R\x12acknowledgeWebhook\x12R\n" +
+	"\x12announce_attention\x18\xc4\x04 \x01(\v2 .muster.log.v1.AnnounceAttentionH\x00R\x11announceAttention\x12@\n" +
 	"\frecord_audit\x18\xe6\x01 \x01(\v2\x1a.muster.log.v1.RecordAuditH\x00R\vrecordAudit\x12=\n" +
 	"\vreport_mail\x18\xd4\x02 \x01(\v2\x19.muster.log.v1.ReportMailH\x00R\n" +
 	"reportMail\x12@\n" +
@@ -8120,97 +8138,98 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*RecallJobs)(nil),                  // 81: muster.log.v1.RecallJobs
 	(*ChangeWebhook)(nil),               // 82: muster.log.v1.ChangeWebhook
 	(*AcknowledgeWebhook)(nil),          // 83: muster.log.v1.AcknowledgeWebhook
-	(*RecordAudit)(nil),                 // 84: muster.log.v1.RecordAudit
-	(*ReportMail)(nil),                  // 85: muster.log.v1.ReportMail
-	(*ChangePower)(nil),                 // 86: muster.log.v1.ChangePower
-	(*v1.Fence)(nil),                    // 87: muster.api.v1.Fence
-	(*v1.Straggler)(nil),                // 88: muster.api.v1.Straggler
-	(*v1.Placement)(nil),                // 89: muster.api.v1.Placement
-	(*v1.ErrorDetail)(nil),              // 90: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 91: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 92: muster.api.v1.SubmitResult
-	(*v1.Configuration)(nil),            // 93: muster.api.v1.Configuration
-	(*Restore)(nil),                     // 94: muster.log.v1.Restore
-	(*v1.JobSpec)(nil),                  // 95: muster.api.v1.JobSpec
-	(*v1.TraceContext)(nil),             // 96: muster.api.v1.TraceContext
-	(*SubmissionKey)(nil),               // 97: muster.log.v1.SubmissionKey
-	(*v1.ArrayElements)(nil),            // 98: muster.api.v1.ArrayElements
-	(*v1.UpdateJobRequest)(nil),         // 99: muster.api.v1.UpdateJobRequest
-	(*v1.PreparedNode)(nil),             // 100: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 101: muster.api.v1.JobStorage
-	(*v1.ResumePoint)(nil),              // 102: muster.api.v1.ResumePoint
-	(v1.FailureClass)(0),                // 103: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 104: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 105: muster.api.v1.StepState
-	(*v1.PinnedImage)(nil),              // 106: muster.api.v1.PinnedImage
-	(*v1.InfrastructureFault)(nil),      // 107: muster.api.v1.InfrastructureFault
-	(*v1.BadOutput)(nil),                // 108: muster.api.v1.BadOutput
-	(*v1.PairAnswer)(nil),               // 109: muster.api.v1.PairAnswer
-	(*v1.AttemptWarning)(nil),           // 110: muster.api.v1.AttemptWarning
-	(*v1.Checkpoint)(nil),               // 111: muster.api.v1.Checkpoint
-	(*v1.FiniteLoss)(nil),               // 112: muster.api.v1.FiniteLoss
-	(*v1.TaskExit)(nil),                 // 113: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 114: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 115: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 116: muster.api.v1.StorageFault
-	(*v1.ProgramError)(nil),             // 117: muster.api.v1.ProgramError
-	(*v1.GpuUsage)(nil),                 // 118: muster.api.v1.GpuUsage
-	(*v1.RankProgress)(nil),             // 119: muster.api.v1.RankProgress
-	(*v1.Stack)(nil),                    // 120: muster.api.v1.Stack
-	(*v1.CollectiveLag)(nil),            // 121: muster.api.v1.CollectiveLag
-	(*v1.WorkSigns)(nil),                // 122: muster.api.v1.WorkSigns
-	(*v1.RepairResult)(nil),             // 123: muster.api.v1.RepairResult
-	(*v1.Instance)(nil),                 // 124: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 125: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 126: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 127: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 128: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 129: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 130: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 131: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 132: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 133: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 134: muster.api.v1.AcceptHardwareRequest
-	(*v1.RecordRepairRequest)(nil),      // 135: muster.api.v1.RecordRepairRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 136: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 137: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 138: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 139: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 140: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 141: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 142: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 143: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 144: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 145: muster.api.v1.Account
-	(*v1.User)(nil),                     // 146: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 147: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 148: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 149: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 150: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 151: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 152: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 153: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 154: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 155: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 156: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 157: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 158: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 159: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 160: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 161: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 162: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 163: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 164: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 165: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 166: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 167: muster.api.v1.PoolStatus
-	(*v1.ReservationUsage)(nil),         // 168: muster.api.v1.ReservationUsage
-	(*v1.Incident)(nil),                 // 169: muster.api.v1.Incident
-	(*v1.NodeEvent)(nil),                // 170: muster.api.v1.NodeEvent
-	(*v1.Job)(nil),                      // 171: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 172: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 173: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 174: muster.api.v1.Node
+	(*AnnounceAttention)(nil),           // 84: muster.log.v1.AnnounceAttention
+	(*RecordAudit)(nil),                 // 85: muster.log.v1.RecordAudit
+	(*ReportMail)(nil),                  // 86: muster.log.v1.ReportMail
+	(*ChangePower)(nil),                 // 87: muster.log.v1.ChangePower
+	(*v1.Fence)(nil),                    // 88: muster.api.v1.Fence
+	(*v1.Straggler)(nil),                // 89: muster.api.v1.Straggler
+	(*v1.Placement)(nil),                // 90: muster.api.v1.Placement
+	(*v1.ErrorDetail)(nil),              // 91: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 92: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 93: muster.api.v1.SubmitResult
+	(*v1.Configuration)(nil),            // 94: muster.api.v1.Configuration
+	(*Restore)(nil),                     // 95: muster.log.v1.Restore
+	(*v1.JobSpec)(nil),                  // 96: muster.api.v1.JobSpec
+	(*v1.TraceContext)(nil),             // 97: muster.api.v1.TraceContext
+	(*SubmissionKey)(nil),               // 98: muster.log.v1.SubmissionKey
+	(*v1.ArrayElements)(nil),            // 99: muster.api.v1.ArrayElements
+	(*v1.UpdateJobRequest)(nil),         // 100: muster.api.v1.UpdateJobRequest
+	(*v1.PreparedNode)(nil),             // 101: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 102: muster.api.v1.JobStorage
+	(*v1.ResumePoint)(nil),              // 103: muster.api.v1.ResumePoint
+	(v1.FailureClass)(0),                // 104: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 105: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 106: muster.api.v1.StepState
+	(*v1.PinnedImage)(nil),              // 107: muster.api.v1.PinnedImage
+	(*v1.InfrastructureFault)(nil),      // 108: muster.api.v1.InfrastructureFault
+	(*v1.BadOutput)(nil),                // 109: muster.api.v1.BadOutput
+	(*v1.PairAnswer)(nil),               // 110: muster.api.v1.PairAnswer
+	(*v1.AttemptWarning)(nil),           // 111: muster.api.v1.AttemptWarning
+	(*v1.Checkpoint)(nil),               // 112: muster.api.v1.Checkpoint
+	(*v1.FiniteLoss)(nil),               // 113: muster.api.v1.FiniteLoss
+	(*v1.TaskExit)(nil),                 // 114: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 115: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 116: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 117: muster.api.v1.StorageFault
+	(*v1.ProgramError)(nil),             // 118: muster.api.v1.ProgramError
+	(*v1.GpuUsage)(nil),                 // 119: muster.api.v1.GpuUsage
+	(*v1.RankProgress)(nil),             // 120: muster.api.v1.RankProgress
+	(*v1.Stack)(nil),                    // 121: muster.api.v1.Stack
+	(*v1.CollectiveLag)(nil),            // 122: muster.api.v1.CollectiveLag
+	(*v1.WorkSigns)(nil),                // 123: muster.api.v1.WorkSigns
+	(*v1.RepairResult)(nil),             // 124: muster.api.v1.RepairResult
+	(*v1.Instance)(nil),                 // 125: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 126: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 127: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 128: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 129: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 130: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 131: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 132: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 133: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 134: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 135: muster.api.v1.AcceptHardwareRequest
+	(*v1.RecordRepairRequest)(nil),      // 136: muster.api.v1.RecordRepairRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 137: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 138: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 139: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 140: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 141: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 142: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 143: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 144: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 145: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 146: muster.api.v1.Account
+	(*v1.User)(nil),                     // 147: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 148: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 149: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 150: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 151: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 152: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 153: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 154: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 155: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 156: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 157: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 158: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 159: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 160: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 161: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 162: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 163: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 164: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 165: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 166: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 167: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 168: muster.api.v1.PoolStatus
+	(*v1.ReservationUsage)(nil),         // 169: muster.api.v1.ReservationUsage
+	(*v1.Incident)(nil),                 // 170: muster.api.v1.Incident
+	(*v1.NodeEvent)(nil),                // 171: muster.api.v1.NodeEvent
+	(*v1.Job)(nil),                      // 172: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 173: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 174: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 175: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
@@ -8261,197 +8280,198 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	81,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
 	82,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
 	83,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
-	84,  // 48: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
-	85,  // 49: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
-	86,  // 50: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
-	36,  // 51: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
-	4,   // 52: muster.log.v1.Command.change_spares:type_name -> muster.log.v1.ChangeSpares
-	3,   // 53: muster.log.v1.Command.replace_nodes:type_name -> muster.log.v1.ReplaceNodes
-	2,   // 54: muster.log.v1.Command.observe_attempt:type_name -> muster.log.v1.ObserveAttempt
-	56,  // 55: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
-	71,  // 56: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
-	28,  // 57: muster.log.v1.Command.review_repair:type_name -> muster.log.v1.ReviewRepair
-	87,  // 58: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
-	88,  // 59: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
-	87,  // 60: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
-	89,  // 61: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
-	87,  // 62: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
-	89,  // 63: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
-	90,  // 64: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	91,  // 65: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	92,  // 66: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	90,  // 67: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	93,  // 68: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
-	9,   // 69: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	72,  // 70: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	91,  // 71: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
-	7,   // 72: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	72,  // 73: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
-	8,   // 74: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
-	8,   // 75: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	94,  // 76: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
-	95,  // 77: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
-	11,  // 78: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	96,  // 79: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
-	97,  // 80: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
-	98,  // 81: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	99,  // 82: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	91,  // 83: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	89,  // 84: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	89,  // 85: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	87,  // 86: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	100, // 87: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	16,  // 88: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	101, // 89: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	102, // 90: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	87,  // 91: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	103, // 92: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	72,  // 93: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	104, // 94: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	11,  // 95: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	96,  // 96: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
-	87,  // 97: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	100, // 98: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	87,  // 99: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	105, // 100: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	87,  // 101: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	25,  // 102: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	26,  // 103: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	29,  // 104: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	22,  // 105: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	23,  // 106: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	24,  // 107: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	106, // 108: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
-	107, // 109: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
-	27,  // 110: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
-	108, // 111: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
-	102, // 112: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
-	109, // 113: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
-	110, // 114: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
-	111, // 115: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	72,  // 116: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
-	112, // 117: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	72,  // 118: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
-	113, // 119: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	72,  // 120: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	114, // 121: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	115, // 122: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	116, // 123: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	91,  // 124: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	117, // 125: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
-	118, // 126: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	119, // 127: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
-	72,  // 128: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
-	120, // 129: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
-	121, // 130: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
-	122, // 131: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
-	123, // 132: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
-	116, // 133: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	124, // 134: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	21,  // 135: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	124, // 136: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	125, // 137: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	123, // 138: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
-	126, // 139: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	124, // 140: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	37,  // 141: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	91,  // 142: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	127, // 143: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	72,  // 144: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	72,  // 145: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	111, // 146: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	128, // 147: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	87,  // 148: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	129, // 149: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	130, // 150: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	131, // 151: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	132, // 152: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	133, // 153: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	134, // 154: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	135, // 155: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
-	93,  // 156: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	91,  // 157: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	136, // 158: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	137, // 159: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	138, // 160: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	52,  // 161: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	51,  // 162: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	87,  // 163: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	139, // 164: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	140, // 165: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	72,  // 166: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	136, // 167: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	141, // 168: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	91,  // 169: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	142, // 170: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	143, // 171: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	144, // 172: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	91,  // 173: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	145, // 174: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	146, // 175: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	147, // 176: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	148, // 177: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	149, // 178: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	150, // 179: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	151, // 180: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	143, // 181: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	152, // 182: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	153, // 183: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	154, // 184: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	155, // 185: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	156, // 186: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	157, // 187: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	158, // 188: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	159, // 189: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	160, // 190: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	161, // 191: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	162, // 192: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	163, // 193: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	164, // 194: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	165, // 195: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	166, // 196: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	167, // 197: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	56,  // 198: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	168, // 199: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	169, // 200: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
-	170, // 201: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
-	73,  // 202: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 203: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	72,  // 204: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	72,  // 205: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	91,  // 206: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	72,  // 207: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
-	93,  // 208: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	91,  // 209: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	72,  // 210: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	91,  // 211: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	72,  // 212: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	7,   // 213: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	9,   // 214: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	38,  // 215: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	64,  // 216: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
-	69,  // 217: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	65,  // 218: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	171, // 219: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	172, // 220: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	173, // 221: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	174, // 222: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	138, // 223: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	63,  // 224: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	62,  // 225: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	70,  // 226: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	68,  // 227: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	67,  // 228: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	61,  // 229: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	91,  // 230: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	111, // 231: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	91,  // 232: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	91,  // 233: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	234, // [234:234] is the sub-list for method output_type
-	234, // [234:234] is the sub-list for method input_type
-	234, // [234:234] is the sub-list for extension type_name
-	234, // [234:234] is the sub-list for extension extendee
-	0,   // [0:234] is the sub-list for field type_name
+	84,  // 48: muster.log.v1.Command.announce_attention:type_name -> muster.log.v1.AnnounceAttention
+	85,  // 49: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
+	86,  // 50: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
+	87,  // 51: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
+	36,  // 52: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
+	4,   // 53: muster.log.v1.Command.change_spares:type_name -> muster.log.v1.ChangeSpares
+	3,   // 54: muster.log.v1.Command.replace_nodes:type_name -> muster.log.v1.ReplaceNodes
+	2,   // 55: muster.log.v1.Command.observe_attempt:type_name -> muster.log.v1.ObserveAttempt
+	56,  // 56: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
+	71,  // 57: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
+	28,  // 58: muster.log.v1.Command.review_repair:type_name -> muster.log.v1.ReviewRepair
+	88,  // 59: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
+	89,  // 60: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
+	88,  // 61: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
+	90,  // 62: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
+	88,  // 63: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
+	90,  // 64: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
+	91,  // 65: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	92,  // 66: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	93,  // 67: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	91,  // 68: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	94,  // 69: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	9,   // 70: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
+	72,  // 71: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	92,  // 72: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	7,   // 73: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
+	72,  // 74: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	8,   // 75: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
+	8,   // 76: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
+	95,  // 77: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
+	96,  // 78: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	11,  // 79: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
+	97,  // 80: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
+	98,  // 81: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
+	99,  // 82: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	100, // 83: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	92,  // 84: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	90,  // 85: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	90,  // 86: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	88,  // 87: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	101, // 88: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	16,  // 89: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	102, // 90: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	103, // 91: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	88,  // 92: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	104, // 93: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	72,  // 94: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	105, // 95: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	11,  // 96: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	97,  // 97: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
+	88,  // 98: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	101, // 99: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	88,  // 100: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	106, // 101: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	88,  // 102: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	25,  // 103: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	26,  // 104: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	29,  // 105: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	22,  // 106: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	23,  // 107: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	24,  // 108: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	107, // 109: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
+	108, // 110: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
+	27,  // 111: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
+	109, // 112: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
+	103, // 113: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
+	110, // 114: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
+	111, // 115: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
+	112, // 116: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	72,  // 117: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
+	113, // 118: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	72,  // 119: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
+	114, // 120: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	72,  // 121: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	115, // 122: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	116, // 123: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	117, // 124: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	92,  // 125: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	118, // 126: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
+	119, // 127: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	120, // 128: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
+	72,  // 129: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
+	121, // 130: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
+	122, // 131: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
+	123, // 132: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
+	124, // 133: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
+	117, // 134: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	125, // 135: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	21,  // 136: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	125, // 137: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	126, // 138: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	124, // 139: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
+	127, // 140: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	125, // 141: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	37,  // 142: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	92,  // 143: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	128, // 144: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	72,  // 145: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	72,  // 146: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	112, // 147: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	129, // 148: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	88,  // 149: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	130, // 150: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	131, // 151: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	132, // 152: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	133, // 153: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	134, // 154: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	135, // 155: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	136, // 156: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
+	94,  // 157: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	92,  // 158: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	137, // 159: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	138, // 160: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	139, // 161: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	52,  // 162: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	51,  // 163: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	88,  // 164: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	140, // 165: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	141, // 166: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	72,  // 167: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	137, // 168: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	142, // 169: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	92,  // 170: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	143, // 171: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	144, // 172: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	145, // 173: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	92,  // 174: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	146, // 175: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	147, // 176: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	148, // 177: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	149, // 178: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	150, // 179: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	151, // 180: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	152, // 181: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	144, // 182: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	153, // 183: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	154, // 184: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	155, // 185: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	156, // 186: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	157, // 187: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	158, // 188: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	159, // 189: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	160, // 190: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	161, // 191: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	162, // 192: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	163, // 193: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	164, // 194: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	165, // 195: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	166, // 196: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	167, // 197: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	168, // 198: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	56,  // 199: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	169, // 200: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	170, // 201: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
+	171, // 202: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
+	73,  // 203: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 204: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	72,  // 205: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	72,  // 206: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	92,  // 207: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	72,  // 208: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
+	94,  // 209: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	92,  // 210: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	72,  // 211: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	92,  // 212: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	72,  // 213: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	7,   // 214: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	9,   // 215: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	38,  // 216: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	64,  // 217: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
+	69,  // 218: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	65,  // 219: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	172, // 220: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	173, // 221: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	174, // 222: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	175, // 223: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	139, // 224: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	63,  // 225: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	62,  // 226: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	70,  // 227: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	68,  // 228: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	67,  // 229: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	61,  // 230: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	92,  // 231: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	112, // 232: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	92,  // 233: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	92,  // 234: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	235, // [235:235] is the sub-list for method output_type
+	235, // [235:235] is the sub-list for method input_type
+	235, // [235:235] is the sub-list for extension type_name
+	235, // [235:235] is the sub-list for extension extendee
+	0,   // [0:235] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -8515,6 +8535,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Command_RecallJobs)(nil),
 		(*Command_ChangeWebhook)(nil),
 		(*Command_AcknowledgeWebhook)(nil),
+		(*Command_AnnounceAttention)(nil),
 		(*Command_RecordAudit)(nil),
 		(*Command_ReportMail)(nil),
 		(*Command_ChangePower)(nil),

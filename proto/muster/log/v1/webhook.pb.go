@@ -201,7 +201,9 @@ type WebhookRecord struct {
 	// Revision at which it was added. Replacing the settings keeps it.
 	Added *v1.Revision `protobuf:"bytes,3,opt,name=added,proto3" json:"added,omitempty"`
 	// As in WebhookInfo.
-	Owner         *v1.JobOwner `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
+	Owner *v1.JobOwner `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
+	// Keys of the matters that it has been told of and that still last, ascending (feature level 12).
+	Announced     []string `protobuf:"bytes,5,rep,name=announced,proto3" json:"announced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -264,11 +266,119 @@ func (x *WebhookRecord) GetOwner() *v1.JobOwner {
 	return nil
 }
 
+func (x *WebhookRecord) GetAnnounced() []string {
+	if x != nil {
+		return x.Announced
+	}
+	return nil
+}
+
+// AnnounceAttention tells webhooks of the cluster's matters that need a person. Each webhook hears of each key once.
+type AnnounceAttention struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// All matters. Webhooks forget the others.
+	Matters       []*AnnounceAttention_Matter `protobuf:"bytes,1,rep,name=matters,proto3" json:"matters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnnounceAttention) Reset() {
+	*x = AnnounceAttention{}
+	mi := &file_muster_log_v1_webhook_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnnounceAttention) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnnounceAttention) ProtoMessage() {}
+
+func (x *AnnounceAttention) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_webhook_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnnounceAttention.ProtoReflect.Descriptor instead.
+func (*AnnounceAttention) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_webhook_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *AnnounceAttention) GetMatters() []*AnnounceAttention_Matter {
+	if x != nil {
+		return x.Matters
+	}
+	return nil
+}
+
+// Matter is an item with its identity.
+type AnnounceAttention_Matter struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Stays the same while the matter lasts, whatever becomes of the item's numbers.
+	Key string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// The item; unset for a matter that has just gone, which is remembered in case it comes back.
+	Item          *v1.AttentionItem `protobuf:"bytes,2,opt,name=item,proto3" json:"item,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnnounceAttention_Matter) Reset() {
+	*x = AnnounceAttention_Matter{}
+	mi := &file_muster_log_v1_webhook_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnnounceAttention_Matter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnnounceAttention_Matter) ProtoMessage() {}
+
+func (x *AnnounceAttention_Matter) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_webhook_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnnounceAttention_Matter.ProtoReflect.Descriptor instead.
+func (*AnnounceAttention_Matter) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_webhook_proto_rawDescGZIP(), []int{3, 0}
+}
+
+func (x *AnnounceAttention_Matter) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *AnnounceAttention_Matter) GetItem() *v1.AttentionItem {
+	if x != nil {
+		return x.Item
+	}
+	return nil
+}
+
 var File_muster_log_v1_webhook_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_webhook_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/log/v1/webhook.proto\x12\rmuster.log.v1\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\x1a\x1bmuster/api/v1/webhook.proto\"i\n" +
+	"\x1bmuster/log/v1/webhook.proto\x12\rmuster.log.v1\x1a\x1dmuster/api/v1/attention.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\x1a\x1bmuster/api/v1/webhook.proto\"i\n" +
 	"\rChangeWebhook\x124\n" +
 	"\x03add\x18\x01 \x01(\v2 .muster.api.v1.AddWebhookRequestH\x00R\x03add\x12\x18\n" +
 	"\x06remove\x18\x02 \x01(\tH\x00R\x06removeB\b\n" +
@@ -278,12 +388,18 @@ const file_muster_log_v1_webhook_proto_rawDesc = "" +
 	"\x05added\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\x05added\x12\x1c\n" +
 	"\tdelivered\x18\x03 \x01(\x04R\tdelivered\x12\x18\n" +
 	"\afailing\x18\x04 \x01(\bR\afailing\x12'\n" +
-	"\x0ffailure_message\x18\x05 \x01(\tR\x0efailureMessage\"\xd5\x01\n" +
+	"\x0ffailure_message\x18\x05 \x01(\tR\x0efailureMessage\"\xf3\x01\n" +
 	"\rWebhookRecord\x120\n" +
 	"\awebhook\x18\x01 \x01(\v2\x16.muster.api.v1.WebhookR\awebhook\x124\n" +
 	"\x06status\x18\x02 \x01(\v2\x1c.muster.api.v1.WebhookStatusR\x06status\x12-\n" +
 	"\x05added\x18\x03 \x01(\v2\x17.muster.api.v1.RevisionR\x05added\x12-\n" +
-	"\x05owner\x18\x04 \x01(\v2\x17.muster.api.v1.JobOwnerR\x05ownerB8Z6github.com/muster-hpc/muster/proto/muster/log/v1;logv1b\x06proto3"
+	"\x05owner\x18\x04 \x01(\v2\x17.muster.api.v1.JobOwnerR\x05owner\x12\x1c\n" +
+	"\tannounced\x18\x05 \x03(\tR\tannounced\"\xa4\x01\n" +
+	"\x11AnnounceAttention\x12A\n" +
+	"\amatters\x18\x01 \x03(\v2'.muster.log.v1.AnnounceAttention.MatterR\amatters\x1aL\n" +
+	"\x06Matter\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
+	"\x04item\x18\x02 \x01(\v2\x1c.muster.api.v1.AttentionItemR\x04itemB8Z6github.com/muster-hpc/muster/proto/muster/log/v1;logv1b\x06proto3"
 
 var (
 	file_muster_log_v1_webhook_proto_rawDescOnce sync.Once
@@ -297,29 +413,34 @@ func file_muster_log_v1_webhook_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_webhook_proto_rawDescData
 }
 
-var file_muster_log_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_muster_log_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_muster_log_v1_webhook_proto_goTypes = []any{
-	(*ChangeWebhook)(nil),        // 0: muster.log.v1.ChangeWebhook
-	(*AcknowledgeWebhook)(nil),   // 1: muster.log.v1.AcknowledgeWebhook
-	(*WebhookRecord)(nil),        // 2: muster.log.v1.WebhookRecord
-	(*v1.AddWebhookRequest)(nil), // 3: muster.api.v1.AddWebhookRequest
-	(*v1.Revision)(nil),          // 4: muster.api.v1.Revision
-	(*v1.Webhook)(nil),           // 5: muster.api.v1.Webhook
-	(*v1.WebhookStatus)(nil),     // 6: muster.api.v1.WebhookStatus
-	(*v1.JobOwner)(nil),          // 7: muster.api.v1.JobOwner
+	(*ChangeWebhook)(nil),            // 0: muster.log.v1.ChangeWebhook
+	(*AcknowledgeWebhook)(nil),       // 1: muster.log.v1.AcknowledgeWebhook
+	(*WebhookRecord)(nil),            // 2: muster.log.v1.WebhookRecord
+	(*AnnounceAttention)(nil),        // 3: muster.log.v1.AnnounceAttention
+	(*AnnounceAttention_Matter)(nil), // 4: muster.log.v1.AnnounceAttention.Matter
+	(*v1.AddWebhookRequest)(nil),     // 5: muster.api.v1.AddWebhookRequest
+	(*v1.Revision)(nil),              // 6: muster.api.v1.Revision
+	(*v1.Webhook)(nil),               // 7: muster.api.v1.Webhook
+	(*v1.WebhookStatus)(nil),         // 8: muster.api.v1.WebhookStatus
+	(*v1.JobOwner)(nil),              // 9: muster.api.v1.JobOwner
+	(*v1.AttentionItem)(nil),         // 10: muster.api.v1.AttentionItem
 }
 var file_muster_log_v1_webhook_proto_depIdxs = []int32{
-	3, // 0: muster.log.v1.ChangeWebhook.add:type_name -> muster.api.v1.AddWebhookRequest
-	4, // 1: muster.log.v1.AcknowledgeWebhook.added:type_name -> muster.api.v1.Revision
-	5, // 2: muster.log.v1.WebhookRecord.webhook:type_name -> muster.api.v1.Webhook
-	6, // 3: muster.log.v1.WebhookRecord.status:type_name -> muster.api.v1.WebhookStatus
-	4, // 4: muster.log.v1.WebhookRecord.added:type_name -> muster.api.v1.Revision
-	7, // 5: muster.log.v1.WebhookRecord.owner:type_name -> muster.api.v1.JobOwner
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	5,  // 0: muster.log.v1.ChangeWebhook.add:type_name -> muster.api.v1.AddWebhookRequest
+	6,  // 1: muster.log.v1.AcknowledgeWebhook.added:type_name -> muster.api.v1.Revision
+	7,  // 2: muster.log.v1.WebhookRecord.webhook:type_name -> muster.api.v1.Webhook
+	8,  // 3: muster.log.v1.WebhookRecord.status:type_name -> muster.api.v1.WebhookStatus
+	6,  // 4: muster.log.v1.WebhookRecord.added:type_name -> muster.api.v1.Revision
+	9,  // 5: muster.log.v1.WebhookRecord.owner:type_name -> muster.api.v1.JobOwner
+	4,  // 6: muster.log.v1.AnnounceAttention.matters:type_name -> muster.log.v1.AnnounceAttention.Matter
+	10, // 7: muster.log.v1.AnnounceAttention.Matter.item:type_name -> muster.api.v1.AttentionItem
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_webhook_proto_init() }
@@ -337,7 +458,7 @@ func file_muster_log_v1_webhook_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_webhook_proto_rawDesc), len(file_muster_log_v1_webhook_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
