@@ -4550,7 +4550,9 @@ type UpdateNodesResponse struct {
 	// One error for each item that was not changed; the call itself succeeds.
 	Refusals []*ErrorDetail `protobuf:"bytes,1,rep,name=refusals,proto3" json:"refusals,omitempty"`
 	// Revision after the change.
-	Revision      *Revision `protobuf:"bytes,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision *Revision `protobuf:"bytes,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Running jobs that could no longer restart after a failure, with the cause.
+	Warnings      []string `protobuf:"bytes,600,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4596,6 +4598,13 @@ func (x *UpdateNodesResponse) GetRefusals() []*ErrorDetail {
 func (x *UpdateNodesResponse) GetRevision() *Revision {
 	if x != nil {
 		return x.Revision
+	}
+	return nil
+}
+
+func (x *UpdateNodesResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -6273,10 +6282,11 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\bfeatures\x18\t \x01(\v2\x1b.muster.api.v1.NodeFeaturesH\x00R\bfeatures\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12'\n" +
 	"\x10end_work_after_s\x18\b \x01(\rR\rendWorkAfterSB\b\n" +
-	"\x06change\"\x82\x01\n" +
+	"\x06change\"\x9f\x01\n" +
 	"\x13UpdateNodesResponse\x126\n" +
 	"\brefusals\x18\x01 \x03(\v2\x1a.muster.api.v1.ErrorDetailR\brefusals\x123\n" +
-	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"\x8b\x01\n" +
+	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x1b\n" +
+	"\bwarnings\x18\xd8\x04 \x03(\tR\bwarnings\"\x8b\x01\n" +
 	"\x11GetClusterRequest\x12.\n" +
 	"\x04read\x18\x01 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\x12\x1e\n" +
 	"\n" +

@@ -39,6 +39,8 @@ const (
 	JobEffect_JOB_EFFECT_FEWER_PARTITIONS JobEffect = 4
 	// The job is pending, and would not be admitted under the new rules. It can still start.
 	JobEffect_JOB_EFFECT_ADMITTED_EARLIER JobEffect = 5
+	// The job is running, and could no longer restart after a failure. It keeps running.
+	JobEffect_JOB_EFFECT_CANNOT_RESTART JobEffect = 6
 )
 
 // Enum value maps for JobEffect.
@@ -50,6 +52,7 @@ var (
 		3: "JOB_EFFECT_PREEMPTIBLE",
 		4: "JOB_EFFECT_FEWER_PARTITIONS",
 		5: "JOB_EFFECT_ADMITTED_EARLIER",
+		6: "JOB_EFFECT_CANNOT_RESTART",
 	}
 	JobEffect_value = map[string]int32{
 		"JOB_EFFECT_UNSPECIFIED":      0,
@@ -58,6 +61,7 @@ var (
 		"JOB_EFFECT_PREEMPTIBLE":      3,
 		"JOB_EFFECT_FEWER_PARTITIONS": 4,
 		"JOB_EFFECT_ADMITTED_EARLIER": 5,
+		"JOB_EFFECT_CANNOT_RESTART":   6,
 	}
 )
 
@@ -813,14 +817,15 @@ const file_muster_api_v1_configuration_proto_rawDesc = "" +
 	"\x1aApplyConfigurationResponse\x123\n" +
 	"\brevision\x18\x01 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x126\n" +
 	"\bwarnings\x18\x02 \x03(\v2\x1a.muster.api.v1.ErrorDetailR\bwarnings\x127\n" +
-	"\baffected\x18\x03 \x03(\v2\x1b.muster.api.v1.AffectedJobsR\baffected*\xc0\x01\n" +
+	"\baffected\x18\x03 \x03(\v2\x1b.muster.api.v1.AffectedJobsR\baffected*\xdf\x01\n" +
 	"\tJobEffect\x12\x1a\n" +
 	"\x16JOB_EFFECT_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17JOB_EFFECT_CANNOT_START\x10\x01\x12\x1c\n" +
 	"\x18JOB_EFFECT_OUTSIDE_RULES\x10\x02\x12\x1a\n" +
 	"\x16JOB_EFFECT_PREEMPTIBLE\x10\x03\x12\x1f\n" +
 	"\x1bJOB_EFFECT_FEWER_PARTITIONS\x10\x04\x12\x1f\n" +
-	"\x1bJOB_EFFECT_ADMITTED_EARLIER\x10\x052\xeb\x01\n" +
+	"\x1bJOB_EFFECT_ADMITTED_EARLIER\x10\x05\x12\x1d\n" +
+	"\x19JOB_EFFECT_CANNOT_RESTART\x10\x062\xeb\x01\n" +
 	"\x14ConfigurationService\x12h\n" +
 	"\x10GetConfiguration\x12&.muster.api.v1.GetConfigurationRequest\x1a'.muster.api.v1.GetConfigurationResponse\"\x03\x90\x02\x01\x12i\n" +
 	"\x12ApplyConfiguration\x12(.muster.api.v1.ApplyConfigurationRequest\x1a).muster.api.v1.ApplyConfigurationResponseB8Z6github.com/muster-hpc/muster/proto/muster/api/v1;apiv1b\x06proto3"

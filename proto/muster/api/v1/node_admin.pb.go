@@ -151,7 +151,9 @@ type RemoveNodesResponse struct {
 	// Revision after the change.
 	Revision *Revision `protobuf:"bytes,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	// What still names the removed nodes.
-	References    []*NodeReference `protobuf:"bytes,3,rep,name=references,proto3" json:"references,omitempty"`
+	References []*NodeReference `protobuf:"bytes,3,rep,name=references,proto3" json:"references,omitempty"`
+	// Running jobs that could no longer restart after a failure, with the cause.
+	Warnings      []string `protobuf:"bytes,600,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -204,6 +206,13 @@ func (x *RemoveNodesResponse) GetRevision() *Revision {
 func (x *RemoveNodesResponse) GetReferences() []*NodeReference {
 	if x != nil {
 		return x.References
+	}
+	return nil
+}
+
+func (x *RemoveNodesResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -731,13 +740,14 @@ const file_muster_api_v1_node_admin_proto_rawDesc = "" +
 	"\rNodeReference\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
-	"\x05nodes\x18\x03 \x01(\tR\x05nodes\"\xc0\x01\n" +
+	"\x05nodes\x18\x03 \x01(\tR\x05nodes\"\xdd\x01\n" +
 	"\x13RemoveNodesResponse\x126\n" +
 	"\brefusals\x18\x01 \x03(\v2\x1a.muster.api.v1.ErrorDetailR\brefusals\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12<\n" +
 	"\n" +
 	"references\x18\x03 \x03(\v2\x1c.muster.api.v1.NodeReferenceR\n" +
-	"references\"\xef\x01\n" +
+	"references\x12\x1b\n" +
+	"\bwarnings\x18\xd8\x04 \x03(\tR\bwarnings\"\xef\x01\n" +
 	"\x12RebootNodesRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x14\n" +

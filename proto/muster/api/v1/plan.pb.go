@@ -409,7 +409,9 @@ type ExplainJobResponse struct {
 	// Expected start.
 	Expected *ExpectedStart `protobuf:"bytes,5,opt,name=expected,proto3" json:"expected,omitempty"`
 	// Changes that would let it start sooner, smallest first.
-	Remedies      []*Remedy `protobuf:"bytes,6,rep,name=remedies,proto3" json:"remedies,omitempty"`
+	Remedies []*Remedy `protobuf:"bytes,6,rep,name=remedies,proto3" json:"remedies,omitempty"`
+	// For a running batch job: whether it could restart if it stopped now. Unset for other jobs, and by controllers before 0.12.0.
+	Restart       *RestartCheck `protobuf:"bytes,600,opt,name=restart,proto3" json:"restart,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -487,29 +489,38 @@ func (x *ExplainJobResponse) GetRemedies() []*Remedy {
 	return nil
 }
 
-// TryJobRequest asks when and where a job would start if it were submitted now (sbatch --test-only).
-type TryJobRequest struct {
+func (x *ExplainJobResponse) GetRestart() *RestartCheck {
+	if x != nil {
+		return x.Restart
+	}
+	return nil
+}
+
+// RestartCheck says whether a running job could be placed again. Other jobs count against its limits, but occupy no nodes.
+type RestartCheck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The job.
-	Spec          *JobSpec `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`
+	// Why it could not; empty if it could.
+	CauseMessage string `protobuf:"bytes,1,opt,name=cause_message,json=causeMessage,proto3" json:"cause_message,omitempty"`
+	// What would let it restart; empty if it could.
+	RemedyMessage string `protobuf:"bytes,2,opt,name=remedy_message,json=remedyMessage,proto3" json:"remedy_message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *TryJobRequest) Reset() {
-	*x = TryJobRequest{}
+func (x *RestartCheck) Reset() {
+	*x = RestartCheck{}
 	mi := &file_muster_api_v1_plan_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *TryJobRequest) String() string {
+func (x *RestartCheck) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*TryJobRequest) ProtoMessage() {}
+func (*RestartCheck) ProtoMessage() {}
 
-func (x *TryJobRequest) ProtoReflect() protoreflect.Message {
+func (x *RestartCheck) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
 	mi := &file_muster_api_v1_plan_proto_msgTypes[7]
 	if x != nil {
@@ -522,9 +533,63 @@ func (x *TryJobRequest) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
+// Deprecated: Use RestartCheck.ProtoReflect.Descriptor instead.
+func (*RestartCheck) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_plan_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *RestartCheck) GetCauseMessage() string {
+	if x != nil {
+		return x.CauseMessage
+	}
+	return ""
+}
+
+func (x *RestartCheck) GetRemedyMessage() string {
+	if x != nil {
+		return x.RemedyMessage
+	}
+	return ""
+}
+
+// TryJobRequest asks when and where a job would start if it were submitted now (sbatch --test-only).
+type TryJobRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The job.
+	Spec          *JobSpec `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TryJobRequest) Reset() {
+	*x = TryJobRequest{}
+	mi := &file_muster_api_v1_plan_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TryJobRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TryJobRequest) ProtoMessage() {}
+
+func (x *TryJobRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_plan_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
 // Deprecated: Use TryJobRequest.ProtoReflect.Descriptor instead.
 func (*TryJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_plan_proto_rawDescGZIP(), []int{7}
+	return file_muster_api_v1_plan_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TryJobRequest) GetSpec() *JobSpec {
@@ -553,7 +618,7 @@ type TryJobResponse struct {
 
 func (x *TryJobResponse) Reset() {
 	*x = TryJobResponse{}
-	mi := &file_muster_api_v1_plan_proto_msgTypes[8]
+	mi := &file_muster_api_v1_plan_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -566,7 +631,7 @@ func (*TryJobResponse) ProtoMessage() {}
 
 func (x *TryJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_plan_proto_msgTypes[8]
+	mi := &file_muster_api_v1_plan_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -579,7 +644,7 @@ func (x *TryJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TryJobResponse.ProtoReflect.Descriptor instead.
 func (*TryJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_plan_proto_rawDescGZIP(), []int{8}
+	return file_muster_api_v1_plan_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TryJobResponse) GetRefusal() *ErrorDetail {
@@ -630,7 +695,7 @@ type PlanDrainRequest struct {
 
 func (x *PlanDrainRequest) Reset() {
 	*x = PlanDrainRequest{}
-	mi := &file_muster_api_v1_plan_proto_msgTypes[9]
+	mi := &file_muster_api_v1_plan_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -643,7 +708,7 @@ func (*PlanDrainRequest) ProtoMessage() {}
 
 func (x *PlanDrainRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_plan_proto_msgTypes[9]
+	mi := &file_muster_api_v1_plan_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -656,7 +721,7 @@ func (x *PlanDrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanDrainRequest.ProtoReflect.Descriptor instead.
 func (*PlanDrainRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_plan_proto_rawDescGZIP(), []int{9}
+	return file_muster_api_v1_plan_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PlanDrainRequest) GetNodes() string {
@@ -698,7 +763,7 @@ type DisturbedJob struct {
 
 func (x *DisturbedJob) Reset() {
 	*x = DisturbedJob{}
-	mi := &file_muster_api_v1_plan_proto_msgTypes[10]
+	mi := &file_muster_api_v1_plan_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -711,7 +776,7 @@ func (*DisturbedJob) ProtoMessage() {}
 
 func (x *DisturbedJob) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_plan_proto_msgTypes[10]
+	mi := &file_muster_api_v1_plan_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -724,7 +789,7 @@ func (x *DisturbedJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisturbedJob.ProtoReflect.Descriptor instead.
 func (*DisturbedJob) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_plan_proto_rawDescGZIP(), []int{10}
+	return file_muster_api_v1_plan_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DisturbedJob) GetJobId() uint32 {
@@ -804,7 +869,7 @@ type PlanDrainResponse struct {
 
 func (x *PlanDrainResponse) Reset() {
 	*x = PlanDrainResponse{}
-	mi := &file_muster_api_v1_plan_proto_msgTypes[11]
+	mi := &file_muster_api_v1_plan_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -817,7 +882,7 @@ func (*PlanDrainResponse) ProtoMessage() {}
 
 func (x *PlanDrainResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_plan_proto_msgTypes[11]
+	mi := &file_muster_api_v1_plan_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -830,7 +895,7 @@ func (x *PlanDrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanDrainResponse.ProtoReflect.Descriptor instead.
 func (*PlanDrainResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_plan_proto_rawDescGZIP(), []int{11}
+	return file_muster_api_v1_plan_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PlanDrainResponse) GetNodeList() string {
@@ -904,14 +969,18 @@ const file_muster_api_v1_plan_proto_rawDesc = "" +
 	"start_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x12\x18\n" +
 	"\aoptions\x18\x03 \x01(\tR\aoptions\"*\n" +
 	"\x11ExplainJobRequest\x12\x15\n" +
-	"\x06job_id\x18\x01 \x01(\rR\x05jobId\"\x9b\x02\n" +
+	"\x06job_id\x18\x01 \x01(\rR\x05jobId\"\xd3\x02\n" +
 	"\x12ExplainJobResponse\x12\x1a\n" +
 	"\bsentence\x18\x01 \x01(\tR\bsentence\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x123\n" +
 	"\x06groups\x18\x03 \x03(\v2\x1b.muster.api.v1.MissingNodesR\x06groups\x12\x14\n" +
 	"\x05ahead\x18\x04 \x01(\rR\x05ahead\x128\n" +
 	"\bexpected\x18\x05 \x01(\v2\x1c.muster.api.v1.ExpectedStartR\bexpected\x121\n" +
-	"\bremedies\x18\x06 \x03(\v2\x15.muster.api.v1.RemedyR\bremedies\";\n" +
+	"\bremedies\x18\x06 \x03(\v2\x15.muster.api.v1.RemedyR\bremedies\x126\n" +
+	"\arestart\x18\xd8\x04 \x01(\v2\x1b.muster.api.v1.RestartCheckR\arestart\"Z\n" +
+	"\fRestartCheck\x12#\n" +
+	"\rcause_message\x18\x01 \x01(\tR\fcauseMessage\x12%\n" +
+	"\x0eremedy_message\x18\x02 \x01(\tR\rremedyMessage\";\n" +
 	"\rTryJobRequest\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.muster.api.v1.JobSpecR\x04spec\"\xd4\x01\n" +
 	"\x0eTryJobResponse\x124\n" +
@@ -963,7 +1032,7 @@ func file_muster_api_v1_plan_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_plan_proto_rawDescData
 }
 
-var file_muster_api_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_muster_api_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_muster_api_v1_plan_proto_goTypes = []any{
 	(*ExpectedStart)(nil),         // 0: muster.api.v1.ExpectedStart
 	(*ListStartsRequest)(nil),     // 1: muster.api.v1.ListStartsRequest
@@ -972,47 +1041,49 @@ var file_muster_api_v1_plan_proto_goTypes = []any{
 	(*Remedy)(nil),                // 4: muster.api.v1.Remedy
 	(*ExplainJobRequest)(nil),     // 5: muster.api.v1.ExplainJobRequest
 	(*ExplainJobResponse)(nil),    // 6: muster.api.v1.ExplainJobResponse
-	(*TryJobRequest)(nil),         // 7: muster.api.v1.TryJobRequest
-	(*TryJobResponse)(nil),        // 8: muster.api.v1.TryJobResponse
-	(*PlanDrainRequest)(nil),      // 9: muster.api.v1.PlanDrainRequest
-	(*DisturbedJob)(nil),          // 10: muster.api.v1.DisturbedJob
-	(*PlanDrainResponse)(nil),     // 11: muster.api.v1.PlanDrainResponse
-	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
-	(WaitReason)(0),               // 13: muster.api.v1.WaitReason
-	(*JobSpec)(nil),               // 14: muster.api.v1.JobSpec
-	(*ErrorDetail)(nil),           // 15: muster.api.v1.ErrorDetail
+	(*RestartCheck)(nil),          // 7: muster.api.v1.RestartCheck
+	(*TryJobRequest)(nil),         // 8: muster.api.v1.TryJobRequest
+	(*TryJobResponse)(nil),        // 9: muster.api.v1.TryJobResponse
+	(*PlanDrainRequest)(nil),      // 10: muster.api.v1.PlanDrainRequest
+	(*DisturbedJob)(nil),          // 11: muster.api.v1.DisturbedJob
+	(*PlanDrainResponse)(nil),     // 12: muster.api.v1.PlanDrainResponse
+	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
+	(WaitReason)(0),               // 14: muster.api.v1.WaitReason
+	(*JobSpec)(nil),               // 15: muster.api.v1.JobSpec
+	(*ErrorDetail)(nil),           // 16: muster.api.v1.ErrorDetail
 }
 var file_muster_api_v1_plan_proto_depIdxs = []int32{
-	12, // 0: muster.api.v1.ExpectedStart.start_time:type_name -> google.protobuf.Timestamp
+	13, // 0: muster.api.v1.ExpectedStart.start_time:type_name -> google.protobuf.Timestamp
 	0,  // 1: muster.api.v1.ListStartsResponse.starts:type_name -> muster.api.v1.ExpectedStart
-	12, // 2: muster.api.v1.ListStartsResponse.planned_at:type_name -> google.protobuf.Timestamp
-	12, // 3: muster.api.v1.MissingNodes.free_time:type_name -> google.protobuf.Timestamp
-	12, // 4: muster.api.v1.Remedy.start_time:type_name -> google.protobuf.Timestamp
-	13, // 5: muster.api.v1.ExplainJobResponse.reason:type_name -> muster.api.v1.WaitReason
+	13, // 2: muster.api.v1.ListStartsResponse.planned_at:type_name -> google.protobuf.Timestamp
+	13, // 3: muster.api.v1.MissingNodes.free_time:type_name -> google.protobuf.Timestamp
+	13, // 4: muster.api.v1.Remedy.start_time:type_name -> google.protobuf.Timestamp
+	14, // 5: muster.api.v1.ExplainJobResponse.reason:type_name -> muster.api.v1.WaitReason
 	3,  // 6: muster.api.v1.ExplainJobResponse.groups:type_name -> muster.api.v1.MissingNodes
 	0,  // 7: muster.api.v1.ExplainJobResponse.expected:type_name -> muster.api.v1.ExpectedStart
 	4,  // 8: muster.api.v1.ExplainJobResponse.remedies:type_name -> muster.api.v1.Remedy
-	14, // 9: muster.api.v1.TryJobRequest.spec:type_name -> muster.api.v1.JobSpec
-	15, // 10: muster.api.v1.TryJobResponse.refusal:type_name -> muster.api.v1.ErrorDetail
-	0,  // 11: muster.api.v1.TryJobResponse.expected:type_name -> muster.api.v1.ExpectedStart
-	12, // 12: muster.api.v1.PlanDrainRequest.time:type_name -> google.protobuf.Timestamp
-	12, // 13: muster.api.v1.DisturbedJob.end_time:type_name -> google.protobuf.Timestamp
-	10, // 14: muster.api.v1.PlanDrainResponse.running:type_name -> muster.api.v1.DisturbedJob
-	10, // 15: muster.api.v1.PlanDrainResponse.waiting:type_name -> muster.api.v1.DisturbedJob
-	12, // 16: muster.api.v1.PlanDrainResponse.free_time:type_name -> google.protobuf.Timestamp
-	1,  // 17: muster.api.v1.PlanService.ListStarts:input_type -> muster.api.v1.ListStartsRequest
-	5,  // 18: muster.api.v1.PlanService.ExplainJob:input_type -> muster.api.v1.ExplainJobRequest
-	7,  // 19: muster.api.v1.PlanService.TryJob:input_type -> muster.api.v1.TryJobRequest
-	9,  // 20: muster.api.v1.PlanService.PlanDrain:input_type -> muster.api.v1.PlanDrainRequest
-	2,  // 21: muster.api.v1.PlanService.ListStarts:output_type -> muster.api.v1.ListStartsResponse
-	6,  // 22: muster.api.v1.PlanService.ExplainJob:output_type -> muster.api.v1.ExplainJobResponse
-	8,  // 23: muster.api.v1.PlanService.TryJob:output_type -> muster.api.v1.TryJobResponse
-	11, // 24: muster.api.v1.PlanService.PlanDrain:output_type -> muster.api.v1.PlanDrainResponse
-	21, // [21:25] is the sub-list for method output_type
-	17, // [17:21] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	7,  // 9: muster.api.v1.ExplainJobResponse.restart:type_name -> muster.api.v1.RestartCheck
+	15, // 10: muster.api.v1.TryJobRequest.spec:type_name -> muster.api.v1.JobSpec
+	16, // 11: muster.api.v1.TryJobResponse.refusal:type_name -> muster.api.v1.ErrorDetail
+	0,  // 12: muster.api.v1.TryJobResponse.expected:type_name -> muster.api.v1.ExpectedStart
+	13, // 13: muster.api.v1.PlanDrainRequest.time:type_name -> google.protobuf.Timestamp
+	13, // 14: muster.api.v1.DisturbedJob.end_time:type_name -> google.protobuf.Timestamp
+	11, // 15: muster.api.v1.PlanDrainResponse.running:type_name -> muster.api.v1.DisturbedJob
+	11, // 16: muster.api.v1.PlanDrainResponse.waiting:type_name -> muster.api.v1.DisturbedJob
+	13, // 17: muster.api.v1.PlanDrainResponse.free_time:type_name -> google.protobuf.Timestamp
+	1,  // 18: muster.api.v1.PlanService.ListStarts:input_type -> muster.api.v1.ListStartsRequest
+	5,  // 19: muster.api.v1.PlanService.ExplainJob:input_type -> muster.api.v1.ExplainJobRequest
+	8,  // 20: muster.api.v1.PlanService.TryJob:input_type -> muster.api.v1.TryJobRequest
+	10, // 21: muster.api.v1.PlanService.PlanDrain:input_type -> muster.api.v1.PlanDrainRequest
+	2,  // 22: muster.api.v1.PlanService.ListStarts:output_type -> muster.api.v1.ListStartsResponse
+	6,  // 23: muster.api.v1.PlanService.ExplainJob:output_type -> muster.api.v1.ExplainJobResponse
+	9,  // 24: muster.api.v1.PlanService.TryJob:output_type -> muster.api.v1.TryJobResponse
+	12, // 25: muster.api.v1.PlanService.PlanDrain:output_type -> muster.api.v1.PlanDrainResponse
+	22, // [22:26] is the sub-list for method output_type
+	18, // [18:22] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_plan_proto_init) }
@@ -1028,7 +1099,7 @@ func file_muster_api_v1_plan_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_plan_proto_rawDesc), len(file_muster_api_v1_plan_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -773,7 +773,7 @@ type ChangeReservationRequest struct {
 	//	*ChangeReservationRequest_Remove
 	//	*ChangeReservationRequest_Skip
 	Change isChangeReservationRequest_Change `protobuf_oneof:"change"`
-	// Check a creation or an update, but change nothing. The response then has no reservation.
+	// Check a creation, an update or (from 0.12.0) a removal, but change nothing. The response then has no reservation.
 	ValidateOnly  bool `protobuf:"varint,6,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
