@@ -347,4 +347,6 @@ const (
 	ReplacedReservedNodes = 12
 	// Attention tells webhooks why a job was interrupted, when it has recovered, and what else needs a person.
 	Attention = 12
+	// NetworkRules keeps a job within one fabric, and within the enforced block sizes.
+	NetworkRules = 12
 )

@@ -609,6 +609,9 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Attempt.storage_fault":          OutlastedOutages,
 	"muster.api.v1.Intervention.KIND_FULL_STORAGE": OutlastedOutages,
 
+	"muster.api.v1.Settings.one_fabric":  NetworkRules,
+	"muster.api.v1.Settings.block_sizes": NetworkRules,
+
 	"muster.api.v1.CHECK_TIME_IN_PAIRS":               PairSearches,
 	"muster.api.v1.Attempt.pair_search":               PairSearches,
 	"muster.api.v1.Evidence.KIND_FAILED_PAIRS":        PairSearches,

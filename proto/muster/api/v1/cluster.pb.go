@@ -457,6 +457,61 @@ func (PreemptMode) EnumDescriptor() ([]byte, []int) {
 	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
+// FabricRule says which jobs must not span switches that have no common parent (feature level 12).
+type FabricRule int32
+
+const (
+	// Any job may span fabrics.
+	FabricRule_FABRIC_RULE_UNSPECIFIED FabricRule = 0
+	// No job spans fabrics, as with Slurm's topology/tree.
+	FabricRule_FABRIC_RULE_ALWAYS FabricRule = 1
+	// No job with ResourceRequest.switches spans fabrics, as with Slurm's TopologyParam=TopoOptional.
+	FabricRule_FABRIC_RULE_WITH_SWITCHES FabricRule = 2
+)
+
+// Enum value maps for FabricRule.
+var (
+	FabricRule_name = map[int32]string{
+		0: "FABRIC_RULE_UNSPECIFIED",
+		1: "FABRIC_RULE_ALWAYS",
+		2: "FABRIC_RULE_WITH_SWITCHES",
+	}
+	FabricRule_value = map[string]int32{
+		"FABRIC_RULE_UNSPECIFIED":   0,
+		"FABRIC_RULE_ALWAYS":        1,
+		"FABRIC_RULE_WITH_SWITCHES": 2,
+	}
+)
+
+func (x FabricRule) Enum() *FabricRule {
+	p := new(FabricRule)
+	*p = x
+	return p
+}
+
+func (x FabricRule) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (FabricRule) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_cluster_proto_enumTypes[7].Descriptor()
+}
+
+func (FabricRule) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_cluster_proto_enumTypes[7]
+}
+
+func (x FabricRule) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use FabricRule.Descriptor instead.
+func (FabricRule) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{7}
+}
+
 // Type is what values are accepted.
 type SiteOption_Type int32
 
@@ -499,12 +554,12 @@ func (x SiteOption_Type) String() string {
 
 func (SiteOption_Type) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_cluster_proto_enumTypes[7].Descriptor()
+	return file_muster_api_v1_cluster_proto_enumTypes[8].Descriptor()
 }
 
 func (SiteOption_Type) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_cluster_proto_enumTypes[7]
+	return &file_muster_api_v1_cluster_proto_enumTypes[8]
 }
 
 func (x SiteOption_Type) Number() protoreflect.EnumNumber {
@@ -2489,6 +2544,11 @@ type Settings struct {
 	Licenses []*License `protobuf:"bytes,35,rep,name=licenses,proto3" json:"licenses,omitempty"`
 	// Network topology. Nodes may report their switches instead.
 	Switches []*Switch `protobuf:"bytes,36,rep,name=switches,proto3" json:"switches,omitempty"`
+	// Which jobs stay within one fabric, that is, below one top switch; unspecified means none (feature level 12).
+	OneFabric FabricRule `protobuf:"varint,540,opt,name=one_fabric,json=oneFabric,proto3,enum=muster.api.v1.FabricRule" json:"one_fabric,omitempty"`
+	// Enforced block sizes in nodes, as Slurm's BlockSizes: the base size, then multiples of it by ascending powers of two. A job stays
+	// within the smallest size that holds it. Empty means that blocks are only preferred (feature level 12).
+	BlockSizes []uint32 `protobuf:"varint,541,rep,packed,name=block_sizes,json=blockSizes,proto3" json:"block_sizes,omitempty"`
 	// Highest array index plus 1; default 1,000,001.
 	MaxArraySize uint32 `protobuf:"varint,37,opt,name=max_array_size,json=maxArraySize,proto3" json:"max_array_size,omitempty"`
 	// Maximum seconds that a job waits for ResourceRequest.switches; default 300.
@@ -2844,6 +2904,20 @@ func (x *Settings) GetLicenses() []*License {
 func (x *Settings) GetSwitches() []*Switch {
 	if x != nil {
 		return x.Switches
+	}
+	return nil
+}
+
+func (x *Settings) GetOneFabric() FabricRule {
+	if x != nil {
+		return x.OneFabric
+	}
+	return FabricRule_FABRIC_RULE_UNSPECIFIED
+}
+
+func (x *Settings) GetBlockSizes() []uint32 {
+	if x != nil {
+		return x.BlockSizes
 	}
 	return nil
 }
@@ -6074,7 +6148,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\vauto_resume\x18\x18 \x01(\bR\n" +
 	"autoResume\x12'\n" +
 	"\x0fenvironment_dir\x18\x19 \x01(\tR\x0eenvironmentDir\x12/\n" +
-	"\x13environment_version\x18\x1a \x01(\rR\x12environmentVersion\"\xaf\x17\n" +
+	"\x13environment_version\x18\x1a \x01(\rR\x12environmentVersion\"\x8c\x18\n" +
 	"\bSettings\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12&\n" +
 	"\x0ffence_window_ms\x18\x02 \x01(\rR\rfenceWindowMs\x12\"\n" +
@@ -6118,7 +6192,11 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x18preempt_budget_gpu_hours\x18! \x01(\rR\x15preemptBudgetGpuHours\x12)\n" +
 	"\x10enforce_accounts\x18\" \x01(\bR\x0fenforceAccounts\x122\n" +
 	"\blicenses\x18# \x03(\v2\x16.muster.api.v1.LicenseR\blicenses\x121\n" +
-	"\bswitches\x18$ \x03(\v2\x15.muster.api.v1.SwitchR\bswitches\x12$\n" +
+	"\bswitches\x18$ \x03(\v2\x15.muster.api.v1.SwitchR\bswitches\x129\n" +
+	"\n" +
+	"one_fabric\x18\x9c\x04 \x01(\x0e2\x19.muster.api.v1.FabricRuleR\toneFabric\x12 \n" +
+	"\vblock_sizes\x18\x9d\x04 \x03(\rR\n" +
+	"blockSizes\x12$\n" +
 	"\x0emax_array_size\x18% \x01(\rR\fmaxArraySize\x12)\n" +
 	"\x11max_switch_wait_s\x18& \x01(\rR\x0emaxSwitchWaitS\x12(\n" +
 	"\x10reboot_timeout_s\x18' \x01(\rR\x0erebootTimeoutS\x124\n" +
@@ -6437,7 +6515,12 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x10PREEMPT_MODE_OFF\x10\x01\x12\x18\n" +
 	"\x14PREEMPT_MODE_REQUEUE\x10\x02\x12\x17\n" +
 	"\x13PREEMPT_MODE_CANCEL\x10\x03\x12\x18\n" +
-	"\x14PREEMPT_MODE_SUSPEND\x10\x042\xd5\x04\n" +
+	"\x14PREEMPT_MODE_SUSPEND\x10\x04*`\n" +
+	"\n" +
+	"FabricRule\x12\x1b\n" +
+	"\x17FABRIC_RULE_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12FABRIC_RULE_ALWAYS\x10\x01\x12\x1d\n" +
+	"\x19FABRIC_RULE_WITH_SWITCHES\x10\x022\xd5\x04\n" +
 	"\x0eClusterService\x12S\n" +
 	"\tListNodes\x12\x1f.muster.api.v1.ListNodesRequest\x1a .muster.api.v1.ListNodesResponse\"\x03\x90\x02\x01\x12T\n" +
 	"\vUpdateNodes\x12!.muster.api.v1.UpdateNodesRequest\x1a\".muster.api.v1.UpdateNodesResponse\x12V\n" +
@@ -6460,7 +6543,7 @@ func file_muster_api_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_cluster_proto_rawDescData
 }
 
-var file_muster_api_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_muster_api_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
 var file_muster_api_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                // 0: muster.api.v1.NodeState
@@ -6470,182 +6553,184 @@ var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(RebootNextState)(0),          // 4: muster.api.v1.RebootNextState
 	(CheckTime)(0),                // 5: muster.api.v1.CheckTime
 	(PreemptMode)(0),              // 6: muster.api.v1.PreemptMode
-	(SiteOption_Type)(0),          // 7: muster.api.v1.SiteOption.Type
-	(*Gpu)(nil),                   // 8: muster.api.v1.Gpu
-	(*Gres)(nil),                  // 9: muster.api.v1.Gres
-	(*Condition)(nil),             // 10: muster.api.v1.Condition
-	(*NodeSpec)(nil),              // 11: muster.api.v1.NodeSpec
-	(*NodeFault)(nil),             // 12: muster.api.v1.NodeFault
-	(*Instance)(nil),              // 13: muster.api.v1.Instance
-	(*NodeHardware)(nil),          // 14: muster.api.v1.NodeHardware
-	(*HardwareShortfall)(nil),     // 15: muster.api.v1.HardwareShortfall
-	(*NodeReboot)(nil),            // 16: muster.api.v1.NodeReboot
-	(*Node)(nil),                  // 17: muster.api.v1.Node
-	(*NodeFeatures)(nil),          // 18: muster.api.v1.NodeFeatures
-	(*WitnessSet)(nil),            // 19: muster.api.v1.WitnessSet
-	(*Partition)(nil),             // 20: muster.api.v1.Partition
-	(*Settings)(nil),              // 21: muster.api.v1.Settings
-	(*ErrorRule)(nil),             // 22: muster.api.v1.ErrorRule
-	(*IdleGpuPolicy)(nil),         // 23: muster.api.v1.IdleGpuPolicy
-	(*PrioritySettings)(nil),      // 24: muster.api.v1.PrioritySettings
-	(*Billing)(nil),               // 25: muster.api.v1.Billing
-	(*License)(nil),               // 26: muster.api.v1.License
-	(*Switch)(nil),                // 27: muster.api.v1.Switch
-	(*HealthCheck)(nil),           // 28: muster.api.v1.HealthCheck
-	(*Configuration)(nil),         // 29: muster.api.v1.Configuration
-	(*Member)(nil),                // 30: muster.api.v1.Member
-	(*SilentNode)(nil),            // 31: muster.api.v1.SilentNode
-	(*NodeLoad)(nil),              // 32: muster.api.v1.NodeLoad
-	(*ListNodesRequest)(nil),      // 33: muster.api.v1.ListNodesRequest
-	(*NodeEvent)(nil),             // 34: muster.api.v1.NodeEvent
-	(*NodeEvents)(nil),            // 35: muster.api.v1.NodeEvents
-	(*ListNodesResponse)(nil),     // 36: muster.api.v1.ListNodesResponse
-	(*UpdateNodesRequest)(nil),    // 37: muster.api.v1.UpdateNodesRequest
-	(*UpdateNodesResponse)(nil),   // 38: muster.api.v1.UpdateNodesResponse
-	(*GetClusterRequest)(nil),     // 39: muster.api.v1.GetClusterRequest
-	(*UserLimits)(nil),            // 40: muster.api.v1.UserLimits
-	(*GetClusterResponse)(nil),    // 41: muster.api.v1.GetClusterResponse
-	(*CallStatistics)(nil),        // 42: muster.api.v1.CallStatistics
-	(*CallCount)(nil),             // 43: muster.api.v1.CallCount
-	(*SchedulerStatus)(nil),       // 44: muster.api.v1.SchedulerStatus
-	(*ConfigureRequest)(nil),      // 45: muster.api.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),     // 46: muster.api.v1.ConfigureResponse
-	(*ChangeMemberRequest)(nil),   // 47: muster.api.v1.ChangeMemberRequest
-	(*ChangeMemberResponse)(nil),  // 48: muster.api.v1.ChangeMemberResponse
-	(*PutBlobRequest)(nil),        // 49: muster.api.v1.PutBlobRequest
-	(*PutBlobResponse)(nil),       // 50: muster.api.v1.PutBlobResponse
-	(*GetBlobRequest)(nil),        // 51: muster.api.v1.GetBlobRequest
-	(*GetBlobResponse)(nil),       // 52: muster.api.v1.GetBlobResponse
-	(*SiteOption)(nil),            // 53: muster.api.v1.SiteOption
-	nil,                           // 54: muster.api.v1.GetClusterResponse.JobsByStateEntry
-	(*timestamppb.Timestamp)(nil), // 55: google.protobuf.Timestamp
-	(*Revision)(nil),              // 56: muster.api.v1.Revision
-	(*GresShare)(nil),             // 57: muster.api.v1.GresShare
-	(*NodePower)(nil),             // 58: muster.api.v1.NodePower
-	(*NodeRepair)(nil),            // 59: muster.api.v1.NodeRepair
-	(*RepairRecord)(nil),          // 60: muster.api.v1.RepairRecord
-	(*RecoveryRule)(nil),          // 61: muster.api.v1.RecoveryRule
-	(*OidcSettings)(nil),          // 62: muster.api.v1.OidcSettings
-	(*RepairRule)(nil),            // 63: muster.api.v1.RepairRule
-	(ErrorKind)(0),                // 64: muster.api.v1.ErrorKind
-	(*NodePool)(nil),              // 65: muster.api.v1.NodePool
-	(*ReadOptions)(nil),           // 66: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),              // 67: muster.api.v1.ReadInfo
-	(*ErrorDetail)(nil),           // 68: muster.api.v1.ErrorDetail
-	(*Attention)(nil),             // 69: muster.api.v1.Attention
+	(FabricRule)(0),               // 7: muster.api.v1.FabricRule
+	(SiteOption_Type)(0),          // 8: muster.api.v1.SiteOption.Type
+	(*Gpu)(nil),                   // 9: muster.api.v1.Gpu
+	(*Gres)(nil),                  // 10: muster.api.v1.Gres
+	(*Condition)(nil),             // 11: muster.api.v1.Condition
+	(*NodeSpec)(nil),              // 12: muster.api.v1.NodeSpec
+	(*NodeFault)(nil),             // 13: muster.api.v1.NodeFault
+	(*Instance)(nil),              // 14: muster.api.v1.Instance
+	(*NodeHardware)(nil),          // 15: muster.api.v1.NodeHardware
+	(*HardwareShortfall)(nil),     // 16: muster.api.v1.HardwareShortfall
+	(*NodeReboot)(nil),            // 17: muster.api.v1.NodeReboot
+	(*Node)(nil),                  // 18: muster.api.v1.Node
+	(*NodeFeatures)(nil),          // 19: muster.api.v1.NodeFeatures
+	(*WitnessSet)(nil),            // 20: muster.api.v1.WitnessSet
+	(*Partition)(nil),             // 21: muster.api.v1.Partition
+	(*Settings)(nil),              // 22: muster.api.v1.Settings
+	(*ErrorRule)(nil),             // 23: muster.api.v1.ErrorRule
+	(*IdleGpuPolicy)(nil),         // 24: muster.api.v1.IdleGpuPolicy
+	(*PrioritySettings)(nil),      // 25: muster.api.v1.PrioritySettings
+	(*Billing)(nil),               // 26: muster.api.v1.Billing
+	(*License)(nil),               // 27: muster.api.v1.License
+	(*Switch)(nil),                // 28: muster.api.v1.Switch
+	(*HealthCheck)(nil),           // 29: muster.api.v1.HealthCheck
+	(*Configuration)(nil),         // 30: muster.api.v1.Configuration
+	(*Member)(nil),                // 31: muster.api.v1.Member
+	(*SilentNode)(nil),            // 32: muster.api.v1.SilentNode
+	(*NodeLoad)(nil),              // 33: muster.api.v1.NodeLoad
+	(*ListNodesRequest)(nil),      // 34: muster.api.v1.ListNodesRequest
+	(*NodeEvent)(nil),             // 35: muster.api.v1.NodeEvent
+	(*NodeEvents)(nil),            // 36: muster.api.v1.NodeEvents
+	(*ListNodesResponse)(nil),     // 37: muster.api.v1.ListNodesResponse
+	(*UpdateNodesRequest)(nil),    // 38: muster.api.v1.UpdateNodesRequest
+	(*UpdateNodesResponse)(nil),   // 39: muster.api.v1.UpdateNodesResponse
+	(*GetClusterRequest)(nil),     // 40: muster.api.v1.GetClusterRequest
+	(*UserLimits)(nil),            // 41: muster.api.v1.UserLimits
+	(*GetClusterResponse)(nil),    // 42: muster.api.v1.GetClusterResponse
+	(*CallStatistics)(nil),        // 43: muster.api.v1.CallStatistics
+	(*CallCount)(nil),             // 44: muster.api.v1.CallCount
+	(*SchedulerStatus)(nil),       // 45: muster.api.v1.SchedulerStatus
+	(*ConfigureRequest)(nil),      // 46: muster.api.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),     // 47: muster.api.v1.ConfigureResponse
+	(*ChangeMemberRequest)(nil),   // 48: muster.api.v1.ChangeMemberRequest
+	(*ChangeMemberResponse)(nil),  // 49: muster.api.v1.ChangeMemberResponse
+	(*PutBlobRequest)(nil),        // 50: muster.api.v1.PutBlobRequest
+	(*PutBlobResponse)(nil),       // 51: muster.api.v1.PutBlobResponse
+	(*GetBlobRequest)(nil),        // 52: muster.api.v1.GetBlobRequest
+	(*GetBlobResponse)(nil),       // 53: muster.api.v1.GetBlobResponse
+	(*SiteOption)(nil),            // 54: muster.api.v1.SiteOption
+	nil,                           // 55: muster.api.v1.GetClusterResponse.JobsByStateEntry
+	(*timestamppb.Timestamp)(nil), // 56: google.protobuf.Timestamp
+	(*Revision)(nil),              // 57: muster.api.v1.Revision
+	(*GresShare)(nil),             // 58: muster.api.v1.GresShare
+	(*NodePower)(nil),             // 59: muster.api.v1.NodePower
+	(*NodeRepair)(nil),            // 60: muster.api.v1.NodeRepair
+	(*RepairRecord)(nil),          // 61: muster.api.v1.RepairRecord
+	(*RecoveryRule)(nil),          // 62: muster.api.v1.RecoveryRule
+	(*OidcSettings)(nil),          // 63: muster.api.v1.OidcSettings
+	(*RepairRule)(nil),            // 64: muster.api.v1.RepairRule
+	(ErrorKind)(0),                // 65: muster.api.v1.ErrorKind
+	(*NodePool)(nil),              // 66: muster.api.v1.NodePool
+	(*ReadOptions)(nil),           // 67: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),              // 68: muster.api.v1.ReadInfo
+	(*ErrorDetail)(nil),           // 69: muster.api.v1.ErrorDetail
+	(*Attention)(nil),             // 70: muster.api.v1.Attention
 }
 var file_muster_api_v1_cluster_proto_depIdxs = []int32{
-	1,  // 0: muster.api.v1.Condition.severity:type_name -> muster.api.v1.ConditionSeverity
-	55, // 1: muster.api.v1.Condition.since:type_name -> google.protobuf.Timestamp
-	55, // 2: muster.api.v1.Condition.expires:type_name -> google.protobuf.Timestamp
-	8,  // 3: muster.api.v1.NodeSpec.gpus:type_name -> muster.api.v1.Gpu
-	55, // 4: muster.api.v1.NodeSpec.boot_time:type_name -> google.protobuf.Timestamp
-	9,  // 5: muster.api.v1.NodeSpec.gres:type_name -> muster.api.v1.Gres
-	55, // 6: muster.api.v1.NodeFault.time:type_name -> google.protobuf.Timestamp
-	55, // 7: muster.api.v1.NodeFault.avoid_until:type_name -> google.protobuf.Timestamp
-	9,  // 8: muster.api.v1.NodeHardware.devices:type_name -> muster.api.v1.Gres
-	14, // 9: muster.api.v1.HardwareShortfall.expected:type_name -> muster.api.v1.NodeHardware
-	3,  // 10: muster.api.v1.NodeReboot.state:type_name -> muster.api.v1.RebootState
-	4,  // 11: muster.api.v1.NodeReboot.next_state:type_name -> muster.api.v1.RebootNextState
-	55, // 12: muster.api.v1.NodeReboot.request_time:type_name -> google.protobuf.Timestamp
-	55, // 13: muster.api.v1.NodeReboot.issue_time:type_name -> google.protobuf.Timestamp
-	56, // 14: muster.api.v1.Node.revision:type_name -> muster.api.v1.Revision
-	11, // 15: muster.api.v1.Node.spec:type_name -> muster.api.v1.NodeSpec
-	13, // 16: muster.api.v1.Node.instance:type_name -> muster.api.v1.Instance
-	0,  // 17: muster.api.v1.Node.state:type_name -> muster.api.v1.NodeState
-	55, // 18: muster.api.v1.Node.reason_time:type_name -> google.protobuf.Timestamp
-	55, // 19: muster.api.v1.Node.join_time:type_name -> google.protobuf.Timestamp
-	55, // 20: muster.api.v1.Node.last_busy_time:type_name -> google.protobuf.Timestamp
-	10, // 21: muster.api.v1.Node.conditions:type_name -> muster.api.v1.Condition
-	57, // 22: muster.api.v1.Node.gres_allocated:type_name -> muster.api.v1.GresShare
-	12, // 23: muster.api.v1.Node.faults:type_name -> muster.api.v1.NodeFault
-	55, // 24: muster.api.v1.Node.resume_time:type_name -> google.protobuf.Timestamp
-	55, // 25: muster.api.v1.Node.remove_time:type_name -> google.protobuf.Timestamp
-	16, // 26: muster.api.v1.Node.reboot:type_name -> muster.api.v1.NodeReboot
-	15, // 27: muster.api.v1.Node.shortfall:type_name -> muster.api.v1.HardwareShortfall
-	2,  // 28: muster.api.v1.Node.drain_cause:type_name -> muster.api.v1.DrainCause
-	58, // 29: muster.api.v1.Node.power:type_name -> muster.api.v1.NodePower
-	19, // 30: muster.api.v1.Node.witness_sets:type_name -> muster.api.v1.WitnessSet
-	18, // 31: muster.api.v1.Node.agent_features:type_name -> muster.api.v1.NodeFeatures
-	59, // 32: muster.api.v1.Node.repair:type_name -> muster.api.v1.NodeRepair
-	60, // 33: muster.api.v1.Node.repairs:type_name -> muster.api.v1.RepairRecord
-	55, // 34: muster.api.v1.Node.delays_fencing_since:type_name -> google.protobuf.Timestamp
-	56, // 35: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
-	6,  // 36: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	28, // 37: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
-	61, // 38: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
-	24, // 39: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
-	6,  // 40: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	26, // 41: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
-	27, // 42: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
-	62, // 43: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
-	23, // 44: muster.api.v1.Settings.idle_gpus:type_name -> muster.api.v1.IdleGpuPolicy
-	63, // 45: muster.api.v1.Settings.repairs:type_name -> muster.api.v1.RepairRule
-	53, // 46: muster.api.v1.Settings.job_options:type_name -> muster.api.v1.SiteOption
-	22, // 47: muster.api.v1.Settings.error_rules:type_name -> muster.api.v1.ErrorRule
-	64, // 48: muster.api.v1.ErrorRule.kind:type_name -> muster.api.v1.ErrorKind
-	25, // 49: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
-	5,  // 50: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
-	1,  // 51: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
-	20, // 52: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
-	21, // 53: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
-	65, // 54: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
-	66, // 55: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
-	55, // 56: muster.api.v1.ListNodesRequest.events_start_time:type_name -> google.protobuf.Timestamp
-	55, // 57: muster.api.v1.ListNodesRequest.events_end_time:type_name -> google.protobuf.Timestamp
-	55, // 58: muster.api.v1.NodeEvent.start_time:type_name -> google.protobuf.Timestamp
-	55, // 59: muster.api.v1.NodeEvent.end_time:type_name -> google.protobuf.Timestamp
-	34, // 60: muster.api.v1.NodeEvents.events:type_name -> muster.api.v1.NodeEvent
-	55, // 61: muster.api.v1.NodeEvents.complete_time:type_name -> google.protobuf.Timestamp
-	17, // 62: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
-	20, // 63: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
-	67, // 64: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
-	31, // 65: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
-	32, // 66: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
-	35, // 67: muster.api.v1.ListNodesResponse.events:type_name -> muster.api.v1.NodeEvents
-	18, // 68: muster.api.v1.UpdateNodesRequest.features:type_name -> muster.api.v1.NodeFeatures
-	68, // 69: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	56, // 70: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
-	66, // 71: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
-	29, // 72: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
-	30, // 73: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
-	67, // 74: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
-	44, // 75: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
-	54, // 76: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
-	40, // 77: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
-	42, // 78: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
-	55, // 79: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
-	21, // 80: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
-	69, // 81: muster.api.v1.GetClusterResponse.attention:type_name -> muster.api.v1.Attention
-	43, // 82: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
-	43, // 83: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
-	55, // 84: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
-	55, // 85: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
-	29, // 86: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
-	56, // 87: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
-	56, // 88: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
-	30, // 89: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
-	30, // 90: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
-	7,  // 91: muster.api.v1.SiteOption.type:type_name -> muster.api.v1.SiteOption.Type
-	33, // 92: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
-	37, // 93: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
-	39, // 94: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
-	45, // 95: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
-	47, // 96: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
-	49, // 97: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
-	51, // 98: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
-	36, // 99: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
-	38, // 100: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
-	41, // 101: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
-	46, // 102: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
-	48, // 103: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
-	50, // 104: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
-	52, // 105: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
-	99, // [99:106] is the sub-list for method output_type
-	92, // [92:99] is the sub-list for method input_type
-	92, // [92:92] is the sub-list for extension type_name
-	92, // [92:92] is the sub-list for extension extendee
-	0,  // [0:92] is the sub-list for field type_name
+	1,   // 0: muster.api.v1.Condition.severity:type_name -> muster.api.v1.ConditionSeverity
+	56,  // 1: muster.api.v1.Condition.since:type_name -> google.protobuf.Timestamp
+	56,  // 2: muster.api.v1.Condition.expires:type_name -> google.protobuf.Timestamp
+	9,   // 3: muster.api.v1.NodeSpec.gpus:type_name -> muster.api.v1.Gpu
+	56,  // 4: muster.api.v1.NodeSpec.boot_time:type_name -> google.protobuf.Timestamp
+	10,  // 5: muster.api.v1.NodeSpec.gres:type_name -> muster.api.v1.Gres
+	56,  // 6: muster.api.v1.NodeFault.time:type_name -> google.protobuf.Timestamp
+	56,  // 7: muster.api.v1.NodeFault.avoid_until:type_name -> google.protobuf.Timestamp
+	10,  // 8: muster.api.v1.NodeHardware.devices:type_name -> muster.api.v1.Gres
+	15,  // 9: muster.api.v1.HardwareShortfall.expected:type_name -> muster.api.v1.NodeHardware
+	3,   // 10: muster.api.v1.NodeReboot.state:type_name -> muster.api.v1.RebootState
+	4,   // 11: muster.api.v1.NodeReboot.next_state:type_name -> muster.api.v1.RebootNextState
+	56,  // 12: muster.api.v1.NodeReboot.request_time:type_name -> google.protobuf.Timestamp
+	56,  // 13: muster.api.v1.NodeReboot.issue_time:type_name -> google.protobuf.Timestamp
+	57,  // 14: muster.api.v1.Node.revision:type_name -> muster.api.v1.Revision
+	12,  // 15: muster.api.v1.Node.spec:type_name -> muster.api.v1.NodeSpec
+	14,  // 16: muster.api.v1.Node.instance:type_name -> muster.api.v1.Instance
+	0,   // 17: muster.api.v1.Node.state:type_name -> muster.api.v1.NodeState
+	56,  // 18: muster.api.v1.Node.reason_time:type_name -> google.protobuf.Timestamp
+	56,  // 19: muster.api.v1.Node.join_time:type_name -> google.protobuf.Timestamp
+	56,  // 20: muster.api.v1.Node.last_busy_time:type_name -> google.protobuf.Timestamp
+	11,  // 21: muster.api.v1.Node.conditions:type_name -> muster.api.v1.Condition
+	58,  // 22: muster.api.v1.Node.gres_allocated:type_name -> muster.api.v1.GresShare
+	13,  // 23: muster.api.v1.Node.faults:type_name -> muster.api.v1.NodeFault
+	56,  // 24: muster.api.v1.Node.resume_time:type_name -> google.protobuf.Timestamp
+	56,  // 25: muster.api.v1.Node.remove_time:type_name -> google.protobuf.Timestamp
+	17,  // 26: muster.api.v1.Node.reboot:type_name -> muster.api.v1.NodeReboot
+	16,  // 27: muster.api.v1.Node.shortfall:type_name -> muster.api.v1.HardwareShortfall
+	2,   // 28: muster.api.v1.Node.drain_cause:type_name -> muster.api.v1.DrainCause
+	59,  // 29: muster.api.v1.Node.power:type_name -> muster.api.v1.NodePower
+	20,  // 30: muster.api.v1.Node.witness_sets:type_name -> muster.api.v1.WitnessSet
+	19,  // 31: muster.api.v1.Node.agent_features:type_name -> muster.api.v1.NodeFeatures
+	60,  // 32: muster.api.v1.Node.repair:type_name -> muster.api.v1.NodeRepair
+	61,  // 33: muster.api.v1.Node.repairs:type_name -> muster.api.v1.RepairRecord
+	56,  // 34: muster.api.v1.Node.delays_fencing_since:type_name -> google.protobuf.Timestamp
+	57,  // 35: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
+	6,   // 36: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	29,  // 37: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
+	62,  // 38: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
+	25,  // 39: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
+	6,   // 40: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	27,  // 41: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
+	28,  // 42: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
+	7,   // 43: muster.api.v1.Settings.one_fabric:type_name -> muster.api.v1.FabricRule
+	63,  // 44: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
+	24,  // 45: muster.api.v1.Settings.idle_gpus:type_name -> muster.api.v1.IdleGpuPolicy
+	64,  // 46: muster.api.v1.Settings.repairs:type_name -> muster.api.v1.RepairRule
+	54,  // 47: muster.api.v1.Settings.job_options:type_name -> muster.api.v1.SiteOption
+	23,  // 48: muster.api.v1.Settings.error_rules:type_name -> muster.api.v1.ErrorRule
+	65,  // 49: muster.api.v1.ErrorRule.kind:type_name -> muster.api.v1.ErrorKind
+	26,  // 50: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
+	5,   // 51: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
+	1,   // 52: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
+	21,  // 53: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
+	22,  // 54: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
+	66,  // 55: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
+	67,  // 56: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
+	56,  // 57: muster.api.v1.ListNodesRequest.events_start_time:type_name -> google.protobuf.Timestamp
+	56,  // 58: muster.api.v1.ListNodesRequest.events_end_time:type_name -> google.protobuf.Timestamp
+	56,  // 59: muster.api.v1.NodeEvent.start_time:type_name -> google.protobuf.Timestamp
+	56,  // 60: muster.api.v1.NodeEvent.end_time:type_name -> google.protobuf.Timestamp
+	35,  // 61: muster.api.v1.NodeEvents.events:type_name -> muster.api.v1.NodeEvent
+	56,  // 62: muster.api.v1.NodeEvents.complete_time:type_name -> google.protobuf.Timestamp
+	18,  // 63: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
+	21,  // 64: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
+	68,  // 65: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
+	32,  // 66: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
+	33,  // 67: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
+	36,  // 68: muster.api.v1.ListNodesResponse.events:type_name -> muster.api.v1.NodeEvents
+	19,  // 69: muster.api.v1.UpdateNodesRequest.features:type_name -> muster.api.v1.NodeFeatures
+	69,  // 70: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	57,  // 71: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
+	67,  // 72: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
+	30,  // 73: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
+	31,  // 74: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
+	68,  // 75: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
+	45,  // 76: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
+	55,  // 77: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
+	41,  // 78: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
+	43,  // 79: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
+	56,  // 80: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
+	22,  // 81: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
+	70,  // 82: muster.api.v1.GetClusterResponse.attention:type_name -> muster.api.v1.Attention
+	44,  // 83: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
+	44,  // 84: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
+	56,  // 85: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
+	56,  // 86: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
+	30,  // 87: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
+	57,  // 88: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
+	57,  // 89: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
+	31,  // 90: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
+	31,  // 91: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
+	8,   // 92: muster.api.v1.SiteOption.type:type_name -> muster.api.v1.SiteOption.Type
+	34,  // 93: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
+	38,  // 94: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
+	40,  // 95: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
+	46,  // 96: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
+	48,  // 97: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
+	50,  // 98: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
+	52,  // 99: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
+	37,  // 100: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
+	39,  // 101: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
+	42,  // 102: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
+	47,  // 103: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
+	49,  // 104: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
+	51,  // 105: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
+	53,  // 106: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
+	100, // [100:107] is the sub-list for method output_type
+	93,  // [93:100] is the sub-list for method input_type
+	93,  // [93:93] is the sub-list for extension type_name
+	93,  // [93:93] is the sub-list for extension extendee
+	0,   // [0:93] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_cluster_proto_init) }
@@ -6685,7 +6770,7 @@ func file_muster_api_v1_cluster_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_cluster_proto_rawDesc), len(file_muster_api_v1_cluster_proto_rawDesc)),
-			NumEnums:      8,
+			NumEnums:      9,
 			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   1,
