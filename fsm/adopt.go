@@ -43,7 +43,9 @@ func (m *Machine) adoptAttempt(restore *logv1.Restore, c *logv1.AdoptAttempt) *a
 		m.adoptSteps(known, c.Steps)
 		if IsLostExtension(restore, known, c.TimeLimitS) {
 			m.storeAttemptTimeLimit(known, c.TimeLimitS)
-			m.storeJobTimeLimit(m.s.Job(id), c.TimeLimitS)
+			if job := m.s.Job(id); job.Status.Cap == nil { // Otherwise the cap has moved, and the leader's review shows that.
+				m.storeJobTimeLimit(job, c.TimeLimitS)
+			}
 		}
 		return nil
 	}
@@ -294,6 +296,7 @@ func (m *Machine) enterRunningAttempt(job *apiv1.Job, c *logv1.AdoptAttempt) *ap
 	job = m.changeJob(job, func(s *apiv1.JobStatus) {
 		s.State, s.Held, s.Dependency, s.CancelledBy, s.Ahead = jobPending, 0, "", 0, false
 		s.Restarts, s.TimeLimitS, s.TimeUsedS = max(s.Restarts, c.Job.Status.Restarts), c.TimeLimitS, 0
+		s.Cap = c.Job.Status.Cap
 	})
 	if hadEnded {
 		m.reopen(job)

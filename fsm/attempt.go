@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/incidents"
 	"github.com/muster-hpc/muster/fsm/internal/outputs"
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/runs"
 	"github.com/muster-hpc/muster/fsm/internal/totals"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
@@ -105,14 +106,19 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 		return &logv1.Result{Attempt: a.Number}
 	}
 	next.State, next.Prepared, next.StartTime, next.Revision = attemptRunning, c.Prepared, m.now(), m.rev
-	next.TimeLimitS = m.untilDeadline(m.s.Job(c.JobId), next.TimeLimitS)
+	limit, mayBeCapped := runs.FirstLimit(&m.s.View, m.reservations.Book(&m.s.View), m.s.Job(c.JobId), next)
+	if !mayBeCapped {
+		limit.Seconds = m.untilDeadline(m.s.Job(c.JobId), next.TimeLimitS)
+	}
+	next.TimeLimitS, next.LimitNoticeS = limit.Seconds, limitNoticeS(&m.s.View, m.s.Job(c.JobId), limit)
 	next.Watch = startWatch(&m.s.View, next)
-	next.LimitNoticeS = limitNoticeS(&m.s.View, m.s.Job(c.JobId).Spec, next.TimeLimitS)
 	m.s.PutAttempt(next)
 	hasTimeMin := m.s.Job(c.JobId).Spec.TimeMinS != 0 // never below level.NodeRequests
 	job := m.changeJob(m.s.Job(c.JobId), func(s *apiv1.JobStatus) {
 		s.State, s.StartTime, s.LaunchFailures, s.Ahead = jobRunning, m.now(), 0, false
-		if hasTimeMin { // The job accepts the limit that its deadline leaves.
+		if mayBeCapped {
+			limit.Show(s)
+		} else if hasTimeMin { // The job accepts the limit that its deadline leaves.
 			s.TimeLimitS = min(s.TimeLimitS, next.TimeLimitS)
 		}
 		if resumesFromProgress(&m.s.View, next) {
@@ -276,6 +282,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	e = m.doubtSuccess(a, m.doubtEnding(a, e))
 	a, e = m.doubtWeights(a, e)
 	e = m.weighInfrastructureFaults(a, e)
+	e = endAtCap(&m.s.View, m.reservations.Book(&m.s.View), a, e)
 	if e.class == classPreemption && a.Notice.GetCause() == causeRestart {
 		e.class, e.sentence, e.isRestart = classRequeued, a.Restart.GetMessage(), true
 	}
@@ -367,6 +374,8 @@ func (m *Machine) showOutcome(s *apiv1.JobStatus, a *apiv1.Attempt, e ending, f 
 	case diagnosis.IsOpen(f.diagnosis):
 		s.Reason, s.Ahead = apiv1.WaitReason_WAIT_REASON_CLEANING, true
 	case a.FinalState == jobPending:
+		runs.Uncap(s)
+		s.ContinuesRun = runs.LeewayOf(&m.s.View, m.s.Job(a.JobId)).MayBeCapped
 		carryTimeLimit(m.s.Level(), s, a)
 		m.scheduleRestart(s, e, f)
 		if a.Suspension.GetByOperator() {

@@ -74,7 +74,8 @@ func (m *Machine) recordUnfencedNodes(a *apiv1.Attempt, nodes []uint32) {
 	job := m.s.Job(a.JobId)
 	old, isOpen := job.Status.Intervention, setOf(a.Unaccounted)
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n uint32) bool { return !isOpen[n] })
-	if old.GetKind() == interventionFailingStarts || old.GetKind() == interventionNoProgress { // The proof comes first.
+	switch old.GetKind() {
+	case interventionFailingStarts, interventionNoProgress, apiv1.Intervention_KIND_CANNOT_RESTART: // The proof comes first.
 		old = nil
 	}
 	isAboutOther := old != nil && (old.Kind != interventionUnfenced || old.Attempt != a.Number)

@@ -57,6 +57,7 @@ var operations = map[protoreflect.Name]operation{
 	"replace_nodes":   {apply: method((*Machine).replaceNodes), callers: controllers},
 	"observe_attempt": {apply: method((*Machine).observeAttempt), callers: controllers},
 	"review_attempt":  {apply: method((*Machine).reviewAttempt), callers: controllers},
+	"review_run":      {apply: method((*Machine).reviewRun), callers: controllers},
 	"start_step":      {apply: method((*Machine).startStep), callers: controllers},
 	"end_step":        {apply: method((*Machine).endStep), callers: controllers},
 	"explain_jobs":    {apply: method((*Machine).explainJobs), callers: controllers},

@@ -19,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/reservations"
 	"github.com/muster-hpc/muster/fsm/internal/restarts"
+	"github.com/muster-hpc/muster/fsm/internal/runs"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/quota"
@@ -189,7 +190,7 @@ func (m *Machine) checkPlacement(p *logv1.Place, job *apiv1.Job, current *apiv1.
 	}
 	check.learn(job, p, current)
 	var refusal *apiv1.ErrorDetail
-	if check.reserved, refusal = m.reservations.ScopeOf(&m.s.View, p, job, check.own); refusal != nil {
+	if check.reserved, refusal = m.reservations.ScopeOf(&m.s.View, p, job, check.own, runs.LeewayOf(&m.s.View, job)); refusal != nil {
 		return refusal
 	}
 	if refusal := check.nodes(p.Placement); refusal != nil {
@@ -402,6 +403,9 @@ func (m *Machine) takeNodes(p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) 
 	}
 	if old != nil {
 		a.PlaceTime, a.Leftovers, a.Signals, a.Unprepared, a.Notice = old.PlaceTime, old.Leftovers, old.Signals, old.Unprepared, old.Notice
+		a.TurnUsedS = old.TurnUsedS
+	} else {
+		a.TurnUsedS = runs.TurnUsedS(&m.s.View, job)
 	}
 	a.ImexChannel, _ = gang.ChooseIMEXChannel(&m.s.View, job.Id, p) // gang.CheckIMEXChannel has found one, if one is needed.
 	a.Kept = m.takeSpares(p, state.PackAttempt(job.Id, p.Attempt))
@@ -415,8 +419,15 @@ func (m *Machine) takeNodes(p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) 
 	for _, l := range a.Leftovers {
 		a.Unaccounted = append(a.Unaccounted, l.Node)
 	}
+	limit, mayBeCapped := runs.FirstLimit(&m.s.View, m.reservations.Book(&m.s.View), inPartition(job, p.Partition), a)
+	if mayBeCapped {
+		a.TimeLimitS = limit.Seconds
+	}
 	m.s.PutAttempt(a)
 	m.changeJob(job, func(s *apiv1.JobStatus) {
+		if mayBeCapped {
+			limit.Show(s)
+		}
 		s.PartitionContainer = containers.DefaultOfPartition(&m.s.View, job, p.Partition)
 		if s.Completing { // It begins before its last attempt is concluded.
 			m.countRestart(s, m.s.Attempt(job.Id, s.Attempt))
@@ -434,6 +445,17 @@ func (m *Machine) takeNodes(p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) 
 	})
 	m.putFirstStep(m.s.Job(job.Id), a)
 	m.borrow(job.Id, p.Suspends)
+}
+
+// inPartition returns a job, or a copy that is not stored, with the partition in which it is being placed.
+func inPartition(job *apiv1.Job, partition string) *apiv1.Job {
+	if job.Status.Partition == partition {
+		return job
+	}
+	moved := state.CopyJob(job)
+	moved.Status = state.CopyJobStatus(job.Status)
+	moved.Status.Partition = partition
+	return moved
 }
 
 // takeSpares makes an attempt the owner of its spare nodes.
@@ -525,6 +547,9 @@ func (m *Machine) checkQuotas(p *logv1.Place, job *apiv1.Job) *apiv1.ErrorDetail
 		return nil
 	}
 	next := &apiv1.Attempt{Placement: p.Placement, State: attemptPreparing, TimeLimitS: job.Status.TimeLimitS}
+	if m.s.Level() >= level.ContinuedRuns {
+		next.TimeLimitS = runs.LeewayOf(&m.s.View, job).LeastS(m.reservations.TimeLimitOf(&m.s.View, p, job, nil))
+	}
 	for _, g := range p.Spares.GetGroups() {
 		for range g.Nodes {
 			next.Kept = append(next.Kept, &apiv1.Leftover{CpuMask: g.CpuMask, GpuMask: g.GpuMask, MemoryMb: g.MemoryMb})

@@ -6,6 +6,7 @@ import (
 	"sort"
 
 	"github.com/muster-hpc/muster/fsm/internal/containers"
+	"github.com/muster-hpc/muster/fsm/internal/runs"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/shape"
@@ -87,7 +88,7 @@ func (m *Machine) checkJoining(a *apiv1.Attempt, joining *apiv1.Placement, spare
 		check.busy[l.Node], check.kept[l.Node] = false, l
 	}
 	var refusal *apiv1.ErrorDetail
-	if check.reserved, refusal = m.reservations.ScopeOf(&m.s.View, p, m.withTimeLeft(job, a), a); refusal != nil {
+	if check.reserved, refusal = m.reservations.ScopeOf(&m.s.View, p, m.withTimeLeft(job, a), a, runs.LeewayOf(&m.s.View, job)); refusal != nil {
 		return refusal
 	}
 	return check.nodes(joining)
@@ -114,6 +115,10 @@ func (m *Machine) withTimeLeft(job *apiv1.Job, a *apiv1.Attempt) *apiv1.Job {
 // checkUse says which limit a running attempt would exceed if it became another.
 func (m *Machine) checkUse(a, next *apiv1.Attempt) *apiv1.ErrorDetail {
 	job := m.s.Job(a.JobId)
+	if job.Status.Cap.GetCause() == apiv1.TimeCap_CAUSE_BUDGET { // It has all of the budget, and its cap follows its size.
+		next = state.CopyAttempt(next)
+		next.TimeLimitS = min(next.TimeLimitS, uint32(ranS(a, m.now()))+a.LimitNoticeS)
+	}
 	need, own := tally.UseOf(next), m.s.Held(job.Id)
 	for _, q := range quota.Of(&m.s.View, m.s.Sums().SubjectIn(job, job.Status.Partition)) {
 		why := q.Excess(m.s.Sums().Of(q.Key).Less(own), own, need)

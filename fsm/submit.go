@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/requests"
+	"github.com/muster-hpc/muster/fsm/internal/runs"
 	"github.com/muster-hpc/muster/fsm/internal/silence"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
@@ -58,6 +59,7 @@ func (m *Machine) changeJob(job *apiv1.Job, change func(*apiv1.JobStatus)) *apiv
 	next.Status.SpecialExit = next.Status.SpecialExit && next.Status.Held != 0
 	showRestoreHold(job.Status, next.Status)
 	m.followIntervention(next.Status)
+	runs.Follow(next)
 	m.forgetEarlierStart(job.Status, next.Status)
 	m.restoreTimeLimit(job, next)
 	m.showEndingState(next)
@@ -120,7 +122,11 @@ func (m *Machine) admitJob(spec *apiv1.JobSpec, owner *apiv1.JobOwner) (job *api
 	}
 	admission.FillAccount(&m.s.View, spec, m.cmd.Principal)
 	hasOwnTimeout := silence.HasOwnTimeout(spec.Recovery)
+	hasChosenAutoResume := spec.Recovery != nil && spec.Recovery.AutoResume != nil
 	diagnosis.FillAutoResume(spec, firstPartitionOf(&m.s.View, spec))
+	if m.s.Level() >= level.ContinuedRuns && !hasChosenAutoResume && spec.Recovery.GetAutoResume() {
+		spec.Recovery.IsPartitionDefault = true
+	}
 	chooseHangDetection(&m.s.View, spec, hasOwnTimeout)
 	refusal, warnings = admission.ValidateSpec(&m.s.View, spec, m.cmd.Principal)
 	if refusal == nil {

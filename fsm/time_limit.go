@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/internal/runs"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
@@ -44,17 +45,26 @@ func carryTimeLimit(clusterLevel uint32, s *apiv1.JobStatus, a *apiv1.Attempt) {
 }
 
 // giveTimeBack restores the whole time limit of a job that is queued again.
-func giveTimeBack(s *apiv1.JobStatus) { s.TimeLimitS, s.TimeUsedS = s.TimeLimitS+s.TimeUsedS, 0 }
+func giveTimeBack(s *apiv1.JobStatus) {
+	runs.Uncap(s)
+	s.TimeLimitS, s.TimeUsedS = s.TimeLimitS+s.TimeUsedS, 0
+}
 
-// limitNoticeS returns Attempt.limit_notice_s. A job without a rule gets no notice: if it left on one, it would count as completed.
-func limitNoticeS(v *View, spec *apiv1.JobSpec, limitS uint32) uint32 {
+// limitNoticeS returns Attempt.limit_notice_s. Only a job with a rule, and a run that is capped, get a notice: any other
+// job may finish its work in that time.
+func limitNoticeS(v *View, job *apiv1.Job, limit runs.Limit) uint32 {
+	spec := job.Spec
+	hasRule := v.Level() >= level.TimeLimitNotices && diagnosis.HasTimeLimitRule(spec, v.Settings())
+	isCappedRun := limit.Cap != nil && runs.Continues(v, spec)
 	switch {
-	case v.Level() < level.TimeLimitNotices || !diagnosis.HasTimeLimitRule(spec, v.Settings()):
+	case !hasRule && !isCappedRun:
 		return 0
 	case spec.WarnSignal != nil:
 		return max(1, spec.WarnSignal.LeadS)
+	case isCappedRun:
+		return min(runs.NoticeS(v, job.Id), limit.Seconds)
 	}
-	return min(v.Settings().GetPreemptGraceS(), limitS/2)
+	return min(v.Settings().GetPreemptGraceS(), limit.Seconds/2)
 }
 
 // isNearTimeLimit reports whether an attempt may have had the notice or the signal of its time limit by then.

@@ -42,6 +42,9 @@ func (m *Machine) reachedDeadline(job *apiv1.Job, a *apiv1.Attempt) bool {
 	if job.Spec.Deadline == nil || a.StartTime == nil {
 		return false
 	}
+	if c := job.Status.Cap; c != nil {
+		return c.Cause == apiv1.TimeCap_CAUSE_DEADLINE
+	}
 	return a.TimeLimitS < job.Status.TimeLimitS || a.Suspension != nil && !records.Later(job.Spec.Deadline, m.now())
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/outputs"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/reservations"
+	"github.com/muster-hpc/muster/fsm/internal/runs"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/quota"
@@ -129,6 +130,7 @@ func (m *Machine) changeSpec(job *apiv1.Job, change func(*apiv1.JobSpec, *apiv1.
 	}
 	showRestoreHold(job.Status, next.Status)
 	m.followIntervention(next.Status)
+	runs.Follow(next)
 	m.s.PutJob(next)
 	m.noteMove(job, next)
 	notify.JobChanged(m.tx(), job, next)
@@ -296,10 +298,17 @@ func (m *Machine) setTimeLimit(job *apiv1.Job, limit uint32) *apiv1.ErrorDetail 
 	switch p := m.s.Partition(job.Status.Partition); {
 	case limit == 0:
 		return txn.Refuse("TIME_LIMIT_INVALID", txn.JobSubject(job.Id), "a time limit of 0 seconds is none; to remove the limit use unlimited")
-	case limit > job.Status.TimeLimitS && !operator:
+	case limit > runs.WholeLimitS(job.Status) && !operator:
 		return txn.Refuse("PERMISSION_DENIED", txn.JobSubject(job.Id), "only an operator can raise the time limit of job %d", job.Id)
 	case p != nil && p.MaxTimeS != 0 && limit > p.MaxTimeS && !operator:
 		return txn.Refuse("TIME_LIMIT_INVALID", txn.JobSubject(job.Id), "partition %s allows %s", p.Name, txn.FormatDuration(p.MaxTimeS))
+	}
+	if c := job.Status.Cap; c != nil && limit > job.Status.TimeLimitS { // The cap stays in force.
+		m.changeSpec(job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
+			spec.TimeLimitS, spec.TimeMinS = limit, min(spec.TimeMinS, limit)
+			s.Cap = &apiv1.TimeCap{Cause: c.Cause, Name: c.Name, Message: c.Message, WholeLimitS: limit}
+		})
+		return nil
 	}
 	if a := m.s.Attempt(job.Id, job.Status.Attempt); a != nil && a.State != apiv1.AttemptState_ATTEMPT_STATE_ENDED {
 		if refusal := m.reservations.CheckLonger(&m.s.View, job, a, limit); refusal != nil {
@@ -325,14 +334,14 @@ func (m *Machine) storeAttemptTimeLimit(a *apiv1.Attempt, limit uint32) {
 		noticeAtS := a.TimeLimitS - min(a.LimitNoticeS, a.TimeLimitS)
 		next.LimitNoticeS = max(limit, noticeAtS+1) - noticeAtS
 	} else if a.LimitNoticeS != 0 {
-		next.LimitNoticeS = limitNoticeS(&m.s.View, m.s.Job(a.JobId).Spec, limit)
+		next.LimitNoticeS = limitNoticeS(&m.s.View, m.s.Job(a.JobId), runs.Limit{Seconds: limit})
 	}
 	m.s.PutAttempt(next)
 }
 
 func (m *Machine) storeJobTimeLimit(job *apiv1.Job, limit uint32) {
 	m.changeSpec(job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
-		spec.TimeLimitS, s.TimeLimitS = limit, limit
+		spec.TimeLimitS, s.TimeLimitS, s.Cap = limit, limit, nil
 		spec.TimeMinS = min(spec.TimeMinS, limit)
 	})
 }

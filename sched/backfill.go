@@ -226,7 +226,7 @@ func (b *backfiller) newReservation(q *query, s *classShape, start Time, picks [
 		r.within, r.withinLends = q.within.Name, q.within.Lend
 	}
 	if r.firm || len(q.job.Draws) > 0 {
-		r.use = b.idx.useOf(s, picks, nil, q.limitS)
+		r.use = b.idx.useOf(s, picks, nil, q.budgetS())
 	}
 	for i, p := range picks {
 		n, component := b.idx.nodes[p.slot], s.of(p.component)

@@ -184,15 +184,14 @@ func (c *calendar) closes(q *query, slot int, start Time) bool {
 	if x.windows == nil || (start == Never && within == nil) {
 		return false
 	}
-	end := q.endAt(start)
 	if within != nil {
 		outside := within.confines() && !within.slots.has(slot)
-		if outside || !within.admits(start, end) {
+		if outside || !within.admits(start, q.clearUntil(within, start)) {
 			return true
 		}
 	}
 	return slices.ContainsFunc(x.reserved[slot], func(w *advanceReservation) bool {
-		return w.excludes(slot, q) && w.overlaps(start, end)
+		return w.excludes(slot, q) && w.overlaps(start, q.clearUntil(w, start))
 	})
 }
 
@@ -222,10 +221,10 @@ func (c *calendar) closedNow(q *query) bitset {
 	if windows == nil {
 		return nil
 	}
-	end := q.endAt(now)
-	if q.within != nil || q.leavesWithinS() > 0 || len(windows) > 64 {
-		return c.computeClosed(q, end)
+	if q.within != nil || q.leavesWithinS() > 0 || q.hasLeeway() || len(windows) > 64 {
+		return c.computeClosed(q)
 	}
+	end := q.endAt(now)
 	var key uint64
 	for i, w := range windows {
 		if w.overlaps(now, end) {
@@ -236,15 +235,15 @@ func (c *calendar) closedNow(q *query) bitset {
 		c.closedByOverlap = map[uint64]bitset{}
 	}
 	if c.closedByOverlap[key] == nil {
-		c.closedByOverlap[key] = c.computeClosed(q, end)
+		c.closedByOverlap[key] = c.computeClosed(q)
 	}
 	return c.closedByOverlap[key]
 }
 
-func (c *calendar) computeClosed(q *query, end Time) bitset {
+func (c *calendar) computeClosed(q *query) bitset {
 	x, now, within := c.ledger.idx, c.ledger.now, q.within
 	closed := newBitset(len(x.nodes))
-	if within != nil && !within.admits(now, end) {
+	if within != nil && !within.admits(now, q.clearUntil(within, now)) {
 		for w := range closed {
 			closed[w] = ^uint64(0)
 		}
@@ -256,7 +255,7 @@ func (c *calendar) computeClosed(q *query, end Time) bitset {
 		}
 	}
 	for _, other := range x.windows {
-		if other == within || other.isOpenTo(q) || !other.overlaps(now, end) {
+		if other == within || other.isOpenTo(q) || !other.overlaps(now, q.clearUntil(other, now)) {
 			continue
 		}
 		for w, word := range other.slots {

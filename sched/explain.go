@@ -150,7 +150,8 @@ func (o *obstacles) unpowered(n *node) Obstacle {
 
 // shut returns a reservation that keeps a node from the job if it began now, and until when; nil if there is none. Its own has to have begun.
 func (o *obstacles) shut(n *node) (*advanceReservation, Time) {
-	if o.in != nil && !o.in.admits(o.now, o.end) {
+	q := &query{job: o.job, within: o.in, limitS: o.job.TimeLimitS}
+	if o.in != nil && !o.in.admits(o.now, min(o.end, q.clearUntil(o.in, o.now))) {
 		for _, s := range o.in.Spans {
 			if s.Start > o.now {
 				return o.in, s.Start
@@ -162,14 +163,15 @@ func (o *obstacles) shut(n *node) (*advanceReservation, Time) {
 		return nil, Never
 	}
 	for _, w := range o.v.idx.reserved[n.slot] {
-		if !w.excludes(n.slot, &query{job: o.job, within: o.in}) {
+		if !w.excludes(n.slot, q) {
 			continue
 		}
-		if w.recursDuring(o.now, o.end) {
+		end := min(o.end, q.clearUntil(w, o.now))
+		if w.recursDuring(o.now, end) {
 			return w, Never
 		}
 		for _, s := range w.Spans {
-			if s.Start < o.end && s.End > o.now {
+			if s.Start < end && s.End > o.now {
 				return w, s.End
 			}
 		}

@@ -43,7 +43,7 @@ type fitter struct {
 // fit returns nodes for a shape; nil if there are none. It is search, skipped if a smaller search has failed in this
 // pass. The result is valid until the next search.
 func (f *fitter) fit(q *query, s *classShape) []pick {
-	unusual := len(s.include) > 0 || len(s.exclude) > 0 || len(s.extra) > 0 || f.ledger.idx.windows != nil && (q.leavesWithinS() > 0 || q.isDisplaced())
+	unusual := len(s.include) > 0 || len(s.exclude) > 0 || len(s.extra) > 0 || f.ledger.idx.windows != nil && (q.leavesWithinS() > 0 || q.isDisplaced() || q.hasLeeway())
 	if unusual || q.firm || q.preempting || q.open != nil {
 		return f.search(q, s)
 	}

@@ -34,6 +34,7 @@ type requirements struct {
 	Barred     string
 	TimeLimitS uint32
 	TimeMinS   uint32
+	Leeway     Leeway
 	Windowed   bool
 	Displaced  bool
 	Request    Request
@@ -47,6 +48,7 @@ func requirementsOf(n *Job) *requirements {
 	return &requirements{
 		Partitions: n.Partitions, Barred: n.Barred, TimeLimitS: n.TimeLimitS, Windowed: n.Windowed, Request: n.Request,
 		Draws: n.Draws, Windows: n.Windows, Preempts: n.Preempts, Kind: n.Kind, TimeMinS: n.TimeMinS, Displaced: n.Displaced,
+		Leeway: n.Leeway,
 	}
 }
 
@@ -84,6 +86,7 @@ func (j *job) export() Job {
 		Keep: j.Keep, Shown: j.Shown,
 		Partitions: j.Partitions, Barred: j.Barred, TimeLimitS: j.TimeLimitS, Windowed: j.Windowed, Request: j.Request,
 		Draws: j.Draws, Windows: j.Windows, Preempts: j.Preempts, Kind: j.Kind, TimeMinS: j.TimeMinS, Displaced: j.Displaced,
+		Leeway: j.Leeway,
 	}
 }
 

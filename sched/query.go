@@ -19,6 +19,8 @@ type query struct {
 	restarting bool
 	// isOutside is set once the job is known to run in no advance reservation.
 	isOutside bool
+	// isUninterrupted is set to search for nodes on which a job with leeway needs none.
+	isUninterrupted bool
 	// own is the job's backfill reservation; nil if it has none.
 	own *backfillReservation
 	// within is the advance reservation in which the job would run; nil for none.

@@ -155,6 +155,10 @@ func appendClassKey(b []byte, j *Job) []byte {
 	b = append(b, '|')
 	b = strconv.AppendUint(b, uint64(j.TimeMinS), 36)
 	b = append(b, '|')
+	if l := j.Leeway; l != (Leeway{}) {
+		b = strconv.AppendUint(b, uint64(l.LeastS), 36)
+		b = strconv.AppendBool(strconv.AppendBool(strconv.AppendBool(b, l.Maintenance), l.OwnEnd), l.Others)
+	}
 	for _, s := range j.Partitions {
 		b = strconv.AppendQuote(b, s)
 	}

@@ -83,7 +83,7 @@ func (h *quotaHolds) checkLeast(q *query, s *classShape) *shortfall {
 	if !h.applyTo(q.class, s.part.Name) {
 		return nil
 	}
-	return h.check(q, s.part.Name, leastUse(s, q.limitS))
+	return h.check(q, s.part.Name, leastUse(s, q.budgetS()))
 }
 
 // check returns the first of a job's quotas that has no capacity for a use that starts now; nil if all have.

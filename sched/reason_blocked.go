@@ -104,7 +104,7 @@ func (e *explainer) describeReservedNodes(q *query, s *classShape) string {
 		}
 		count++
 		for _, w := range x.reserved[slot] {
-			if first == nil && w.excludes(slot, q) && w.overlaps(now, q.endAt(now)) {
+			if first == nil && w.excludes(slot, q) && w.overlaps(now, q.clearUntil(w, now)) {
 				first = w
 			}
 		}
@@ -120,7 +120,7 @@ func (e *explainer) describeReservedNodes(q *query, s *classShape) string {
 // describeShares names a reservation that has a part of nodes that the job could use.
 func (e *explainer) describeShares(q *query, s *classShape) string {
 	for _, w := range e.ledger.idx.windows {
-		if w.shares != nil && w.overlaps(e.ledger.now, q.endAt(e.ledger.now)) && Mask(w.slots).Overlaps(Mask(s.slots())) &&
+		if w.shares != nil && w.overlaps(e.ledger.now, q.clearUntil(w, e.ledger.now)) && Mask(w.slots).Overlaps(Mask(s.slots())) &&
 			(len(s.include) < int(s.nodesMax) || slices.ContainsFunc(s.include, w.slots.has)) {
 			return fmt.Sprintf(", and reservation %s has a part of %s", w.Name, plural(len(w.Nodes), "node"))
 		}
@@ -141,7 +141,7 @@ func (e *explainer) waitsInReservation(q *query, shapes []classShape) (first, re
 		return why, why
 	}
 	w := allowed[0]
-	if !w.admits(e.ledger.now, q.endAt(e.ledger.now)) {
+	if !w.admits(e.ledger.now, q.in(w).clearUntil(w, e.ledger.now)) {
 		why := e.notAdmitted(q, w)
 		return why, why
 	}
@@ -180,7 +180,7 @@ func (e *explainer) tooLongForGaps(q *query, shapes []classShape) Reason {
 	var first *advanceReservation
 	var closed bitset
 	for _, w := range x.windows {
-		if w.recursDuring(now, q.endAt(now)) && !w.isOpenTo(q) {
+		if w.recursDuring(now, q.clearUntil(w, now)) && !w.isOpenTo(q) {
 			first = cmp.Or(first, w)
 			closed = bitset(Mask(closed).with(Mask(w.slots)))
 		}

@@ -309,11 +309,19 @@ func (r *replacer) meetsConstraints(s *classShape, n, old *node) bool {
 	return sameFeatures && sameBlock && sameSwitch
 }
 
-// compareReplacements puts healthy nodes before degraded ones, and then those in the old node's block first.
+// isInterrupted reports whether an advance reservation on a node would cut the job's attempt short.
+func (r *replacer) isInterrupted(n *node) bool {
+	q := &r.search.q
+	return q.hasLeeway() && r.calendar.closes(q.uninterrupted(), n.slot, r.ledger.now)
+}
+
+// compareReplacements puts healthy nodes before degraded ones, then those that the job can keep for its whole limit, and
+// then those in the old node's block.
 func (r *replacer) compareReplacements(a, b, old *node) int {
 	inOldBlock := func(n *node) bool { return old != nil && old.Block != "" && n.Block == old.Block }
 	return cmp.Or(
 		cmp.Compare(boolInt(r.isDegraded(a)), boolInt(r.isDegraded(b))),
+		cmp.Compare(boolInt(r.isInterrupted(a)), boolInt(r.isInterrupted(b))),
 		cmp.Compare(boolInt(inOldBlock(b)), boolInt(inOldBlock(a))),
 	)
 }

@@ -36,8 +36,9 @@ func (h *quotaHolds) reserving(q *query, of *quota) (all []*advanceReservation) 
 // firstReserving returns an advance reservation that would lack units of a licence if a job took some from a start time on; nil
 // if there is none.
 func (h *quotaHolds) firstReserving(q *query, of *quota, units uint64, start Time) *advanceReservation {
-	windows, end := h.reserving(q, of), q.endAt(start)
+	windows := h.reserving(q, of)
 	for _, w := range windows {
+		end := q.clearUntil(w, start)
 		for _, span := range w.Spans {
 			if span.Start < end && span.End > start && h.takenAt(of, windows, max(span.Start, start))+units > of.Most.Units {
 				return w

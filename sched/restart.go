@@ -125,7 +125,7 @@ func (r *restarter) queryFor(j *job) *query {
 	q.restarting, q.firm = true, j.isPreempting()
 	if len(j.Keep.Groups) > 0 {
 		w := r.inventory.reservationOn(new(j.export()), j.Keep.Groups[0].Nodes[0])
-		if w != nil && (j.Windowed || w.admits(r.now, q.endAt(r.now))) {
+		if w != nil && (j.Windowed || w.admits(r.now, q.in(w).clearUntil(w, r.now))) {
 			q.within = w
 		}
 	}

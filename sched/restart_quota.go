@@ -33,7 +33,7 @@ func (r *restartQuotas) secure(q *query, groups, spares []Group) *shortfall {
 	if !known {
 		secured = keep.Counted
 	}
-	need := useOfPlacement(groups, spares).forTimeLimit(q.limitS)
+	need := useOfPlacement(groups, spares).forTimeLimit(q.budgetS())
 	draws := r.holds.table.drawsOf(q.class, keep.Partition)
 	for _, d := range draws {
 		why := r.checkOne(d, need, secured)

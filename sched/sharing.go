@@ -51,7 +51,9 @@ func (sh sharing) limit(q *query, s *classShape, slot int, start Time, f *freeCa
 	}
 	for _, w := range sh.partialOn(q, slot) {
 		for _, span := range w.Spans {
-			limitAt(span.Start)
+			if span.Start < q.clearUntil(w, start) {
+				limitAt(span.Start)
+			}
 		}
 	}
 }

@@ -23,7 +23,11 @@ func (st *starter) tryToStart(q *query, s *classShape) (started bool, short *sho
 	for _, w := range q.allowedReservations(st.ledger.idx) {
 		attempt := q.in(w)
 		attempt.preempting = q.class.preempts && st.couldPreemptAReservedJob(attempt)
-		started, short = st.startOn(attempt, s, st.fitter.fitPreferred(attempt, s))
+		if attempt.hasLeeway() && st.ledger.idx.windows != nil {
+			started, short = st.startBeforeBounds(attempt, s)
+		} else {
+			started, short = st.startOn(attempt, s, st.fitter.fitPreferred(attempt, s))
+		}
 		if started {
 			break
 		}
@@ -56,7 +60,7 @@ func (st *starter) startOn(q *query, s *classShape, picks []pick) (started bool,
 		return st.startOn(q, fewer, st.fitter.search(q, fewer))
 	}
 	if st.quotas.applyTo(q.class, s.part.Name) {
-		use := st.ledger.idx.useOf(s, own, spares, q.limitS)
+		use := st.ledger.idx.useOf(s, own, spares, q.budgetS())
 		if short := st.quotas.check(q, s.part.Name, use); short != nil {
 			return st.startOnFewerNodes(q, s, own, spares, short)
 		}
@@ -76,7 +80,7 @@ func (st *starter) startOnFewerNodes(q *query, s *classShape, own, spares []pick
 		return false, short // Such a shape already takes as few nodes as possible.
 	}
 	affordable := sort.Search(min(len(own), int(s.nodesMax))-int(s.nodesMin), func(i int) bool {
-		use := st.ledger.idx.useOf(s, own[:int(s.nodesMin)+i], spares, q.limitS)
+		use := st.ledger.idx.useOf(s, own[:int(s.nodesMin)+i], spares, q.budgetS())
 		smaller := st.quotas.check(q, s.part.Name, use)
 		short.waitFor(smaller)
 		return smaller != nil

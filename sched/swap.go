@@ -77,7 +77,7 @@ func (pr *provisioner) nodesWithinQuotas(q *query, s *classShape) []NodeID {
 		}
 		return nil
 	}
-	if pr.quotas.applyTo(q.class, s.part.Name) && pr.quotas.check(q, s.part.Name, pr.idx.useOf(s, own, spares, q.limitS)) != nil {
+	if pr.quotas.applyTo(q.class, s.part.Name) && pr.quotas.check(q, s.part.Name, pr.idx.useOf(s, own, spares, q.budgetS())) != nil {
 		return nil
 	}
 	var nodes []NodeID

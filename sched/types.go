@@ -117,7 +117,9 @@ type Job struct {
 	TimeLimitS uint32
 	// TimeMinS is the shortest limit that it accepts in order to start sooner; 0 if only TimeLimitS will do.
 	TimeMinS uint32
-	Request  Request
+	// Leeway says which bounds in time may cut its attempt short.
+	Leeway  Leeway
+	Request Request
 	// Held by: 0 not held, 1 its user, 2 an operator or the cluster itself.
 	Held uint8
 	// Cleaning: not all nodes have confirmed cleanup of its last attempt.

@@ -86,6 +86,8 @@ var operationLevels = map[protoreflect.Name]uint32{
 
 	"review_attempt": Diagnoses,
 	"review_repair":  Repairs,
+
+	"review_run": ContinuedRuns,
 }
 
 var fieldLevels = map[protoreflect.FullName]uint32{
@@ -559,8 +561,8 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Attempt.fence_delay_ms":         DelayedFencing,
 	"muster.api.v1.JobStatus.failed_node":          DelayedFencing,
 
-	"muster.api.v1.Reservation.announce_time": IgnoredJobs,
-	"muster.api.v1.Reservation.preempt": ReplacedReservedNodes,
+	"muster.api.v1.Reservation.announce_time":  IgnoredJobs,
+	"muster.api.v1.Reservation.preempt":        ReplacedReservedNodes,
 	"muster.api.v1.JobStatus.interruptions":    Attention,
 	"muster.api.v1.WebhookEventData.attention": Attention,
 	"muster.api.v1.WebhookJob.failure_class":   Attention,
@@ -594,6 +596,13 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Attempt.local_checkpoint":         LocalBranches,
 	"muster.api.v1.ResumePoint.branch":               LocalBranches,
 	"muster.log.v1.TaskReport.local_replicated":      LocalBranches,
+
+	"muster.api.v1.JobStatus.cap":                       ContinuedRuns,
+	"muster.api.v1.JobStatus.end_warning":               ContinuedRuns,
+	"muster.api.v1.JobStatus.continues_run":             ContinuedRuns,
+	"muster.api.v1.Attempt.turn_used_s":                 ContinuedRuns,
+	"muster.api.v1.RecoveryPolicy.is_partition_default": ContinuedRuns,
+	"muster.api.v1.Intervention.KIND_CANNOT_RESTART":    ContinuedRuns,
 
 	"muster.api.v1.Checkpoint.found_directory":      FoundDirectories,
 	"muster.api.v1.ResumePoint.found":               FoundDirectories,

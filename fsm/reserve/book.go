@@ -56,10 +56,15 @@ func (b *Book) Has(r *apiv1.Reservation, node uint32) bool {
 // Keeper returns the reservation that keeps a node from a job which runs for a span of time, or nil. in is the one that the job runs in, nil if it
 // runs in none. It passes over reservations that lend to all or to some jobs, and those that have only a part of the node.
 func (b *Book) Keeper(node uint32, in *apiv1.Reservation, run Span) *apiv1.Reservation {
+	return b.KeeperBesides(node, in, run, func(*apiv1.Reservation) bool { return false })
+}
+
+// KeeperBesides is Keeper for a job that may run into some reservations.
+func (b *Book) KeeperBesides(node uint32, in *apiv1.Reservation, run Span, mayRunInto func(*apiv1.Reservation) bool) *apiv1.Reservation {
 	shares := in != nil && b.Has(in, node)
 	for _, r := range b.on[node] {
 		switch {
-		case in != nil && r.Name == in.Name:
+		case in != nil && r.Name == in.Name, mayRunInto(r):
 		case r.MaxStartDelayS > 0, len(r.Shares) > 0:
 		case !r.Maintenance && (r.Lend || shares): // Two that have a node in common agreed to that.
 		case Meets(r, run):

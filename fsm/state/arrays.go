@@ -237,6 +237,9 @@ func StartBy(j *apiv1.Job) (int64, bool) {
 	if j == nil || j.Spec.Deadline == nil || j.Status.State != apiv1.JobState_JOB_STATE_PENDING {
 		return 0, false
 	}
+	if j.Status.ContinuesRun {
+		return j.Spec.Deadline.Seconds, true
+	}
 	if j.Spec.TimeMinS != 0 {
 		return j.Spec.Deadline.Seconds - int64(min(j.Spec.TimeMinS, j.Status.TimeLimitS)), true
 	}

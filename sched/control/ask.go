@@ -261,6 +261,9 @@ func (a *around) waitsForNodes(job *apiv1.Job) bool {
 	s := job.Status
 	isPastPause := s.State == apiv1.JobState_JOB_STATE_PENDING && mirror.Time(s.NotBefore) <= a.now
 	kind := s.Intervention.GetKind()
+	if kind == apiv1.Intervention_KIND_CANNOT_RESTART {
+		return isPastPause && s.Held == 0 && s.Dependency == "" && s.Reason != apiv1.WaitReason_WAIT_REASON_RESERVATION_DELETED
+	}
 	return kind == apiv1.Intervention_KIND_TOO_FEW_NODES || kind == apiv1.Intervention_KIND_FAILING_STARTS && isPastPause
 }
 

@@ -35,6 +35,7 @@ func (r *leaderTerm) loops() []loop {
 		{name: "activity", begin: r.beginActivity, every: activityEvery},
 		{name: "reservations", begin: r.beginUpkeep, every: reserveEvery},
 		{name: "refill", begin: beginRefill, every: reserveEvery, followsChanges: true},
+		{name: "runs", begin: r.beginRuns, every: reviewRunsEvery},
 		{name: "charge", begin: beginCharging, every: chargeEvery},
 		{name: "expiry", begin: beginExpiry, every: expireEvery, run: r.afterRestore(r.expire)},
 		{name: "pools", begin: r.beginPools, every: tendEvery, run: r.tendPools},

@@ -80,6 +80,9 @@ func queueMail(tx txn.Tx, t apiv1.MailType, job *apiv1.Job, ran *apiv1.Attempt, 
 	queue.LastSequence++
 	countMail(queue, uid, +1)
 	message := &logv1.Mail{Type: t, Time: tx.Now(), Job: jobForMail(job, recipient), RunTimeS: runTimeS(tx.View(), ran), Array: array}
+	if isForewarning := t == mailTimeLimit && ran != nil && ran.EndTime == nil; isForewarning {
+		message.Job.Status.EndWarning = job.Status.EndWarning
+	}
 	tx.State.PutEntry(&logv1.Entry{Key: state.MailKey(uid, queue.LastSequence), Revision: tx.Revision, Item: &logv1.Entry_Mail{Mail: message}})
 }
 

@@ -81,6 +81,9 @@ func checkEventTypes(w *apiv1.Webhook, at uint32) *apiv1.ErrorDetail {
 	if at >= level.Evaluations {
 		known = append(known, eventCheckpointVerified)
 	}
+	if at >= level.ContinuedRuns {
+		known = append(known, eventJobEndingSoon)
+	}
 	for _, selector := range w.EventTypes {
 		if !slices.ContainsFunc(known, func(eventType string) bool { return selectsEvent(selector, eventType) }) {
 			return txn.Refuse("WEBHOOK_INVALID", "event_types", "unknown event type: use job.*, node.*, %s", strings.Join(known, ", "))

@@ -44,16 +44,17 @@ type Scope struct {
 	job  uint32
 	// signal says whether the job may overlap reservations with a start delay.
 	signal *apiv1.WarnSignal
+	// crossesMaintenanceFrom is from when on maintenance may begin during the run; 0 if it may not.
+	crossesMaintenanceFrom int64
 }
 
-func (t *Table) newScope(v *state.View, job *apiv1.Job, in string, run reserve.Span) *Scope {
-	book := t.Book(v)
+func newScope(v *state.View, book *reserve.Book, job *apiv1.Job, in string, run reserve.Span) *Scope {
 	return &Scope{v: v, book: book, in: book.Named(in), run: run, job: job.Id, signal: job.Spec.WarnSignal}
 }
 
 // keeper returns the reservation that keeps a whole node from the job during a run, or nil.
 func (c *Scope) keeper(node uint32, run reserve.Span) *apiv1.Reservation {
-	if r := c.book.Keeper(node, c.in, run); r != nil || c.in != nil && c.book.Has(c.in, node) {
+	if r := c.book.KeeperBesides(node, c.in, run, c.crosses); r != nil || c.in != nil && c.book.Has(c.in, node) {
 		return r
 	}
 	for _, r := range c.book.On(node) {
@@ -65,12 +66,16 @@ func (c *Scope) keeper(node uint32, run reserve.Span) *apiv1.Reservation {
 }
 
 // ScopeOf says in which reservation a job is placed, or refuses it. old is the attempt if it gets another placement: that stays where it was.
-func (t *Table) ScopeOf(v *state.View, p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) (*Scope, *apiv1.ErrorDetail) {
+func (t *Table) ScopeOf(v *state.View, p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt, leeway Leeway) (*Scope, *apiv1.ErrorDetail) {
 	if v.Level() < level.Reservations {
 		return nil, nil
 	}
 	subject := txn.JobSubject(job.Id)
-	c := t.newScope(v, job, p.Reservation, runOf(v.Now().Seconds, job.Status.TimeLimitS))
+	leeway.MayBeCapped = leeway.MayBeCapped && old == nil // Further nodes must be free for the limit that the attempt has.
+	c := newScope(v, t.Book(v), job, p.Reservation, runOf(v.Now().Seconds, leeway.LeastS(job.Status.TimeLimitS)))
+	if leeway.CrossesMaintenance {
+		c.crossesMaintenanceFrom = c.run.Begin + int64(leeway.NoticeS)
+	}
 	wanted := WantedReservations(job.Spec)
 	switch {
 	case old != nil && p.Reservation != old.Reservation:
@@ -203,9 +208,9 @@ func (t *Table) CheckLonger(v *state.View, job *apiv1.Job, a *apiv1.Attempt, lim
 		return nil
 	}
 	longer := &apiv1.Attempt{PlaceTime: a.PlaceTime, StartTime: a.StartTime, TimeLimitS: limitS, Suspension: a.Suspension}
-	c := t.newScope(v, job, a.Reservation, reserve.Span{Begin: v.Now().Seconds, End: endOfRun(longer)})
+	c := newScope(v, t.Book(v), job, a.Reservation, reserve.Span{Begin: v.Now().Seconds, End: endOfRun(longer)})
 	before := reserve.Span{Begin: c.run.Begin, End: endOfRun(a)}
-	if t.newScope(v, job, a.Reservation, before).checkCounted(job, a) == nil { // Otherwise it was there first.
+	if newScope(v, t.Book(v), job, a.Reservation, before).checkCounted(job, a) == nil { // Otherwise it was there first.
 		if refusal := c.checkCounted(job, a); refusal != nil {
 			return refusal
 		}

@@ -137,7 +137,8 @@ func (c *call) addJobKey(update *jobUpdate, a assignment) error {
 	case a.key == "timelimit" && isRelativeLimit(a):
 		amount, err := parseLimitAmount(a)
 		update.derived = append(update.derived, func(r *record.Row) (*apiv1.UpdateJobRequest, error) {
-			limit, err := adjustLimit(r.Job.GetStatus().GetTimeLimitS(), amount, fmt.Sprintf("job %d", r.Job.GetId()))
+			status := r.Job.GetStatus()
+			limit, err := adjustLimit(cmp.Or(status.GetCap().GetWholeLimitS(), status.GetTimeLimitS()), amount, fmt.Sprintf("job %d", r.Job.GetId()))
 			return timeLimitRequest(limit), err
 		})
 		return err

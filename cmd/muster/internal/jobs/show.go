@@ -287,6 +287,10 @@ func jobFields(j *apiv1.Job, now time.Time) *cli.Fields {
 	if st.TimeLimitS > 0 {
 		f.Add("Time limit", "%s", config.FormatTime(st.TimeLimitS))
 	}
+	if c := st.Cap; c != nil {
+		f.Add("Capped", "from %s, because %s", config.FormatTime(c.WholeLimitS), c.Message)
+	}
+	f.Add("Ends soon", "%s", st.EndWarning.GetMessage())
 	if describe.HasEnded(j) {
 		f.Add("Exit code", "%s", value.ExitCode(st.ExitCode, st.ExitSignal))
 	}

@@ -1889,6 +1889,8 @@ const (
 	Intervention_KIND_FAILING_STARTS Intervention_Kind = 6
 	// The job runs, but has shown no progress for unusually long (feature level 11).
 	Intervention_KIND_NO_PROGRESS Intervention_Kind = 7
+	// The job was interrupted minutes ago, and its wait is not planned or has no known end (feature level 12).
+	Intervention_KIND_CANNOT_RESTART Intervention_Kind = 8
 )
 
 // Enum value maps for Intervention_Kind.
@@ -1902,6 +1904,7 @@ var (
 		5: "KIND_FULL_STORAGE",
 		6: "KIND_FAILING_STARTS",
 		7: "KIND_NO_PROGRESS",
+		8: "KIND_CANNOT_RESTART",
 	}
 	Intervention_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":    0,
@@ -1912,6 +1915,7 @@ var (
 		"KIND_FULL_STORAGE":   5,
 		"KIND_FAILING_STARTS": 6,
 		"KIND_NO_PROGRESS":    7,
+		"KIND_CANNOT_RESTART": 8,
 	}
 )
 
@@ -1942,6 +1946,73 @@ func (x Intervention_Kind) Number() protoreflect.EnumNumber {
 // Deprecated: Use Intervention_Kind.Descriptor instead.
 func (Intervention_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{102, 0}
+}
+
+// Cause says what bounds the attempt.
+type TimeCap_Cause int32
+
+const (
+	// Not used.
+	TimeCap_CAUSE_UNSPECIFIED TimeCap_Cause = 0
+	// The reservation in which the job runs ends.
+	TimeCap_CAUSE_OWN_RESERVATION TimeCap_Cause = 1
+	// Another reservation begins, which has nodes or licences of the job.
+	TimeCap_CAUSE_OTHER_RESERVATION TimeCap_Cause = 2
+	// A limit on GPU or CPU minutes is reached.
+	TimeCap_CAUSE_BUDGET TimeCap_Cause = 3
+	// The job's attempts have had its time limit between them, and other jobs wait for nodes.
+	TimeCap_CAUSE_QUEUE TimeCap_Cause = 4
+	// The job's deadline comes.
+	TimeCap_CAUSE_DEADLINE TimeCap_Cause = 5
+)
+
+// Enum value maps for TimeCap_Cause.
+var (
+	TimeCap_Cause_name = map[int32]string{
+		0: "CAUSE_UNSPECIFIED",
+		1: "CAUSE_OWN_RESERVATION",
+		2: "CAUSE_OTHER_RESERVATION",
+		3: "CAUSE_BUDGET",
+		4: "CAUSE_QUEUE",
+		5: "CAUSE_DEADLINE",
+	}
+	TimeCap_Cause_value = map[string]int32{
+		"CAUSE_UNSPECIFIED":       0,
+		"CAUSE_OWN_RESERVATION":   1,
+		"CAUSE_OTHER_RESERVATION": 2,
+		"CAUSE_BUDGET":            3,
+		"CAUSE_QUEUE":             4,
+		"CAUSE_DEADLINE":          5,
+	}
+)
+
+func (x TimeCap_Cause) Enum() *TimeCap_Cause {
+	p := new(TimeCap_Cause)
+	*p = x
+	return p
+}
+
+func (x TimeCap_Cause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (TimeCap_Cause) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_job_proto_enumTypes[26].Descriptor()
+}
+
+func (TimeCap_Cause) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_job_proto_enumTypes[26]
+}
+
+func (x TimeCap_Cause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use TimeCap_Cause.Descriptor instead.
+func (TimeCap_Cause) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{103, 0}
 }
 
 // Kind says what was observed.
@@ -2014,12 +2085,12 @@ func (x AttemptWarning_Kind) String() string {
 
 func (AttemptWarning_Kind) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[26].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[27].Descriptor()
 }
 
 func (AttemptWarning_Kind) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[26]
+	return &file_muster_api_v1_job_proto_enumTypes[27]
 }
 
 func (x AttemptWarning_Kind) Number() protoreflect.EnumNumber {
@@ -2028,7 +2099,7 @@ func (x AttemptWarning_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AttemptWarning_Kind.Descriptor instead.
 func (AttemptWarning_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{104, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{106, 0}
 }
 
 // RecoveryRule sets the action for one class of failures.
@@ -2709,6 +2780,8 @@ type RecoveryPolicy struct {
 	// Under auto_resume, only the script's exit code decides whether an attempt has failed, as in Slurm
 	// (feature level 11).
 	IgnoreStepFailures bool `protobuf:"varint,9,opt,name=ignore_step_failures,json=ignoreStepFailures,proto3" json:"ignore_step_failures,omitempty"`
+	// auto_resume comes from the partition, so the job's first attempt does not start across maintenance (feature level 12).
+	IsPartitionDefault bool `protobuf:"varint,500,opt,name=is_partition_default,json=isPartitionDefault,proto3" json:"is_partition_default,omitempty"`
 	// Rules by exit code, which go before the rule for USER_CODE; at most 16 (feature level 11).
 	ExitRules     []*ExitRule `protobuf:"bytes,10,rep,name=exit_rules,json=exitRules,proto3" json:"exit_rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2805,6 +2878,13 @@ func (x *RecoveryPolicy) GetAutoResume() bool {
 func (x *RecoveryPolicy) GetIgnoreStepFailures() bool {
 	if x != nil {
 		return x.IgnoreStepFailures
+	}
+	return false
+}
+
+func (x *RecoveryPolicy) GetIsPartitionDefault() bool {
+	if x != nil {
+		return x.IsPartitionDefault
 	}
 	return false
 }
@@ -5507,7 +5587,7 @@ type JobStatus struct {
 	NotBefore *timestamppb.Timestamp `protobuf:"bytes,23,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
 	// The last attempt has ended, but some nodes have not confirmed cleanup (Slurm's COMPLETING).
 	Completing bool `protobuf:"varint,24,opt,name=completing,proto3" json:"completing,omitempty"`
-	// Time limit in force in seconds; 4294967295 means unlimited.
+	// Time limit in force in seconds; 4294967295 means unlimited. While cap is set, it is the capped limit.
 	TimeLimitS uint32 `protobuf:"varint,25,opt,name=time_limit_s,json=timeLimitS,proto3" json:"time_limit_s,omitempty"`
 	// Memory of the current or last placement in MiB, over all nodes.
 	MemoryMb uint64 `protobuf:"varint,26,opt,name=memory_mb,json=memoryMb,proto3" json:"memory_mb,omitempty"`
@@ -5577,6 +5657,12 @@ type JobStatus struct {
 	// When the leader next has the running attempt reviewed, because a suspicion, a checkpoint trial or an intervention depends on how
 	// far it gets; unset if none does (feature level 11).
 	ReviewTime *timestamppb.Timestamp `protobuf:"bytes,68,opt,name=review_time,json=reviewTime,proto3" json:"review_time,omitempty"`
+	// Why the current or last attempt has less time than the job's own limit; unset if it has all of it (feature level 12).
+	Cap *TimeCap `protobuf:"bytes,500,opt,name=cap,proto3" json:"cap,omitempty"`
+	// Set from a day before a reservation, a budget or the time limit ends a long run (feature level 12).
+	EndWarning *EndWarning `protobuf:"bytes,501,opt,name=end_warning,json=endWarning,proto3" json:"end_warning,omitempty"`
+	// The job has been interrupted, and its next attempt may be capped. Its deadline then ends it only when it has come (feature level 12).
+	ContinuesRun bool `protobuf:"varint,502,opt,name=continues_run,json=continuesRun,proto3" json:"continues_run,omitempty"`
 	// The last attempt before the script, its arguments or its variables were changed; 0 if they never were (feature level 11).
 	OldCodeAttempt uint32 `protobuf:"varint,69,opt,name=old_code_attempt,json=oldCodeAttempt,proto3" json:"old_code_attempt,omitempty"`
 	// What a person must do before the job can go on; unset if nothing (feature level 10).
@@ -6025,6 +6111,27 @@ func (x *JobStatus) GetReviewTime() *timestamppb.Timestamp {
 		return x.ReviewTime
 	}
 	return nil
+}
+
+func (x *JobStatus) GetCap() *TimeCap {
+	if x != nil {
+		return x.Cap
+	}
+	return nil
+}
+
+func (x *JobStatus) GetEndWarning() *EndWarning {
+	if x != nil {
+		return x.EndWarning
+	}
+	return nil
+}
+
+func (x *JobStatus) GetContinuesRun() bool {
+	if x != nil {
+		return x.ContinuesRun
+	}
+	return false
 }
 
 func (x *JobStatus) GetOldCodeAttempt() uint32 {
@@ -6842,6 +6949,8 @@ type Attempt struct {
 	Hang *HangReport `protobuf:"bytes,41,opt,name=hang,proto3" json:"hang,omitempty"`
 	// Its progress over time, oldest first; at most 32 (feature level 10).
 	Samples []*ProgressSample `protobuf:"bytes,42,rep,name=samples,proto3" json:"samples,omitempty"`
+	// Seconds that earlier attempts have run since the job last waited in the queue at its usual priority (feature level 12).
+	TurnUsedS uint32 `protobuf:"varint,500,opt,name=turn_used_s,json=turnUsedS,proto3" json:"turn_used_s,omitempty"`
 	// Set if its output, or the weights that it saved, showed a failure (feature level 10).
 	BadOutput *BadOutput `protobuf:"bytes,43,opt,name=bad_output,json=badOutput,proto3" json:"bad_output,omitempty"`
 	// How its GPUs were used, on the nodes that have confirmed cleanup; unset if none was measured (feature level 10).
@@ -7223,6 +7332,13 @@ func (x *Attempt) GetSamples() []*ProgressSample {
 		return x.Samples
 	}
 	return nil
+}
+
+func (x *Attempt) GetTurnUsedS() uint32 {
+	if x != nil {
+		return x.TurnUsedS
+	}
+	return 0
 }
 
 func (x *Attempt) GetBadOutput() *BadOutput {
@@ -13324,6 +13440,136 @@ func (x *Intervention) GetNodes() []uint32 {
 	return nil
 }
 
+// TimeCap is a bound in time that ends an attempt before the job's time limit. It moves with its cause (feature level 12).
+type TimeCap struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What bounds the attempt.
+	Cause TimeCap_Cause `protobuf:"varint,1,opt,name=cause,proto3,enum=muster.api.v1.TimeCap_Cause" json:"cause,omitempty"`
+	// Name of the reservation, or of the quota, such as "account physics"; empty for the other causes.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The cause for people, such as "reservation pretrain ends".
+	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// The job's own time limit in seconds, which it gets back when the cap is lifted; 4294967295 means unlimited.
+	WholeLimitS   uint32 `protobuf:"varint,4,opt,name=whole_limit_s,json=wholeLimitS,proto3" json:"whole_limit_s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TimeCap) Reset() {
+	*x = TimeCap{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[103]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TimeCap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TimeCap) ProtoMessage() {}
+
+func (x *TimeCap) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[103]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TimeCap.ProtoReflect.Descriptor instead.
+func (*TimeCap) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{103}
+}
+
+func (x *TimeCap) GetCause() TimeCap_Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return TimeCap_CAUSE_UNSPECIFIED
+}
+
+func (x *TimeCap) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *TimeCap) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *TimeCap) GetWholeLimitS() uint32 {
+	if x != nil {
+		return x.WholeLimitS
+	}
+	return 0
+}
+
+// EndWarning says that a long run is going to be ended (feature level 12).
+type EndWarning struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When the run ends, as of the warning.
+	EndTime *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
+	// The time, the cause and the remedy.
+	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndWarning) Reset() {
+	*x = EndWarning{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[104]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndWarning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndWarning) ProtoMessage() {}
+
+func (x *EndWarning) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[104]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndWarning.ProtoReflect.Descriptor instead.
+func (*EndWarning) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{104}
+}
+
+func (x *EndWarning) GetEndTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EndTime
+	}
+	return nil
+}
+
+func (x *EndWarning) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // ProgressSample is a point on the curve of an attempt's progress.
 type ProgressSample struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -13339,7 +13585,7 @@ type ProgressSample struct {
 
 func (x *ProgressSample) Reset() {
 	*x = ProgressSample{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[103]
+	mi := &file_muster_api_v1_job_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13352,7 +13598,7 @@ func (*ProgressSample) ProtoMessage() {}
 
 func (x *ProgressSample) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[103]
+	mi := &file_muster_api_v1_job_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13365,7 +13611,7 @@ func (x *ProgressSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressSample.ProtoReflect.Descriptor instead.
 func (*ProgressSample) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{103}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ProgressSample) GetTime() *timestamppb.Timestamp {
@@ -13402,7 +13648,7 @@ type AttemptWarning struct {
 
 func (x *AttemptWarning) Reset() {
 	*x = AttemptWarning{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[104]
+	mi := &file_muster_api_v1_job_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13415,7 +13661,7 @@ func (*AttemptWarning) ProtoMessage() {}
 
 func (x *AttemptWarning) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[104]
+	mi := &file_muster_api_v1_job_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13428,7 +13674,7 @@ func (x *AttemptWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptWarning.ProtoReflect.Descriptor instead.
 func (*AttemptWarning) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{104}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *AttemptWarning) GetKind() AttemptWarning_Kind {
@@ -13460,7 +13706,7 @@ type BadOutput struct {
 
 func (x *BadOutput) Reset() {
 	*x = BadOutput{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[105]
+	mi := &file_muster_api_v1_job_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13473,7 +13719,7 @@ func (*BadOutput) ProtoMessage() {}
 
 func (x *BadOutput) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[105]
+	mi := &file_muster_api_v1_job_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13486,7 +13732,7 @@ func (x *BadOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BadOutput.ProtoReflect.Descriptor instead.
 func (*BadOutput) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{105}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *BadOutput) GetGoodStep() uint64 {
@@ -13527,7 +13773,7 @@ type GpuUsage struct {
 
 func (x *GpuUsage) Reset() {
 	*x = GpuUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[106]
+	mi := &file_muster_api_v1_job_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13540,7 +13786,7 @@ func (*GpuUsage) ProtoMessage() {}
 
 func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[106]
+	mi := &file_muster_api_v1_job_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13553,7 +13799,7 @@ func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GpuUsage.ProtoReflect.Descriptor instead.
 func (*GpuUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{106}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *GpuUsage) GetSampledMs() uint64 {
@@ -13615,7 +13861,7 @@ type HangReport struct {
 
 func (x *HangReport) Reset() {
 	*x = HangReport{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[107]
+	mi := &file_muster_api_v1_job_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13628,7 +13874,7 @@ func (*HangReport) ProtoMessage() {}
 
 func (x *HangReport) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[107]
+	mi := &file_muster_api_v1_job_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13641,7 +13887,7 @@ func (x *HangReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HangReport.ProtoReflect.Descriptor instead.
 func (*HangReport) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{107}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *HangReport) GetDeadline() *timestamppb.Timestamp {
@@ -13736,7 +13982,7 @@ type CollectiveLag struct {
 
 func (x *CollectiveLag) Reset() {
 	*x = CollectiveLag{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[108]
+	mi := &file_muster_api_v1_job_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13749,7 +13995,7 @@ func (*CollectiveLag) ProtoMessage() {}
 
 func (x *CollectiveLag) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[108]
+	mi := &file_muster_api_v1_job_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13762,7 +14008,7 @@ func (x *CollectiveLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectiveLag.ProtoReflect.Descriptor instead.
 func (*CollectiveLag) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *CollectiveLag) GetNode() string {
@@ -13803,7 +14049,7 @@ type RankProgress struct {
 
 func (x *RankProgress) Reset() {
 	*x = RankProgress{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[109]
+	mi := &file_muster_api_v1_job_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13816,7 +14062,7 @@ func (*RankProgress) ProtoMessage() {}
 
 func (x *RankProgress) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[109]
+	mi := &file_muster_api_v1_job_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13829,7 +14075,7 @@ func (x *RankProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankProgress.ProtoReflect.Descriptor instead.
 func (*RankProgress) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{109}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *RankProgress) GetRank() uint32 {
@@ -13877,7 +14123,7 @@ type StackGroup struct {
 
 func (x *StackGroup) Reset() {
 	*x = StackGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[110]
+	mi := &file_muster_api_v1_job_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13890,7 +14136,7 @@ func (*StackGroup) ProtoMessage() {}
 
 func (x *StackGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[110]
+	mi := &file_muster_api_v1_job_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13903,7 +14149,7 @@ func (x *StackGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackGroup.ProtoReflect.Descriptor instead.
 func (*StackGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{110}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *StackGroup) GetNodes() []uint32 {
@@ -13949,7 +14195,7 @@ type Stack struct {
 
 func (x *Stack) Reset() {
 	*x = Stack{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[111]
+	mi := &file_muster_api_v1_job_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13962,7 +14208,7 @@ func (*Stack) ProtoMessage() {}
 
 func (x *Stack) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[111]
+	mi := &file_muster_api_v1_job_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13975,7 +14221,7 @@ func (x *Stack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stack.ProtoReflect.Descriptor instead.
 func (*Stack) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{111}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Stack) GetFrames() string {
@@ -14014,7 +14260,7 @@ type JobAnnotation struct {
 
 func (x *JobAnnotation) Reset() {
 	*x = JobAnnotation{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[112]
+	mi := &file_muster_api_v1_job_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14027,7 +14273,7 @@ func (*JobAnnotation) ProtoMessage() {}
 
 func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[112]
+	mi := &file_muster_api_v1_job_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14040,7 +14286,7 @@ func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAnnotation.ProtoReflect.Descriptor instead.
 func (*JobAnnotation) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{112}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *JobAnnotation) GetComment() string {
@@ -14077,7 +14323,7 @@ type SiteOptionValue struct {
 
 func (x *SiteOptionValue) Reset() {
 	*x = SiteOptionValue{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[113]
+	mi := &file_muster_api_v1_job_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14090,7 +14336,7 @@ func (*SiteOptionValue) ProtoMessage() {}
 
 func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[113]
+	mi := &file_muster_api_v1_job_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14103,7 +14349,7 @@ func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SiteOptionValue.ProtoReflect.Descriptor instead.
 func (*SiteOptionValue) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{113}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *SiteOptionValue) GetName() string {
@@ -14133,7 +14379,7 @@ type PairSearch_Member struct {
 
 func (x *PairSearch_Member) Reset() {
 	*x = PairSearch_Member{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[116]
+	mi := &file_muster_api_v1_job_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14146,7 +14392,7 @@ func (*PairSearch_Member) ProtoMessage() {}
 
 func (x *PairSearch_Member) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[116]
+	mi := &file_muster_api_v1_job_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14195,7 +14441,7 @@ type PairSearch_Test struct {
 
 func (x *PairSearch_Test) Reset() {
 	*x = PairSearch_Test{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[117]
+	mi := &file_muster_api_v1_job_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14208,7 +14454,7 @@ func (*PairSearch_Test) ProtoMessage() {}
 
 func (x *PairSearch_Test) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[117]
+	mi := &file_muster_api_v1_job_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14329,7 +14575,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\aVerdict\x12\x17\n" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fVERDICT_WORKING\x10\x01\x12\x11\n" +
-	"\rVERDICT_STILL\x10\x02\"\xcb\x03\n" +
+	"\rVERDICT_STILL\x10\x02\"\xfe\x03\n" +
 	"\x0eRecoveryPolicy\x121\n" +
 	"\x05rules\x18\x01 \x03(\v2\x1b.muster.api.v1.RecoveryRuleR\x05rules\x12#\n" +
 	"\rstalled_tries\x18\x02 \x01(\rR\fstalledTries\x12\x16\n" +
@@ -14341,7 +14587,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"group_size\x18\a \x01(\rR\tgroupSize\x12$\n" +
 	"\vauto_resume\x18\b \x01(\bH\x00R\n" +
 	"autoResume\x88\x01\x01\x120\n" +
-	"\x14ignore_step_failures\x18\t \x01(\bR\x12ignoreStepFailures\x126\n" +
+	"\x14ignore_step_failures\x18\t \x01(\bR\x12ignoreStepFailures\x121\n" +
+	"\x14is_partition_default\x18\xf4\x03 \x01(\bR\x12isPartitionDefault\x126\n" +
 	"\n" +
 	"exit_rules\x18\n" +
 	" \x03(\v2\x17.muster.api.v1.ExitRuleR\texitRulesB\x0e\n" +
@@ -14631,7 +14878,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\xc5\x17\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xd3\x18\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -14706,7 +14953,11 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\ravoided_nodes\x18? \x03(\v2\x1a.muster.api.v1.AvoidedNodeR\favoidedNodes\x12I\n" +
 	"\x10checkpoint_trial\x18C \x01(\v2\x1e.muster.api.v1.CheckpointTrialR\x0fcheckpointTrial\x12;\n" +
 	"\vreview_time\x18D \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"reviewTime\x12(\n" +
+	"reviewTime\x12)\n" +
+	"\x03cap\x18\xf4\x03 \x01(\v2\x16.muster.api.v1.TimeCapR\x03cap\x12;\n" +
+	"\vend_warning\x18\xf5\x03 \x01(\v2\x19.muster.api.v1.EndWarningR\n" +
+	"endWarning\x12$\n" +
+	"\rcontinues_run\x18\xf6\x03 \x01(\bR\fcontinuesRun\x12(\n" +
 	"\x10old_code_attempt\x18E \x01(\rR\x0eoldCodeAttempt\x12?\n" +
 	"\fintervention\x18@ \x01(\v2\x1b.muster.api.v1.InterventionR\fintervention\x12C\n" +
 	"\rinterruptions\x18\xc4\x04 \x01(\v2\x1c.muster.api.v1.InterruptionsR\rinterruptions\x12\x1e\n" +
@@ -14785,7 +15036,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\vvictim_rank\x18\a \x01(\rH\x01R\n" +
 	"victimRank\x88\x01\x01B\a\n" +
 	"\x05_stepB\x0e\n" +
-	"\f_victim_rank\"\xbb\x1a\n" +
+	"\f_victim_rank\"\xdc\x1a\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -14843,7 +15094,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x11undiagnosed_steps\x18' \x03(\rR\x10undiagnosedSteps\x12B\n" +
 	"\x0estopped_groups\x18( \x03(\v2\x1b.muster.api.v1.StoppedGroupR\rstoppedGroups\x12-\n" +
 	"\x04hang\x18) \x01(\v2\x19.muster.api.v1.HangReportR\x04hang\x127\n" +
-	"\asamples\x18* \x03(\v2\x1d.muster.api.v1.ProgressSampleR\asamples\x127\n" +
+	"\asamples\x18* \x03(\v2\x1d.muster.api.v1.ProgressSampleR\asamples\x12\x1f\n" +
+	"\vturn_used_s\x18\xf4\x03 \x01(\rR\tturnUsedS\x127\n" +
 	"\n" +
 	"bad_output\x18+ \x01(\v2\x18.muster.api.v1.BadOutputR\tbadOutput\x124\n" +
 	"\tgpu_usage\x18, \x01(\v2\x17.muster.api.v1.GpuUsageR\bgpuUsage\x129\n" +
@@ -15450,13 +15702,13 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0fannounced_count\x18\x05 \x01(\rR\x0eannouncedCount\x12\x19\n" +
 	"\bsteady_s\x18\x06 \x01(\rR\asteadyS\x12)\n" +
 	"\x10expects_progress\x18\a \x01(\bR\x0fexpectsProgress\x12=\n" +
-	"\frecover_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\vrecoverTime\"\xfc\x02\n" +
+	"\frecover_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\vrecoverTime\"\x95\x03\n" +
 	"\fIntervention\x124\n" +
 	"\x04kind\x18\x01 \x01(\x0e2 .muster.api.v1.Intervention.KindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12.\n" +
 	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x18\n" +
 	"\aattempt\x18\x04 \x01(\rR\aattempt\x12\x14\n" +
-	"\x05nodes\x18\x05 \x03(\rR\x05nodes\"\xbb\x01\n" +
+	"\x05nodes\x18\x05 \x03(\rR\x05nodes\"\xd4\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_HELD\x10\x01\x12\x17\n" +
@@ -15465,7 +15717,24 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x13KIND_STOPPED_GROUPS\x10\x04\x12\x15\n" +
 	"\x11KIND_FULL_STORAGE\x10\x05\x12\x17\n" +
 	"\x13KIND_FAILING_STARTS\x10\x06\x12\x14\n" +
-	"\x10KIND_NO_PROGRESS\x10\a\"\x8a\x01\n" +
+	"\x10KIND_NO_PROGRESS\x10\a\x12\x17\n" +
+	"\x13KIND_CANNOT_RESTART\x10\b\"\x9f\x02\n" +
+	"\aTimeCap\x122\n" +
+	"\x05cause\x18\x01 \x01(\x0e2\x1c.muster.api.v1.TimeCap.CauseR\x05cause\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12\"\n" +
+	"\rwhole_limit_s\x18\x04 \x01(\rR\vwholeLimitS\"\x8d\x01\n" +
+	"\x05Cause\x12\x15\n" +
+	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15CAUSE_OWN_RESERVATION\x10\x01\x12\x1b\n" +
+	"\x17CAUSE_OTHER_RESERVATION\x10\x02\x12\x10\n" +
+	"\fCAUSE_BUDGET\x10\x03\x12\x0f\n" +
+	"\vCAUSE_QUEUE\x10\x04\x12\x12\n" +
+	"\x0eCAUSE_DEADLINE\x10\x05\"]\n" +
+	"\n" +
+	"EndWarning\x125\n" +
+	"\bend_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\aendTime\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\x8a\x01\n" +
 	"\x0eProgressSample\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\x04R\x04step\x12$\n" +
@@ -15733,8 +16002,8 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_job_proto_rawDescData
 }
 
-var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 27)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 118)
+var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 28)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 120)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -15762,451 +16031,458 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(PairAnswer_Result)(0),         // 23: muster.api.v1.PairAnswer.Result
 	(CheckpointTrial_Phase)(0),     // 24: muster.api.v1.CheckpointTrial.Phase
 	(Intervention_Kind)(0),         // 25: muster.api.v1.Intervention.Kind
-	(AttemptWarning_Kind)(0),       // 26: muster.api.v1.AttemptWarning.Kind
-	(*RecoveryRule)(nil),           // 27: muster.api.v1.RecoveryRule
-	(*HangDetection)(nil),          // 28: muster.api.v1.HangDetection
-	(*ProgressWatch)(nil),          // 29: muster.api.v1.ProgressWatch
-	(*ProgressMemory)(nil),         // 30: muster.api.v1.ProgressMemory
-	(*HangVerdict)(nil),            // 31: muster.api.v1.HangVerdict
-	(*WorkSigns)(nil),              // 32: muster.api.v1.WorkSigns
-	(*RecoveryPolicy)(nil),         // 33: muster.api.v1.RecoveryPolicy
-	(*Elasticity)(nil),             // 34: muster.api.v1.Elasticity
-	(*Notice)(nil),                 // 35: muster.api.v1.Notice
-	(*ClassCount)(nil),             // 36: muster.api.v1.ClassCount
-	(*Progress)(nil),               // 37: muster.api.v1.Progress
-	(*ProgramError)(nil),           // 38: muster.api.v1.ProgramError
-	(*ExitRule)(nil),               // 39: muster.api.v1.ExitRule
-	(*FailedTask)(nil),             // 40: muster.api.v1.FailedTask
-	(*ResourceRequest)(nil),        // 41: muster.api.v1.ResourceRequest
-	(*LicenseRequest)(nil),         // 42: muster.api.v1.LicenseRequest
-	(*GresRequest)(nil),            // 43: muster.api.v1.GresRequest
-	(*TaskOptions)(nil),            // 44: muster.api.v1.TaskOptions
-	(*Container)(nil),              // 45: muster.api.v1.Container
-	(*ContainerMount)(nil),         // 46: muster.api.v1.ContainerMount
-	(*PinnedImage)(nil),            // 47: muster.api.v1.PinnedImage
-	(*RankProgram)(nil),            // 48: muster.api.v1.RankProgram
-	(*ResourceLimit)(nil),          // 49: muster.api.v1.ResourceLimit
-	(*WarnSignal)(nil),             // 50: muster.api.v1.WarnSignal
-	(*JobSpec)(nil),                // 51: muster.api.v1.JobSpec
-	(*EvaluationOptions)(nil),      // 52: muster.api.v1.EvaluationOptions
-	(*VerifiedCheckpoints)(nil),    // 53: muster.api.v1.VerifiedCheckpoints
-	(*Dependency)(nil),             // 54: muster.api.v1.Dependency
-	(*JobOwner)(nil),               // 55: muster.api.v1.JobOwner
-	(*JobStatus)(nil),              // 56: muster.api.v1.JobStatus
-	(*Obstacle)(nil),               // 57: muster.api.v1.Obstacle
-	(*JobInput)(nil),               // 58: muster.api.v1.JobInput
-	(*Job)(nil),                    // 59: muster.api.v1.Job
-	(*TraceContext)(nil),           // 60: muster.api.v1.TraceContext
-	(*NodeGroup)(nil),              // 61: muster.api.v1.NodeGroup
-	(*GresShare)(nil),              // 62: muster.api.v1.GresShare
-	(*Placement)(nil),              // 63: muster.api.v1.Placement
-	(*PreparedNode)(nil),           // 64: muster.api.v1.PreparedNode
-	(*SignalOrder)(nil),            // 65: muster.api.v1.SignalOrder
-	(*Attempt)(nil),                // 66: muster.api.v1.Attempt
-	(*Observations)(nil),           // 67: muster.api.v1.Observations
-	(*Straggler)(nil),              // 68: muster.api.v1.Straggler
-	(*NodeMembership)(nil),         // 69: muster.api.v1.NodeMembership
-	(*ReportedNode)(nil),           // 70: muster.api.v1.ReportedNode
-	(*JoinedNode)(nil),             // 71: muster.api.v1.JoinedNode
-	(*DrainDeadline)(nil),          // 72: muster.api.v1.DrainDeadline
-	(*NodeChange)(nil),             // 73: muster.api.v1.NodeChange
-	(*ReleasedResources)(nil),      // 74: muster.api.v1.ReleasedResources
-	(*InfrastructureFault)(nil),    // 75: muster.api.v1.InfrastructureFault
-	(*UnpreparedNode)(nil),         // 76: muster.api.v1.UnpreparedNode
-	(*Leftover)(nil),               // 77: muster.api.v1.Leftover
-	(*SubmitJobsRequest)(nil),      // 78: muster.api.v1.SubmitJobsRequest
-	(*JobSubmission)(nil),          // 79: muster.api.v1.JobSubmission
-	(*SubmitJobsResponse)(nil),     // 80: muster.api.v1.SubmitJobsResponse
-	(*SubmitResult)(nil),           // 81: muster.api.v1.SubmitResult
-	(*CancelJobsRequest)(nil),      // 82: muster.api.v1.CancelJobsRequest
-	(*CancelJobsResponse)(nil),     // 83: muster.api.v1.CancelJobsResponse
-	(*ArrayElements)(nil),          // 84: muster.api.v1.ArrayElements
-	(*JobFilter)(nil),              // 85: muster.api.v1.JobFilter
-	(*UpdateJobRequest)(nil),       // 86: muster.api.v1.UpdateJobRequest
-	(*JobEdit)(nil),                // 87: muster.api.v1.JobEdit
-	(*JobResize)(nil),              // 88: muster.api.v1.JobResize
-	(*NodeReport)(nil),             // 89: muster.api.v1.NodeReport
-	(*RestartRequest)(nil),         // 90: muster.api.v1.RestartRequest
-	(*ScriptArguments)(nil),        // 91: muster.api.v1.ScriptArguments
-	(*RequestedRestart)(nil),       // 92: muster.api.v1.RequestedRestart
-	(*StepTimeLimit)(nil),          // 93: muster.api.v1.StepTimeLimit
-	(*DependencyChange)(nil),       // 94: muster.api.v1.DependencyChange
-	(*UpdateJobResponse)(nil),      // 95: muster.api.v1.UpdateJobResponse
-	(*GetJobRequest)(nil),          // 96: muster.api.v1.GetJobRequest
-	(*GetJobResponse)(nil),         // 97: muster.api.v1.GetJobResponse
-	(*NodeShare)(nil),              // 98: muster.api.v1.NodeShare
-	(*ListJobsRequest)(nil),        // 99: muster.api.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),       // 100: muster.api.v1.ListJobsResponse
-	(*WatchJobsRequest)(nil),       // 101: muster.api.v1.WatchJobsRequest
-	(*WatchJobsResponse)(nil),      // 102: muster.api.v1.WatchJobsResponse
-	(*StepSpec)(nil),               // 103: muster.api.v1.StepSpec
-	(*StepGroup)(nil),              // 104: muster.api.v1.StepGroup
-	(*StepUsage)(nil),              // 105: muster.api.v1.StepUsage
-	(*Step)(nil),                   // 106: muster.api.v1.Step
-	(*CreateStepRequest)(nil),      // 107: muster.api.v1.CreateStepRequest
-	(*CreateStepResponse)(nil),     // 108: muster.api.v1.CreateStepResponse
-	(*GetStepRequest)(nil),         // 109: muster.api.v1.GetStepRequest
-	(*GetStepResponse)(nil),        // 110: muster.api.v1.GetStepResponse
-	(*PublishOutputsRequest)(nil),  // 111: muster.api.v1.PublishOutputsRequest
-	(*PublishOutputsResponse)(nil), // 112: muster.api.v1.PublishOutputsResponse
-	(*GetOutputsRequest)(nil),      // 113: muster.api.v1.GetOutputsRequest
-	(*GetOutputsResponse)(nil),     // 114: muster.api.v1.GetOutputsResponse
-	(*Suspension)(nil),             // 115: muster.api.v1.Suspension
-	(*JobStorage)(nil),             // 116: muster.api.v1.JobStorage
-	(*StorageFault)(nil),           // 117: muster.api.v1.StorageFault
-	(*PreemptionTimes)(nil),        // 118: muster.api.v1.PreemptionTimes
-	(*Diagnosis)(nil),              // 119: muster.api.v1.Diagnosis
-	(*Evidence)(nil),               // 120: muster.api.v1.Evidence
-	(*PairSearch)(nil),             // 121: muster.api.v1.PairSearch
-	(*PairAnswer)(nil),             // 122: muster.api.v1.PairAnswer
-	(*FailureStreak)(nil),          // 123: muster.api.v1.FailureStreak
-	(*AvoidedNode)(nil),            // 124: muster.api.v1.AvoidedNode
-	(*Suspicion)(nil),              // 125: muster.api.v1.Suspicion
-	(*CheckpointTrial)(nil),        // 126: muster.api.v1.CheckpointTrial
-	(*StoppedGroup)(nil),           // 127: muster.api.v1.StoppedGroup
-	(*Interruptions)(nil),          // 128: muster.api.v1.Interruptions
-	(*Intervention)(nil),           // 129: muster.api.v1.Intervention
-	(*ProgressSample)(nil),         // 130: muster.api.v1.ProgressSample
-	(*AttemptWarning)(nil),         // 131: muster.api.v1.AttemptWarning
-	(*BadOutput)(nil),              // 132: muster.api.v1.BadOutput
-	(*GpuUsage)(nil),               // 133: muster.api.v1.GpuUsage
-	(*HangReport)(nil),             // 134: muster.api.v1.HangReport
-	(*CollectiveLag)(nil),          // 135: muster.api.v1.CollectiveLag
-	(*RankProgress)(nil),           // 136: muster.api.v1.RankProgress
-	(*StackGroup)(nil),             // 137: muster.api.v1.StackGroup
-	(*Stack)(nil),                  // 138: muster.api.v1.Stack
-	(*JobAnnotation)(nil),          // 139: muster.api.v1.JobAnnotation
-	(*SiteOptionValue)(nil),        // 140: muster.api.v1.SiteOptionValue
-	nil,                            // 141: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 142: muster.api.v1.NodeShare.GresEntry
-	(*PairSearch_Member)(nil),      // 143: muster.api.v1.PairSearch.Member
-	(*PairSearch_Test)(nil),        // 144: muster.api.v1.PairSearch.Test
-	(*timestamppb.Timestamp)(nil),  // 145: google.protobuf.Timestamp
-	(*StepRate)(nil),               // 146: muster.api.v1.StepRate
-	(ProtectionCheck_Question)(0),  // 147: muster.api.v1.ProtectionCheck.Question
-	(*CheckpointOptions)(nil),      // 148: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 149: muster.api.v1.Revision
-	(*Fence)(nil),                  // 150: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 151: muster.api.v1.ResumePoint
-	(*FiniteLoss)(nil),             // 152: muster.api.v1.FiniteLoss
-	(*Drill)(nil),                  // 153: muster.api.v1.Drill
-	(*ErrorDetail)(nil),            // 154: muster.api.v1.ErrorDetail
-	(Drill_Kind)(0),                // 155: muster.api.v1.Drill.Kind
-	(*ReadOptions)(nil),            // 156: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 157: muster.api.v1.ReadInfo
-	(*Protection)(nil),             // 158: muster.api.v1.Protection
-	(*Page)(nil),                   // 159: muster.api.v1.Page
-	(*TaskExit)(nil),               // 160: muster.api.v1.TaskExit
+	(TimeCap_Cause)(0),             // 26: muster.api.v1.TimeCap.Cause
+	(AttemptWarning_Kind)(0),       // 27: muster.api.v1.AttemptWarning.Kind
+	(*RecoveryRule)(nil),           // 28: muster.api.v1.RecoveryRule
+	(*HangDetection)(nil),          // 29: muster.api.v1.HangDetection
+	(*ProgressWatch)(nil),          // 30: muster.api.v1.ProgressWatch
+	(*ProgressMemory)(nil),         // 31: muster.api.v1.ProgressMemory
+	(*HangVerdict)(nil),            // 32: muster.api.v1.HangVerdict
+	(*WorkSigns)(nil),              // 33: muster.api.v1.WorkSigns
+	(*RecoveryPolicy)(nil),         // 34: muster.api.v1.RecoveryPolicy
+	(*Elasticity)(nil),             // 35: muster.api.v1.Elasticity
+	(*Notice)(nil),                 // 36: muster.api.v1.Notice
+	(*ClassCount)(nil),             // 37: muster.api.v1.ClassCount
+	(*Progress)(nil),               // 38: muster.api.v1.Progress
+	(*ProgramError)(nil),           // 39: muster.api.v1.ProgramError
+	(*ExitRule)(nil),               // 40: muster.api.v1.ExitRule
+	(*FailedTask)(nil),             // 41: muster.api.v1.FailedTask
+	(*ResourceRequest)(nil),        // 42: muster.api.v1.ResourceRequest
+	(*LicenseRequest)(nil),         // 43: muster.api.v1.LicenseRequest
+	(*GresRequest)(nil),            // 44: muster.api.v1.GresRequest
+	(*TaskOptions)(nil),            // 45: muster.api.v1.TaskOptions
+	(*Container)(nil),              // 46: muster.api.v1.Container
+	(*ContainerMount)(nil),         // 47: muster.api.v1.ContainerMount
+	(*PinnedImage)(nil),            // 48: muster.api.v1.PinnedImage
+	(*RankProgram)(nil),            // 49: muster.api.v1.RankProgram
+	(*ResourceLimit)(nil),          // 50: muster.api.v1.ResourceLimit
+	(*WarnSignal)(nil),             // 51: muster.api.v1.WarnSignal
+	(*JobSpec)(nil),                // 52: muster.api.v1.JobSpec
+	(*EvaluationOptions)(nil),      // 53: muster.api.v1.EvaluationOptions
+	(*VerifiedCheckpoints)(nil),    // 54: muster.api.v1.VerifiedCheckpoints
+	(*Dependency)(nil),             // 55: muster.api.v1.Dependency
+	(*JobOwner)(nil),               // 56: muster.api.v1.JobOwner
+	(*JobStatus)(nil),              // 57: muster.api.v1.JobStatus
+	(*Obstacle)(nil),               // 58: muster.api.v1.Obstacle
+	(*JobInput)(nil),               // 59: muster.api.v1.JobInput
+	(*Job)(nil),                    // 60: muster.api.v1.Job
+	(*TraceContext)(nil),           // 61: muster.api.v1.TraceContext
+	(*NodeGroup)(nil),              // 62: muster.api.v1.NodeGroup
+	(*GresShare)(nil),              // 63: muster.api.v1.GresShare
+	(*Placement)(nil),              // 64: muster.api.v1.Placement
+	(*PreparedNode)(nil),           // 65: muster.api.v1.PreparedNode
+	(*SignalOrder)(nil),            // 66: muster.api.v1.SignalOrder
+	(*Attempt)(nil),                // 67: muster.api.v1.Attempt
+	(*Observations)(nil),           // 68: muster.api.v1.Observations
+	(*Straggler)(nil),              // 69: muster.api.v1.Straggler
+	(*NodeMembership)(nil),         // 70: muster.api.v1.NodeMembership
+	(*ReportedNode)(nil),           // 71: muster.api.v1.ReportedNode
+	(*JoinedNode)(nil),             // 72: muster.api.v1.JoinedNode
+	(*DrainDeadline)(nil),          // 73: muster.api.v1.DrainDeadline
+	(*NodeChange)(nil),             // 74: muster.api.v1.NodeChange
+	(*ReleasedResources)(nil),      // 75: muster.api.v1.ReleasedResources
+	(*InfrastructureFault)(nil),    // 76: muster.api.v1.InfrastructureFault
+	(*UnpreparedNode)(nil),         // 77: muster.api.v1.UnpreparedNode
+	(*Leftover)(nil),               // 78: muster.api.v1.Leftover
+	(*SubmitJobsRequest)(nil),      // 79: muster.api.v1.SubmitJobsRequest
+	(*JobSubmission)(nil),          // 80: muster.api.v1.JobSubmission
+	(*SubmitJobsResponse)(nil),     // 81: muster.api.v1.SubmitJobsResponse
+	(*SubmitResult)(nil),           // 82: muster.api.v1.SubmitResult
+	(*CancelJobsRequest)(nil),      // 83: muster.api.v1.CancelJobsRequest
+	(*CancelJobsResponse)(nil),     // 84: muster.api.v1.CancelJobsResponse
+	(*ArrayElements)(nil),          // 85: muster.api.v1.ArrayElements
+	(*JobFilter)(nil),              // 86: muster.api.v1.JobFilter
+	(*UpdateJobRequest)(nil),       // 87: muster.api.v1.UpdateJobRequest
+	(*JobEdit)(nil),                // 88: muster.api.v1.JobEdit
+	(*JobResize)(nil),              // 89: muster.api.v1.JobResize
+	(*NodeReport)(nil),             // 90: muster.api.v1.NodeReport
+	(*RestartRequest)(nil),         // 91: muster.api.v1.RestartRequest
+	(*ScriptArguments)(nil),        // 92: muster.api.v1.ScriptArguments
+	(*RequestedRestart)(nil),       // 93: muster.api.v1.RequestedRestart
+	(*StepTimeLimit)(nil),          // 94: muster.api.v1.StepTimeLimit
+	(*DependencyChange)(nil),       // 95: muster.api.v1.DependencyChange
+	(*UpdateJobResponse)(nil),      // 96: muster.api.v1.UpdateJobResponse
+	(*GetJobRequest)(nil),          // 97: muster.api.v1.GetJobRequest
+	(*GetJobResponse)(nil),         // 98: muster.api.v1.GetJobResponse
+	(*NodeShare)(nil),              // 99: muster.api.v1.NodeShare
+	(*ListJobsRequest)(nil),        // 100: muster.api.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),       // 101: muster.api.v1.ListJobsResponse
+	(*WatchJobsRequest)(nil),       // 102: muster.api.v1.WatchJobsRequest
+	(*WatchJobsResponse)(nil),      // 103: muster.api.v1.WatchJobsResponse
+	(*StepSpec)(nil),               // 104: muster.api.v1.StepSpec
+	(*StepGroup)(nil),              // 105: muster.api.v1.StepGroup
+	(*StepUsage)(nil),              // 106: muster.api.v1.StepUsage
+	(*Step)(nil),                   // 107: muster.api.v1.Step
+	(*CreateStepRequest)(nil),      // 108: muster.api.v1.CreateStepRequest
+	(*CreateStepResponse)(nil),     // 109: muster.api.v1.CreateStepResponse
+	(*GetStepRequest)(nil),         // 110: muster.api.v1.GetStepRequest
+	(*GetStepResponse)(nil),        // 111: muster.api.v1.GetStepResponse
+	(*PublishOutputsRequest)(nil),  // 112: muster.api.v1.PublishOutputsRequest
+	(*PublishOutputsResponse)(nil), // 113: muster.api.v1.PublishOutputsResponse
+	(*GetOutputsRequest)(nil),      // 114: muster.api.v1.GetOutputsRequest
+	(*GetOutputsResponse)(nil),     // 115: muster.api.v1.GetOutputsResponse
+	(*Suspension)(nil),             // 116: muster.api.v1.Suspension
+	(*JobStorage)(nil),             // 117: muster.api.v1.JobStorage
+	(*StorageFault)(nil),           // 118: muster.api.v1.StorageFault
+	(*PreemptionTimes)(nil),        // 119: muster.api.v1.PreemptionTimes
+	(*Diagnosis)(nil),              // 120: muster.api.v1.Diagnosis
+	(*Evidence)(nil),               // 121: muster.api.v1.Evidence
+	(*PairSearch)(nil),             // 122: muster.api.v1.PairSearch
+	(*PairAnswer)(nil),             // 123: muster.api.v1.PairAnswer
+	(*FailureStreak)(nil),          // 124: muster.api.v1.FailureStreak
+	(*AvoidedNode)(nil),            // 125: muster.api.v1.AvoidedNode
+	(*Suspicion)(nil),              // 126: muster.api.v1.Suspicion
+	(*CheckpointTrial)(nil),        // 127: muster.api.v1.CheckpointTrial
+	(*StoppedGroup)(nil),           // 128: muster.api.v1.StoppedGroup
+	(*Interruptions)(nil),          // 129: muster.api.v1.Interruptions
+	(*Intervention)(nil),           // 130: muster.api.v1.Intervention
+	(*TimeCap)(nil),                // 131: muster.api.v1.TimeCap
+	(*EndWarning)(nil),             // 132: muster.api.v1.EndWarning
+	(*ProgressSample)(nil),         // 133: muster.api.v1.ProgressSample
+	(*AttemptWarning)(nil),         // 134: muster.api.v1.AttemptWarning
+	(*BadOutput)(nil),              // 135: muster.api.v1.BadOutput
+	(*GpuUsage)(nil),               // 136: muster.api.v1.GpuUsage
+	(*HangReport)(nil),             // 137: muster.api.v1.HangReport
+	(*CollectiveLag)(nil),          // 138: muster.api.v1.CollectiveLag
+	(*RankProgress)(nil),           // 139: muster.api.v1.RankProgress
+	(*StackGroup)(nil),             // 140: muster.api.v1.StackGroup
+	(*Stack)(nil),                  // 141: muster.api.v1.Stack
+	(*JobAnnotation)(nil),          // 142: muster.api.v1.JobAnnotation
+	(*SiteOptionValue)(nil),        // 143: muster.api.v1.SiteOptionValue
+	nil,                            // 144: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 145: muster.api.v1.NodeShare.GresEntry
+	(*PairSearch_Member)(nil),      // 146: muster.api.v1.PairSearch.Member
+	(*PairSearch_Test)(nil),        // 147: muster.api.v1.PairSearch.Test
+	(*timestamppb.Timestamp)(nil),  // 148: google.protobuf.Timestamp
+	(*StepRate)(nil),               // 149: muster.api.v1.StepRate
+	(ProtectionCheck_Question)(0),  // 150: muster.api.v1.ProtectionCheck.Question
+	(*CheckpointOptions)(nil),      // 151: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 152: muster.api.v1.Revision
+	(*Fence)(nil),                  // 153: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 154: muster.api.v1.ResumePoint
+	(*FiniteLoss)(nil),             // 155: muster.api.v1.FiniteLoss
+	(*Drill)(nil),                  // 156: muster.api.v1.Drill
+	(*ErrorDetail)(nil),            // 157: muster.api.v1.ErrorDetail
+	(Drill_Kind)(0),                // 158: muster.api.v1.Drill.Kind
+	(*ReadOptions)(nil),            // 159: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 160: muster.api.v1.ReadInfo
+	(*Protection)(nil),             // 161: muster.api.v1.Protection
+	(*Page)(nil),                   // 162: muster.api.v1.Page
+	(*TaskExit)(nil),               // 163: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
 	4,   // 1: muster.api.v1.RecoveryRule.action:type_name -> muster.api.v1.RecoveryAction
 	16,  // 2: muster.api.v1.ProgressWatch.phase:type_name -> muster.api.v1.ProgressWatch.Phase
-	145, // 3: muster.api.v1.ProgressWatch.first_sign_time:type_name -> google.protobuf.Timestamp
-	145, // 4: muster.api.v1.ProgressWatch.last_sign_time:type_name -> google.protobuf.Timestamp
-	145, // 5: muster.api.v1.ProgressWatch.silent_since:type_name -> google.protobuf.Timestamp
-	145, // 6: muster.api.v1.ProgressWatch.watched_since:type_name -> google.protobuf.Timestamp
-	145, // 7: muster.api.v1.ProgressWatch.review_time:type_name -> google.protobuf.Timestamp
-	32,  // 8: muster.api.v1.ProgressWatch.work:type_name -> muster.api.v1.WorkSigns
-	30,  // 9: muster.api.v1.ProgressWatch.memory:type_name -> muster.api.v1.ProgressMemory
-	32,  // 10: muster.api.v1.ProgressWatch.answers:type_name -> muster.api.v1.WorkSigns
-	145, // 11: muster.api.v1.ProgressWatch.timed_out_since:type_name -> google.protobuf.Timestamp
-	31,  // 12: muster.api.v1.ProgressMemory.hung_start:type_name -> muster.api.v1.HangVerdict
-	31,  // 13: muster.api.v1.ProgressMemory.hung_training:type_name -> muster.api.v1.HangVerdict
-	146, // 14: muster.api.v1.ProgressMemory.rate:type_name -> muster.api.v1.StepRate
-	147, // 15: muster.api.v1.ProgressMemory.announced:type_name -> muster.api.v1.ProtectionCheck.Question
+	148, // 3: muster.api.v1.ProgressWatch.first_sign_time:type_name -> google.protobuf.Timestamp
+	148, // 4: muster.api.v1.ProgressWatch.last_sign_time:type_name -> google.protobuf.Timestamp
+	148, // 5: muster.api.v1.ProgressWatch.silent_since:type_name -> google.protobuf.Timestamp
+	148, // 6: muster.api.v1.ProgressWatch.watched_since:type_name -> google.protobuf.Timestamp
+	148, // 7: muster.api.v1.ProgressWatch.review_time:type_name -> google.protobuf.Timestamp
+	33,  // 8: muster.api.v1.ProgressWatch.work:type_name -> muster.api.v1.WorkSigns
+	31,  // 9: muster.api.v1.ProgressWatch.memory:type_name -> muster.api.v1.ProgressMemory
+	33,  // 10: muster.api.v1.ProgressWatch.answers:type_name -> muster.api.v1.WorkSigns
+	148, // 11: muster.api.v1.ProgressWatch.timed_out_since:type_name -> google.protobuf.Timestamp
+	32,  // 12: muster.api.v1.ProgressMemory.hung_start:type_name -> muster.api.v1.HangVerdict
+	32,  // 13: muster.api.v1.ProgressMemory.hung_training:type_name -> muster.api.v1.HangVerdict
+	149, // 14: muster.api.v1.ProgressMemory.rate:type_name -> muster.api.v1.StepRate
+	150, // 15: muster.api.v1.ProgressMemory.announced:type_name -> muster.api.v1.ProtectionCheck.Question
 	17,  // 16: muster.api.v1.WorkSigns.verdict:type_name -> muster.api.v1.WorkSigns.Verdict
-	27,  // 17: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
-	28,  // 18: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
-	34,  // 19: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
-	39,  // 20: muster.api.v1.RecoveryPolicy.exit_rules:type_name -> muster.api.v1.ExitRule
+	28,  // 17: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
+	29,  // 18: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
+	35,  // 19: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
+	40,  // 20: muster.api.v1.RecoveryPolicy.exit_rules:type_name -> muster.api.v1.ExitRule
 	5,   // 21: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	145, // 22: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	145, // 23: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	148, // 22: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	148, // 23: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 24: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	145, // 25: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	145, // 26: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	148, // 25: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	148, // 26: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
 	6,   // 27: muster.api.v1.ProgramError.kind:type_name -> muster.api.v1.ErrorKind
-	145, // 28: muster.api.v1.ProgramError.time:type_name -> google.protobuf.Timestamp
+	148, // 28: muster.api.v1.ProgramError.time:type_name -> google.protobuf.Timestamp
 	4,   // 29: muster.api.v1.ExitRule.action:type_name -> muster.api.v1.RecoveryAction
-	145, // 30: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
-	43,  // 31: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
-	42,  // 32: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
-	41,  // 33: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
-	48,  // 34: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
-	49,  // 35: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
-	45,  // 36: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
-	140, // 37: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
-	46,  // 38: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
+	148, // 30: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	44,  // 31: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
+	43,  // 32: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
+	42,  // 33: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
+	49,  // 34: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
+	50,  // 35: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
+	46,  // 36: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
+	143, // 37: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
+	47,  // 38: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
 	7,   // 39: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
 	8,   // 40: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
 	9,   // 41: muster.api.v1.ContainerMount.kind:type_name -> muster.api.v1.ContainerMountKind
 	0,   // 42: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
-	41,  // 43: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	44,  // 44: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	145, // 45: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
-	50,  // 46: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	33,  // 47: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	148, // 48: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	54,  // 49: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	145, // 50: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	42,  // 43: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	45,  // 44: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	148, // 45: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	51,  // 46: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	34,  // 47: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	151, // 48: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	55,  // 49: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
+	148, // 50: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
 	10,  // 51: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
-	45,  // 52: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
-	52,  // 53: muster.api.v1.JobSpec.evaluation:type_name -> muster.api.v1.EvaluationOptions
-	51,  // 54: muster.api.v1.EvaluationOptions.job:type_name -> muster.api.v1.JobSpec
+	46,  // 52: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
+	53,  // 53: muster.api.v1.JobSpec.evaluation:type_name -> muster.api.v1.EvaluationOptions
+	52,  // 54: muster.api.v1.EvaluationOptions.job:type_name -> muster.api.v1.JobSpec
 	11,  // 55: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
 	1,   // 56: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
 	2,   // 57: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	145, // 58: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	145, // 59: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	145, // 60: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	145, // 61: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	145, // 62: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
-	36,  // 63: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
-	58,  // 64: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	115, // 65: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	149, // 66: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	116, // 67: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	117, // 68: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	118, // 69: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	148, // 58: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	148, // 59: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	148, // 60: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	148, // 61: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	148, // 62: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	37,  // 63: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
+	59,  // 64: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
+	116, // 65: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	152, // 66: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	117, // 67: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	118, // 68: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	119, // 69: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
 	15,  // 70: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
-	47,  // 71: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
-	45,  // 72: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
-	57,  // 73: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
-	73,  // 74: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
-	67,  // 75: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
-	123, // 76: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
-	124, // 77: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
-	126, // 78: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
-	145, // 79: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
-	129, // 80: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
-	128, // 81: muster.api.v1.JobStatus.interruptions:type_name -> muster.api.v1.Interruptions
-	1,   // 82: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
-	53,  // 83: muster.api.v1.JobStatus.verified_checkpoints:type_name -> muster.api.v1.VerifiedCheckpoints
-	18,  // 84: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
-	19,  // 85: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	149, // 86: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
-	51,  // 87: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
-	55,  // 88: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
-	56,  // 89: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
-	60,  // 90: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
-	62,  // 91: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
-	61,  // 92: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	149, // 93: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	150, // 94: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
-	12,  // 95: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
-	63,  // 96: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
-	64,  // 97: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	145, // 98: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	145, // 99: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	145, // 100: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
-	3,   // 101: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
-	65,  // 102: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
-	1,   // 103: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	77,  // 104: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	76,  // 105: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	77,  // 106: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	145, // 107: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	151, // 108: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
-	4,   // 109: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	145, // 110: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
-	35,  // 111: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
-	37,  // 112: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	145, // 113: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	115, // 114: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	149, // 115: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
-	75,  // 116: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	151, // 117: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	69,  // 118: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
-	67,  // 119: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
-	119, // 120: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
-	127, // 121: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
-	134, // 122: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
-	130, // 123: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
-	132, // 124: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
-	133, // 125: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	92,  // 126: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
-	151, // 127: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
-	131, // 128: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
-	152, // 129: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	117, // 130: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
-	121, // 131: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
-	38,  // 132: muster.api.v1.Attempt.first_error:type_name -> muster.api.v1.ProgramError
-	29,  // 133: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
-	134, // 134: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
-	134, // 135: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
-	153, // 136: muster.api.v1.Attempt.drill:type_name -> muster.api.v1.Drill
-	145, // 137: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
-	68,  // 138: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
-	145, // 139: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
-	73,  // 140: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
-	71,  // 141: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
-	72,  // 142: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
-	70,  // 143: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
-	145, // 144: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
-	20,  // 145: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	145, // 146: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	145, // 147: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	145, // 148: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
-	145, // 149: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
-	74,  // 150: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
-	13,  // 151: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	145, // 152: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	62,  // 153: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	79,  // 154: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	51,  // 155: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	141, // 156: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	79,  // 157: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
-	81,  // 158: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	149, // 159: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	154, // 160: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	85,  // 161: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	154, // 162: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	149, // 163: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 164: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	145, // 165: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	145, // 166: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	84,  // 167: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	94,  // 168: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	145, // 169: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	145, // 170: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	41,  // 171: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	87,  // 172: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	93,  // 173: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	88,  // 174: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	89,  // 175: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
-	90,  // 176: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
-	139, // 177: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
-	84,  // 178: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	51,  // 179: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	91,  // 180: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
-	33,  // 181: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	148, // 182: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	155, // 183: muster.api.v1.RestartRequest.drill:type_name -> muster.api.v1.Drill.Kind
-	90,  // 184: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
-	145, // 185: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
-	54,  // 186: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	154, // 187: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	149, // 188: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	156, // 189: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	59,  // 190: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	66,  // 191: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	106, // 192: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	157, // 193: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	98,  // 194: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	158, // 195: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
-	142, // 196: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	85,  // 197: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	159, // 198: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	156, // 199: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	59,  // 200: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	106, // 201: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	157, // 202: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	85,  // 203: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	149, // 204: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	59,  // 205: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	106, // 206: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	149, // 207: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	41,  // 208: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	44,  // 209: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	103, // 210: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	50,  // 211: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	104, // 212: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	149, // 213: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	103, // 214: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	14,  // 215: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	63,  // 216: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	160, // 217: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	145, // 218: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	145, // 219: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	145, // 220: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	64,  // 221: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	14,  // 222: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	105, // 223: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	145, // 224: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	145, // 225: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	40,  // 226: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	60,  // 227: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	45,  // 228: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	151, // 229: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
-	119, // 230: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
-	37,  // 231: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
-	38,  // 232: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
-	103, // 233: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	106, // 234: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	98,  // 235: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	149, // 236: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	156, // 237: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	106, // 238: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	98,  // 239: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	157, // 240: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	149, // 241: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	156, // 242: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	157, // 243: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	145, // 244: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	145, // 245: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	145, // 246: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	145, // 247: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	3,   // 248: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
-	120, // 249: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
-	145, // 250: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
-	3,   // 251: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
-	4,   // 252: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
-	21,  // 253: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
-	123, // 254: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
-	22,  // 255: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
-	143, // 256: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
-	144, // 257: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
-	144, // 258: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
-	23,  // 259: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
-	145, // 260: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
-	145, // 261: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
-	125, // 262: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
-	145, // 263: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
-	24,  // 264: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
-	145, // 265: muster.api.v1.Interruptions.first_time:type_name -> google.protobuf.Timestamp
-	145, // 266: muster.api.v1.Interruptions.last_time:type_name -> google.protobuf.Timestamp
-	145, // 267: muster.api.v1.Interruptions.announce_time:type_name -> google.protobuf.Timestamp
-	145, // 268: muster.api.v1.Interruptions.recover_time:type_name -> google.protobuf.Timestamp
-	25,  // 269: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
-	145, // 270: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
-	145, // 271: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
-	26,  // 272: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
-	145, // 273: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
-	145, // 274: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
-	145, // 275: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
-	136, // 276: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
-	137, // 277: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
-	135, // 278: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
-	145, // 279: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
-	138, // 280: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
-	122, // 281: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
-	23,  // 282: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
-	78,  // 283: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	82,  // 284: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	86,  // 285: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	96,  // 286: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	99,  // 287: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	101, // 288: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	107, // 289: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	109, // 290: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	111, // 291: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	113, // 292: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	80,  // 293: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	83,  // 294: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	95,  // 295: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	97,  // 296: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	100, // 297: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	102, // 298: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	108, // 299: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	110, // 300: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	112, // 301: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	114, // 302: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	293, // [293:303] is the sub-list for method output_type
-	283, // [283:293] is the sub-list for method input_type
-	283, // [283:283] is the sub-list for extension type_name
-	283, // [283:283] is the sub-list for extension extendee
-	0,   // [0:283] is the sub-list for field type_name
+	48,  // 71: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
+	46,  // 72: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
+	58,  // 73: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
+	74,  // 74: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
+	68,  // 75: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
+	124, // 76: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
+	125, // 77: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
+	127, // 78: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
+	148, // 79: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
+	131, // 80: muster.api.v1.JobStatus.cap:type_name -> muster.api.v1.TimeCap
+	132, // 81: muster.api.v1.JobStatus.end_warning:type_name -> muster.api.v1.EndWarning
+	130, // 82: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
+	129, // 83: muster.api.v1.JobStatus.interruptions:type_name -> muster.api.v1.Interruptions
+	1,   // 84: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
+	54,  // 85: muster.api.v1.JobStatus.verified_checkpoints:type_name -> muster.api.v1.VerifiedCheckpoints
+	18,  // 86: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
+	19,  // 87: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
+	152, // 88: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	52,  // 89: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
+	56,  // 90: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
+	57,  // 91: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
+	61,  // 92: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
+	63,  // 93: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
+	62,  // 94: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
+	152, // 95: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	153, // 96: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	12,  // 97: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
+	64,  // 98: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
+	65,  // 99: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
+	148, // 100: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	148, // 101: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	148, // 102: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	3,   // 103: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
+	66,  // 104: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
+	1,   // 105: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
+	78,  // 106: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	77,  // 107: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	78,  // 108: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	148, // 109: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	154, // 110: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	4,   // 111: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
+	148, // 112: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	36,  // 113: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
+	38,  // 114: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
+	148, // 115: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	116, // 116: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	152, // 117: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	76,  // 118: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
+	154, // 119: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	70,  // 120: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
+	68,  // 121: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
+	120, // 122: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
+	128, // 123: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
+	137, // 124: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
+	133, // 125: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
+	135, // 126: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
+	136, // 127: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	93,  // 128: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
+	154, // 129: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
+	134, // 130: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
+	155, // 131: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	118, // 132: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
+	122, // 133: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
+	39,  // 134: muster.api.v1.Attempt.first_error:type_name -> muster.api.v1.ProgramError
+	30,  // 135: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
+	137, // 136: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
+	137, // 137: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
+	156, // 138: muster.api.v1.Attempt.drill:type_name -> muster.api.v1.Drill
+	148, // 139: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	69,  // 140: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
+	148, // 141: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	74,  // 142: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
+	72,  // 143: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
+	73,  // 144: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
+	71,  // 145: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
+	148, // 146: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	20,  // 147: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
+	148, // 148: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	148, // 149: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	148, // 150: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	148, // 151: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	75,  // 152: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
+	13,  // 153: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	148, // 154: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	63,  // 155: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	80,  // 156: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	52,  // 157: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	144, // 158: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	80,  // 159: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
+	82,  // 160: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	152, // 161: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	157, // 162: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	86,  // 163: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	157, // 164: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	152, // 165: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 166: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	148, // 167: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	148, // 168: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	85,  // 169: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	95,  // 170: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	148, // 171: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	148, // 172: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	42,  // 173: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	88,  // 174: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	94,  // 175: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	89,  // 176: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	90,  // 177: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	91,  // 178: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
+	142, // 179: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
+	85,  // 180: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	52,  // 181: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	92,  // 182: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
+	34,  // 183: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	151, // 184: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	158, // 185: muster.api.v1.RestartRequest.drill:type_name -> muster.api.v1.Drill.Kind
+	91,  // 186: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
+	148, // 187: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
+	55,  // 188: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	157, // 189: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	152, // 190: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	159, // 191: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	60,  // 192: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	67,  // 193: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	107, // 194: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	160, // 195: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	99,  // 196: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	161, // 197: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
+	145, // 198: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	86,  // 199: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	162, // 200: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	159, // 201: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	60,  // 202: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	107, // 203: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	160, // 204: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	86,  // 205: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	152, // 206: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	60,  // 207: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	107, // 208: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	152, // 209: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	42,  // 210: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	45,  // 211: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	104, // 212: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	51,  // 213: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	105, // 214: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	152, // 215: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	104, // 216: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	14,  // 217: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	64,  // 218: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	163, // 219: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	148, // 220: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	148, // 221: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	148, // 222: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	65,  // 223: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	14,  // 224: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	106, // 225: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	148, // 226: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	148, // 227: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	41,  // 228: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	61,  // 229: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	46,  // 230: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	154, // 231: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	120, // 232: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
+	38,  // 233: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
+	39,  // 234: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
+	104, // 235: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	107, // 236: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	99,  // 237: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	152, // 238: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	159, // 239: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	107, // 240: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	99,  // 241: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	160, // 242: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	152, // 243: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	159, // 244: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	160, // 245: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	148, // 246: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	148, // 247: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	148, // 248: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	148, // 249: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	3,   // 250: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
+	121, // 251: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
+	148, // 252: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	3,   // 253: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
+	4,   // 254: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
+	21,  // 255: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
+	124, // 256: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
+	22,  // 257: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
+	146, // 258: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
+	147, // 259: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
+	147, // 260: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
+	23,  // 261: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
+	148, // 262: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
+	148, // 263: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
+	126, // 264: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
+	148, // 265: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
+	24,  // 266: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
+	148, // 267: muster.api.v1.Interruptions.first_time:type_name -> google.protobuf.Timestamp
+	148, // 268: muster.api.v1.Interruptions.last_time:type_name -> google.protobuf.Timestamp
+	148, // 269: muster.api.v1.Interruptions.announce_time:type_name -> google.protobuf.Timestamp
+	148, // 270: muster.api.v1.Interruptions.recover_time:type_name -> google.protobuf.Timestamp
+	25,  // 271: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
+	148, // 272: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	26,  // 273: muster.api.v1.TimeCap.cause:type_name -> muster.api.v1.TimeCap.Cause
+	148, // 274: muster.api.v1.EndWarning.end_time:type_name -> google.protobuf.Timestamp
+	148, // 275: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
+	27,  // 276: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
+	148, // 277: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
+	148, // 278: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
+	148, // 279: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
+	139, // 280: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
+	140, // 281: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
+	138, // 282: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
+	148, // 283: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
+	141, // 284: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
+	123, // 285: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
+	23,  // 286: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
+	79,  // 287: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	83,  // 288: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	87,  // 289: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	97,  // 290: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	100, // 291: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	102, // 292: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	108, // 293: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	110, // 294: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	112, // 295: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	114, // 296: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	81,  // 297: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	84,  // 298: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	96,  // 299: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	98,  // 300: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	101, // 301: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	103, // 302: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	109, // 303: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	111, // 304: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	113, // 305: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	115, // 306: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	297, // [297:307] is the sub-list for method output_type
+	287, // [287:297] is the sub-list for method input_type
+	287, // [287:287] is the sub-list for extension type_name
+	287, // [287:287] is the sub-list for extension extendee
+	0,   // [0:287] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -16262,16 +16538,16 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_job_proto_msgTypes[82].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[86].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[98].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[103].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[107].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[112].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[105].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[109].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[114].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
-			NumEnums:      27,
-			NumMessages:   118,
+			NumEnums:      28,
+			NumMessages:   120,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -149,6 +149,7 @@ type Command struct {
 	//	*Command_RecordGroups
 	//	*Command_ReviewAttempt
 	//	*Command_ReviewRepair
+	//	*Command_ReviewRun
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -742,6 +743,15 @@ func (x *Command) GetReviewRepair() *ReviewRepair {
 	return nil
 }
 
+func (x *Command) GetReviewRun() *ReviewRun {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ReviewRun); ok {
+			return x.ReviewRun
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1021,6 +1031,11 @@ type Command_ReviewRepair struct {
 	ReviewRepair *ReviewRepair `protobuf:"bytes,53,opt,name=review_repair,json=reviewRepair,proto3,oneof"`
 }
 
+type Command_ReviewRun struct {
+	// Move a running job's cap, warn of its end, or say that an interrupted job does not restart (feature level 12).
+	ReviewRun *ReviewRun `protobuf:"bytes,500,opt,name=review_run,json=reviewRun,proto3,oneof"`
+}
+
 func (*Command_SubmitJobs) isCommand_Op() {}
 
 func (*Command_CancelJobs) isCommand_Op() {}
@@ -1130,6 +1145,8 @@ func (*Command_RecordGroups) isCommand_Op() {}
 func (*Command_ReviewAttempt) isCommand_Op() {}
 
 func (*Command_ReviewRepair) isCommand_Op() {}
+
+func (*Command_ReviewRun) isCommand_Op() {}
 
 // ObserveAttempt replaces the observations of a running attempt.
 type ObserveAttempt struct {
@@ -7382,6 +7399,70 @@ func (x *SnapshotTrailer) GetRecords() uint64 {
 	return 0
 }
 
+// ReviewRun brings a job up to the time. Apply works out the cap and the warning of a running job itself.
+type ReviewRun struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Job id.
+	JobId uint32 `protobuf:"varint,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// The job's current or last attempt; the command changes nothing if the job has had another since.
+	Attempt uint32 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// For a pending job: whether its wait needs a person. Only the leader knows the expected starts.
+	IsStalled     bool `protobuf:"varint,3,opt,name=is_stalled,json=isStalled,proto3" json:"is_stalled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReviewRun) Reset() {
+	*x = ReviewRun{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReviewRun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReviewRun) ProtoMessage() {}
+
+func (x *ReviewRun) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReviewRun.ProtoReflect.Descriptor instead.
+func (*ReviewRun) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{71}
+}
+
+func (x *ReviewRun) GetJobId() uint32 {
+	if x != nil {
+		return x.JobId
+	}
+	return 0
+}
+
+func (x *ReviewRun) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *ReviewRun) GetIsStalled() bool {
+	if x != nil {
+		return x.IsStalled
+	}
+	return false
+}
+
 // ReviewAttempt is about an attempt that waits for its nodes. Diagnoses whose deadline has passed are made with the evidence at hand.
 type ReviewAttempt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7397,7 +7478,7 @@ type ReviewAttempt struct {
 
 func (x *ReviewAttempt) Reset() {
 	*x = ReviewAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[71]
+	mi := &file_muster_log_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7409,7 +7490,7 @@ func (x *ReviewAttempt) String() string {
 func (*ReviewAttempt) ProtoMessage() {}
 
 func (x *ReviewAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[71]
+	mi := &file_muster_log_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7422,7 +7503,7 @@ func (x *ReviewAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewAttempt.ProtoReflect.Descriptor instead.
 func (*ReviewAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{71}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReviewAttempt) GetJobId() uint32 {
@@ -7452,7 +7533,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x19muster/api/v1/audit.proto\x1a\x1fmuster/api/v1/certificate.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x1cmuster/api/v1/incident.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1amuster/api/v1/repair.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1bmuster/api/v1/webhook.proto\x1a\x1bmuster/log/v1/archive.proto\x1a\x19muster/log/v1/audit.proto\x1a\x1amuster/log/v1/backup.proto\x1a\x1fmuster/log/v1/certificate.proto\x1a\x1fmuster/log/v1/idempotency.proto\x1a\x18muster/log/v1/mail.proto\x1a\x18muster/log/v1/pool.proto\x1a#muster/log/v1/recovery_totals.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x19muster/log/v1/token.proto\x1a\x1bmuster/log/v1/webhook.proto\";\n" +
 	"\x05Batch\x122\n" +
-	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xc2\x1f\n" +
+	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xfe\x1f\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12;\n" +
 	"\vproposed_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -7529,7 +7610,9 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x0fobserve_attempt\x182 \x01(\v2\x1d.muster.log.v1.ObserveAttemptH\x00R\x0eobserveAttempt\x12@\n" +
 	"\rrecord_groups\x183 \x01(\v2\x19.muster.log.v1.UserGroupsH\x00R\frecordGroups\x12E\n" +
 	"\x0ereview_attempt\x184 \x01(\v2\x1c.muster.log.v1.ReviewAttemptH\x00R\rreviewAttempt\x12B\n" +
-	"\rreview_repair\x185 \x01(\v2\x1b.muster.log.v1.ReviewRepairH\x00R\freviewRepairB\x04\n" +
+	"\rreview_repair\x185 \x01(\v2\x1b.muster.log.v1.ReviewRepairH\x00R\freviewRepair\x12:\n" +
+	"\n" +
+	"review_run\x18\xf4\x03 \x01(\v2\x18.muster.log.v1.ReviewRunH\x00R\treviewRunB\x04\n" +
 	"\x02op\"\xad\x01\n" +
 	"\x0eObserveAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
@@ -8034,7 +8117,12 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\brevision\x18\x03 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x16\n" +
 	"\x06digest\x18\x04 \x01(\x04R\x06digest\"+\n" +
 	"\x0fSnapshotTrailer\x12\x18\n" +
-	"\arecords\x18\x01 \x01(\x04R\arecords\"\\\n" +
+	"\arecords\x18\x01 \x01(\x04R\arecords\"[\n" +
+	"\tReviewRun\x12\x15\n" +
+	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x1d\n" +
+	"\n" +
+	"is_stalled\x18\x03 \x01(\bR\tisStalled\"\\\n" +
 	"\rReviewAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x1a\n" +
@@ -8052,7 +8140,7 @@ func file_muster_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_log_proto_rawDescData
 }
 
-var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
 var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Batch)(nil),                       // 0: muster.log.v1.Batch
 	(*Command)(nil),                     // 1: muster.log.v1.Command
@@ -8125,117 +8213,118 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Tombstone)(nil),                   // 68: muster.log.v1.Tombstone
 	(*SnapshotHeader)(nil),              // 69: muster.log.v1.SnapshotHeader
 	(*SnapshotTrailer)(nil),             // 70: muster.log.v1.SnapshotTrailer
-	(*ReviewAttempt)(nil),               // 71: muster.log.v1.ReviewAttempt
-	(*timestamppb.Timestamp)(nil),       // 72: google.protobuf.Timestamp
-	(*v1.Principal)(nil),                // 73: muster.api.v1.Principal
-	(*ArchiveLookup)(nil),               // 74: muster.log.v1.ArchiveLookup
-	(*SettleRestore)(nil),               // 75: muster.log.v1.SettleRestore
-	(*ChangeBackups)(nil),               // 76: muster.log.v1.ChangeBackups
-	(*ChangeTokens)(nil),                // 77: muster.log.v1.ChangeTokens
-	(*ChangeCertificates)(nil),          // 78: muster.log.v1.ChangeCertificates
-	(*OpenBatch)(nil),                   // 79: muster.log.v1.OpenBatch
-	(*ReleaseBatch)(nil),                // 80: muster.log.v1.ReleaseBatch
-	(*RecallJobs)(nil),                  // 81: muster.log.v1.RecallJobs
-	(*ChangeWebhook)(nil),               // 82: muster.log.v1.ChangeWebhook
-	(*AcknowledgeWebhook)(nil),          // 83: muster.log.v1.AcknowledgeWebhook
-	(*AnnounceAttention)(nil),           // 84: muster.log.v1.AnnounceAttention
-	(*RecordAudit)(nil),                 // 85: muster.log.v1.RecordAudit
-	(*ReportMail)(nil),                  // 86: muster.log.v1.ReportMail
-	(*ChangePower)(nil),                 // 87: muster.log.v1.ChangePower
-	(*v1.Fence)(nil),                    // 88: muster.api.v1.Fence
-	(*v1.Straggler)(nil),                // 89: muster.api.v1.Straggler
-	(*v1.Placement)(nil),                // 90: muster.api.v1.Placement
-	(*v1.ErrorDetail)(nil),              // 91: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 92: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 93: muster.api.v1.SubmitResult
-	(*v1.Configuration)(nil),            // 94: muster.api.v1.Configuration
-	(*Restore)(nil),                     // 95: muster.log.v1.Restore
-	(*v1.JobSpec)(nil),                  // 96: muster.api.v1.JobSpec
-	(*v1.TraceContext)(nil),             // 97: muster.api.v1.TraceContext
-	(*SubmissionKey)(nil),               // 98: muster.log.v1.SubmissionKey
-	(*v1.ArrayElements)(nil),            // 99: muster.api.v1.ArrayElements
-	(*v1.UpdateJobRequest)(nil),         // 100: muster.api.v1.UpdateJobRequest
-	(*v1.PreparedNode)(nil),             // 101: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 102: muster.api.v1.JobStorage
-	(*v1.ResumePoint)(nil),              // 103: muster.api.v1.ResumePoint
-	(v1.FailureClass)(0),                // 104: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 105: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 106: muster.api.v1.StepState
-	(*v1.PinnedImage)(nil),              // 107: muster.api.v1.PinnedImage
-	(*v1.InfrastructureFault)(nil),      // 108: muster.api.v1.InfrastructureFault
-	(*v1.BadOutput)(nil),                // 109: muster.api.v1.BadOutput
-	(*v1.PairAnswer)(nil),               // 110: muster.api.v1.PairAnswer
-	(*v1.AttemptWarning)(nil),           // 111: muster.api.v1.AttemptWarning
-	(*v1.Checkpoint)(nil),               // 112: muster.api.v1.Checkpoint
-	(*v1.FiniteLoss)(nil),               // 113: muster.api.v1.FiniteLoss
-	(*v1.TaskExit)(nil),                 // 114: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 115: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 116: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 117: muster.api.v1.StorageFault
-	(*v1.ProgramError)(nil),             // 118: muster.api.v1.ProgramError
-	(*v1.GpuUsage)(nil),                 // 119: muster.api.v1.GpuUsage
-	(*v1.RankProgress)(nil),             // 120: muster.api.v1.RankProgress
-	(*v1.Stack)(nil),                    // 121: muster.api.v1.Stack
-	(*v1.CollectiveLag)(nil),            // 122: muster.api.v1.CollectiveLag
-	(*v1.WorkSigns)(nil),                // 123: muster.api.v1.WorkSigns
-	(*v1.RepairResult)(nil),             // 124: muster.api.v1.RepairResult
-	(*v1.Instance)(nil),                 // 125: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 126: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 127: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 128: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 129: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 130: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 131: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 132: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 133: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 134: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 135: muster.api.v1.AcceptHardwareRequest
-	(*v1.RecordRepairRequest)(nil),      // 136: muster.api.v1.RecordRepairRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 137: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 138: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 139: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 140: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 141: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 142: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 143: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 144: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 145: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 146: muster.api.v1.Account
-	(*v1.User)(nil),                     // 147: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 148: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 149: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 150: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 151: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 152: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 153: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 154: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 155: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 156: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 157: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 158: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 159: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 160: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 161: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 162: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 163: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 164: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 165: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 166: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 167: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 168: muster.api.v1.PoolStatus
-	(*v1.ReservationUsage)(nil),         // 169: muster.api.v1.ReservationUsage
-	(*v1.Incident)(nil),                 // 170: muster.api.v1.Incident
-	(*v1.NodeEvent)(nil),                // 171: muster.api.v1.NodeEvent
-	(*v1.Job)(nil),                      // 172: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 173: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 174: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 175: muster.api.v1.Node
+	(*ReviewRun)(nil),                   // 71: muster.log.v1.ReviewRun
+	(*ReviewAttempt)(nil),               // 72: muster.log.v1.ReviewAttempt
+	(*timestamppb.Timestamp)(nil),       // 73: google.protobuf.Timestamp
+	(*v1.Principal)(nil),                // 74: muster.api.v1.Principal
+	(*ArchiveLookup)(nil),               // 75: muster.log.v1.ArchiveLookup
+	(*SettleRestore)(nil),               // 76: muster.log.v1.SettleRestore
+	(*ChangeBackups)(nil),               // 77: muster.log.v1.ChangeBackups
+	(*ChangeTokens)(nil),                // 78: muster.log.v1.ChangeTokens
+	(*ChangeCertificates)(nil),          // 79: muster.log.v1.ChangeCertificates
+	(*OpenBatch)(nil),                   // 80: muster.log.v1.OpenBatch
+	(*ReleaseBatch)(nil),                // 81: muster.log.v1.ReleaseBatch
+	(*RecallJobs)(nil),                  // 82: muster.log.v1.RecallJobs
+	(*ChangeWebhook)(nil),               // 83: muster.log.v1.ChangeWebhook
+	(*AcknowledgeWebhook)(nil),          // 84: muster.log.v1.AcknowledgeWebhook
+	(*AnnounceAttention)(nil),           // 85: muster.log.v1.AnnounceAttention
+	(*RecordAudit)(nil),                 // 86: muster.log.v1.RecordAudit
+	(*ReportMail)(nil),                  // 87: muster.log.v1.ReportMail
+	(*ChangePower)(nil),                 // 88: muster.log.v1.ChangePower
+	(*v1.Fence)(nil),                    // 89: muster.api.v1.Fence
+	(*v1.Straggler)(nil),                // 90: muster.api.v1.Straggler
+	(*v1.Placement)(nil),                // 91: muster.api.v1.Placement
+	(*v1.ErrorDetail)(nil),              // 92: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 93: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 94: muster.api.v1.SubmitResult
+	(*v1.Configuration)(nil),            // 95: muster.api.v1.Configuration
+	(*Restore)(nil),                     // 96: muster.log.v1.Restore
+	(*v1.JobSpec)(nil),                  // 97: muster.api.v1.JobSpec
+	(*v1.TraceContext)(nil),             // 98: muster.api.v1.TraceContext
+	(*SubmissionKey)(nil),               // 99: muster.log.v1.SubmissionKey
+	(*v1.ArrayElements)(nil),            // 100: muster.api.v1.ArrayElements
+	(*v1.UpdateJobRequest)(nil),         // 101: muster.api.v1.UpdateJobRequest
+	(*v1.PreparedNode)(nil),             // 102: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 103: muster.api.v1.JobStorage
+	(*v1.ResumePoint)(nil),              // 104: muster.api.v1.ResumePoint
+	(v1.FailureClass)(0),                // 105: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 106: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 107: muster.api.v1.StepState
+	(*v1.PinnedImage)(nil),              // 108: muster.api.v1.PinnedImage
+	(*v1.InfrastructureFault)(nil),      // 109: muster.api.v1.InfrastructureFault
+	(*v1.BadOutput)(nil),                // 110: muster.api.v1.BadOutput
+	(*v1.PairAnswer)(nil),               // 111: muster.api.v1.PairAnswer
+	(*v1.AttemptWarning)(nil),           // 112: muster.api.v1.AttemptWarning
+	(*v1.Checkpoint)(nil),               // 113: muster.api.v1.Checkpoint
+	(*v1.FiniteLoss)(nil),               // 114: muster.api.v1.FiniteLoss
+	(*v1.TaskExit)(nil),                 // 115: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 116: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 117: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 118: muster.api.v1.StorageFault
+	(*v1.ProgramError)(nil),             // 119: muster.api.v1.ProgramError
+	(*v1.GpuUsage)(nil),                 // 120: muster.api.v1.GpuUsage
+	(*v1.RankProgress)(nil),             // 121: muster.api.v1.RankProgress
+	(*v1.Stack)(nil),                    // 122: muster.api.v1.Stack
+	(*v1.CollectiveLag)(nil),            // 123: muster.api.v1.CollectiveLag
+	(*v1.WorkSigns)(nil),                // 124: muster.api.v1.WorkSigns
+	(*v1.RepairResult)(nil),             // 125: muster.api.v1.RepairResult
+	(*v1.Instance)(nil),                 // 126: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 127: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 128: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 129: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 130: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 131: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 132: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 133: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 134: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 135: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 136: muster.api.v1.AcceptHardwareRequest
+	(*v1.RecordRepairRequest)(nil),      // 137: muster.api.v1.RecordRepairRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 138: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 139: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 140: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 141: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 142: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 143: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 144: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 145: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 146: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 147: muster.api.v1.Account
+	(*v1.User)(nil),                     // 148: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 149: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 150: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 151: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 152: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 153: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 154: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 155: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 156: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 157: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 158: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 159: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 160: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 161: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 162: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 163: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 164: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 165: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 166: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 167: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 168: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 169: muster.api.v1.PoolStatus
+	(*v1.ReservationUsage)(nil),         // 170: muster.api.v1.ReservationUsage
+	(*v1.Incident)(nil),                 // 171: muster.api.v1.Incident
+	(*v1.NodeEvent)(nil),                // 172: muster.api.v1.NodeEvent
+	(*v1.Job)(nil),                      // 173: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 174: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 175: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 176: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
-	72,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
-	73,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
-	74,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
+	73,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
+	74,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
+	75,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
 	10,  // 4: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
 	12,  // 5: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
 	13,  // 6: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
@@ -8267,211 +8356,212 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	54,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
 	55,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
 	57,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
-	75,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
-	76,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
+	76,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
+	77,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
 	44,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
 	58,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
 	59,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
 	60,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
-	77,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
-	78,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
-	79,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
-	80,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
-	81,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
-	82,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
-	83,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
-	84,  // 48: muster.log.v1.Command.announce_attention:type_name -> muster.log.v1.AnnounceAttention
-	85,  // 49: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
-	86,  // 50: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
-	87,  // 51: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
+	78,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
+	79,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
+	80,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
+	81,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
+	82,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
+	83,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
+	84,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
+	85,  // 48: muster.log.v1.Command.announce_attention:type_name -> muster.log.v1.AnnounceAttention
+	86,  // 49: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
+	87,  // 50: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
+	88,  // 51: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
 	36,  // 52: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
 	4,   // 53: muster.log.v1.Command.change_spares:type_name -> muster.log.v1.ChangeSpares
 	3,   // 54: muster.log.v1.Command.replace_nodes:type_name -> muster.log.v1.ReplaceNodes
 	2,   // 55: muster.log.v1.Command.observe_attempt:type_name -> muster.log.v1.ObserveAttempt
 	56,  // 56: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
-	71,  // 57: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
+	72,  // 57: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
 	28,  // 58: muster.log.v1.Command.review_repair:type_name -> muster.log.v1.ReviewRepair
-	88,  // 59: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
-	89,  // 60: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
-	88,  // 61: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
-	90,  // 62: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
-	88,  // 63: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
-	90,  // 64: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
-	91,  // 65: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	92,  // 66: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	93,  // 67: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	91,  // 68: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	94,  // 69: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
-	9,   // 70: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	72,  // 71: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	92,  // 72: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
-	7,   // 73: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	72,  // 74: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
-	8,   // 75: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
-	8,   // 76: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	95,  // 77: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
-	96,  // 78: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
-	11,  // 79: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	97,  // 80: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
-	98,  // 81: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
-	99,  // 82: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	100, // 83: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	92,  // 84: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	90,  // 85: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	90,  // 86: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	88,  // 87: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	101, // 88: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	16,  // 89: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	102, // 90: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	103, // 91: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	88,  // 92: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	104, // 93: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	72,  // 94: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	105, // 95: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	11,  // 96: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	97,  // 97: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
-	88,  // 98: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	101, // 99: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	88,  // 100: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	106, // 101: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	88,  // 102: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	25,  // 103: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	26,  // 104: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	29,  // 105: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	22,  // 106: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	23,  // 107: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	24,  // 108: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	107, // 109: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
-	108, // 110: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
-	27,  // 111: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
-	109, // 112: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
-	103, // 113: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
-	110, // 114: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
-	111, // 115: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
-	112, // 116: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	72,  // 117: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
-	113, // 118: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	72,  // 119: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
-	114, // 120: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	72,  // 121: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	115, // 122: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	116, // 123: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	117, // 124: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	92,  // 125: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	118, // 126: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
-	119, // 127: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	120, // 128: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
-	72,  // 129: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
-	121, // 130: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
-	122, // 131: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
-	123, // 132: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
-	124, // 133: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
-	117, // 134: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	125, // 135: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	21,  // 136: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	125, // 137: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	126, // 138: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	124, // 139: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
-	127, // 140: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	125, // 141: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	37,  // 142: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	92,  // 143: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	128, // 144: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	72,  // 145: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	72,  // 146: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	112, // 147: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	129, // 148: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	88,  // 149: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	130, // 150: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	131, // 151: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	132, // 152: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	133, // 153: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	134, // 154: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	135, // 155: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	136, // 156: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
-	94,  // 157: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	92,  // 158: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	137, // 159: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	138, // 160: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	139, // 161: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	52,  // 162: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	51,  // 163: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	88,  // 164: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	140, // 165: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	141, // 166: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	72,  // 167: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	137, // 168: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	142, // 169: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	92,  // 170: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	143, // 171: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	144, // 172: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	145, // 173: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	92,  // 174: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	146, // 175: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	147, // 176: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	148, // 177: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	149, // 178: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	150, // 179: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	151, // 180: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	152, // 181: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	144, // 182: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	153, // 183: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	154, // 184: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	155, // 185: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	156, // 186: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	157, // 187: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	158, // 188: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	159, // 189: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	160, // 190: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	161, // 191: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	162, // 192: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	163, // 193: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	164, // 194: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	165, // 195: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	166, // 196: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	167, // 197: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	168, // 198: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	56,  // 199: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	169, // 200: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	170, // 201: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
-	171, // 202: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
-	73,  // 203: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 204: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	72,  // 205: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	72,  // 206: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	92,  // 207: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	72,  // 208: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
-	94,  // 209: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	92,  // 210: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	72,  // 211: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	92,  // 212: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	72,  // 213: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	7,   // 214: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	9,   // 215: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	38,  // 216: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	64,  // 217: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
-	69,  // 218: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	65,  // 219: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	172, // 220: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	173, // 221: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	174, // 222: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	175, // 223: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	139, // 224: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	63,  // 225: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	62,  // 226: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	70,  // 227: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	68,  // 228: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	67,  // 229: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	61,  // 230: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	92,  // 231: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	112, // 232: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	92,  // 233: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	92,  // 234: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	235, // [235:235] is the sub-list for method output_type
-	235, // [235:235] is the sub-list for method input_type
-	235, // [235:235] is the sub-list for extension type_name
-	235, // [235:235] is the sub-list for extension extendee
-	0,   // [0:235] is the sub-list for field type_name
+	71,  // 59: muster.log.v1.Command.review_run:type_name -> muster.log.v1.ReviewRun
+	89,  // 60: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
+	90,  // 61: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
+	89,  // 62: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
+	91,  // 63: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
+	89,  // 64: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
+	91,  // 65: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
+	92,  // 66: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	93,  // 67: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	94,  // 68: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	92,  // 69: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	95,  // 70: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	9,   // 71: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
+	73,  // 72: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	93,  // 73: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	7,   // 74: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
+	73,  // 75: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	8,   // 76: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
+	8,   // 77: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
+	96,  // 78: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
+	97,  // 79: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	11,  // 80: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
+	98,  // 81: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
+	99,  // 82: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
+	100, // 83: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	101, // 84: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	93,  // 85: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	91,  // 86: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	91,  // 87: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	89,  // 88: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	102, // 89: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	16,  // 90: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	103, // 91: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	104, // 92: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	89,  // 93: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	105, // 94: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	73,  // 95: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	106, // 96: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	11,  // 97: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	98,  // 98: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
+	89,  // 99: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	102, // 100: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	89,  // 101: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	107, // 102: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	89,  // 103: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	25,  // 104: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	26,  // 105: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	29,  // 106: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	22,  // 107: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	23,  // 108: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	24,  // 109: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	108, // 110: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
+	109, // 111: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
+	27,  // 112: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
+	110, // 113: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
+	104, // 114: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
+	111, // 115: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
+	112, // 116: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
+	113, // 117: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	73,  // 118: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
+	114, // 119: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	73,  // 120: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
+	115, // 121: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	73,  // 122: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	116, // 123: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	117, // 124: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	118, // 125: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	93,  // 126: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	119, // 127: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
+	120, // 128: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	121, // 129: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
+	73,  // 130: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
+	122, // 131: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
+	123, // 132: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
+	124, // 133: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
+	125, // 134: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
+	118, // 135: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	126, // 136: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	21,  // 137: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	126, // 138: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	127, // 139: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	125, // 140: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
+	128, // 141: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	126, // 142: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	37,  // 143: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	93,  // 144: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	129, // 145: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	73,  // 146: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	73,  // 147: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	113, // 148: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	130, // 149: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	89,  // 150: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	131, // 151: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	132, // 152: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	133, // 153: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	134, // 154: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	135, // 155: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	136, // 156: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	137, // 157: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
+	95,  // 158: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	93,  // 159: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	138, // 160: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	139, // 161: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	140, // 162: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	52,  // 163: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	51,  // 164: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	89,  // 165: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	141, // 166: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	142, // 167: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	73,  // 168: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	138, // 169: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	143, // 170: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	93,  // 171: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	144, // 172: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	145, // 173: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	146, // 174: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	93,  // 175: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	147, // 176: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	148, // 177: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	149, // 178: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	150, // 179: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	151, // 180: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	152, // 181: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	153, // 182: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	145, // 183: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	154, // 184: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	155, // 185: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	156, // 186: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	157, // 187: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	158, // 188: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	159, // 189: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	160, // 190: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	161, // 191: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	162, // 192: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	163, // 193: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	164, // 194: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	165, // 195: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	166, // 196: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	167, // 197: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	168, // 198: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	169, // 199: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	56,  // 200: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	170, // 201: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	171, // 202: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
+	172, // 203: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
+	74,  // 204: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 205: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	73,  // 206: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	73,  // 207: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	93,  // 208: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	73,  // 209: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
+	95,  // 210: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	93,  // 211: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	73,  // 212: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	93,  // 213: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	73,  // 214: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	7,   // 215: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	9,   // 216: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	38,  // 217: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	64,  // 218: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
+	69,  // 219: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	65,  // 220: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	173, // 221: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	174, // 222: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	175, // 223: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	176, // 224: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	140, // 225: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	63,  // 226: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	62,  // 227: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	70,  // 228: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	68,  // 229: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	67,  // 230: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	61,  // 231: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	93,  // 232: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	113, // 233: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	93,  // 234: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	93,  // 235: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	236, // [236:236] is the sub-list for method output_type
+	236, // [236:236] is the sub-list for method input_type
+	236, // [236:236] is the sub-list for extension type_name
+	236, // [236:236] is the sub-list for extension extendee
+	0,   // [0:236] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -8546,6 +8636,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Command_RecordGroups)(nil),
 		(*Command_ReviewAttempt)(nil),
 		(*Command_ReviewRepair)(nil),
+		(*Command_ReviewRun)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[12].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[14].OneofWrappers = []any{}
@@ -8631,7 +8722,7 @@ func file_muster_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_log_proto_rawDesc), len(file_muster_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   72,
+			NumMessages:   73,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -135,6 +135,9 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 	d.LimitNotice = suspension.LimitNotice(attempt)
 	if d.LimitNotice != nil && job.Spec.GetWarnSignal() == nil { // Otherwise the job has chosen its signal, and gets no SIGTERM before the limit.
 		d.LimitNotice.GraceS = min(d.LimitNotice.LeadS, view.Settings().GetPreemptGraceS())
+		if job.Status.Cap != nil { // As before maintenance, the whole notice is the time to save.
+			d.LimitNotice.GraceS, d.LimitNotice.Sentence = d.LimitNotice.LeadS, job.Status.Cap.Message
+		}
 	}
 	d.PairTest = orderPairTest(view, attempt.PairSearch, number)
 	d.WantsEvidence = attempt.Diagnosis.GetDeadline() != nil && attempt.Failure != apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT

@@ -47,6 +47,9 @@ func stateName(s apiv1.JobState) string { return strings.TrimPrefix(s.String(), 
 func subject(m *logv1.Mail) string {
 	job, status := m.Job, m.Job.Status
 	event := fmt.Sprintf("Name=%s %s", withoutControls(job.Spec.Name), eventName(m.Type))
+	if status.EndWarning != nil {
+		return fmt.Sprintf("Slurm Job_id=%d Name=%s Ends soon, %s", job.Id, withoutControls(job.Spec.Name), withoutControls(status.EndWarning.Message))
+	}
 	if m.Array != nil {
 		return fmt.Sprintf("Slurm Array Summary Job_id=%d_* (%d) %s%s", status.ArrayJobId, status.ArrayJobId, event, arrayOutcome(m))
 	}

@@ -156,6 +156,7 @@ func keptGroups(a *apiv1.Attempt, besides map[uint32]bool) []sched.Group {
 func Replacement(v *fsm.View, j *apiv1.Job, a *apiv1.Attempt) *sched.Replacement {
 	r := &sched.Replacement{Job: Job(v, j), Partition: j.Status.Partition, Spares: keptGroups(a, nil), Avoid: map[sched.NodeID]bool{}}
 	r.Job.Attempt = a.Number
+	r.Job.Leeway.OwnEnd, r.Job.Leeway.Others = false, false // Further nodes must be free for the limit that the attempt has.
 	if !hasOverdueVacancy(v, a) {
 		avoidSuspects(v, j, &r.Job, len(a.Placement.Epochs))
 	}

@@ -109,6 +109,7 @@ func PlainJob(v *fsm.View, j *apiv1.Job) sched.Job {
 		job.Request.LeavesWithinS = max(signal.LeadS, 1)
 	}
 	asArray(j, &job)
+	setLeeway(v, j, &job)
 	job.Request.Spares, job.Request.SparePercent = j.Spec.Recovery.GetSpares(), j.Spec.Recovery.GetSparePercent()
 	return job
 }

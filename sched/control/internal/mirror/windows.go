@@ -86,7 +86,7 @@ func (m *Mirror) setRights(v *fsm.View, j *apiv1.Job, job *sched.Job) {
 	}
 	job.Windowed = j.Spec.Reservation != ""
 	if job.Windowed && len(job.Windows) == 1 && j.Status.Attempt > 0 && v.Attempt(j.Id, j.Status.Attempt).GetReservation() == job.Windows[0] {
-		job.TimeLimitS = leftOf(v, c.book, j, job.TimeLimitS)
+		fitToReservation(v, c.book, j, job)
 		last := v.Attempt(j.Id, j.Status.Attempt)
 		job.Displaced = last.Failure == apiv1.FailureClass_FAILURE_CLASS_HARDWARE || last.Failure == apiv1.FailureClass_FAILURE_CLASS_PREEMPTION && last.PreemptedBy == 0
 	}
@@ -130,19 +130,20 @@ func (m *Mirror) yieldOf(v *fsm.View, a *apiv1.Attempt) *sched.Yield {
 	return out
 }
 
-// leftOf is the time limit of a job as the planner sees it. One that ran in a reservation before has what is left of that, as Apply says; as this is said once
-// and the job may wait for a while, a tenth less, and at least ten minutes.
-func leftOf(v *fsm.View, book *reserve.Book, j *apiv1.Job, limitS uint32) uint32 {
+// fitToReservation gives a job that restarts in its reservation the time that is left of that, as Apply does. The job may wait for a
+// while after it is translated, so the planner's limit is only an upper bound.
+func fitToReservation(v *fsm.View, book *reserve.Book, j *apiv1.Job, job *sched.Job) {
 	last := v.Attempt(j.Id, j.Status.Attempt)
 	r := book.Named(last.GetReservation())
-	if r == nil || r.Flex || last.EndTime == nil {
-		return limitS
+	if job.Leeway.OwnEnd || r == nil || r.Flex || last.EndTime == nil {
+		return
 	}
-	s, more := reserve.At(r, last.EndTime.Seconds)
-	left := s.End - last.EndTime.Seconds
-	left -= max(left/10, 600)
-	if !more || s.Begin > last.EndTime.Seconds || left <= 0 || left >= int64(limitS) {
-		return limitS
+	job.Leeway.OwnEnd, job.Leeway.LeastS = true, noticesPerStart*fsm.NoticeS(v, j.Id)
+	if s, more := reserve.At(r, last.EndTime.Seconds); more {
+		longestS := s.End - max(s.Begin, last.EndTime.Seconds)
+		if reserve.Period(r) > 0 {
+			longestS = s.End - s.Begin
+		}
+		job.TimeLimitS = uint32(min(int64(job.TimeLimitS), longestS))
 	}
-	return uint32(left)
 }
