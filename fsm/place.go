@@ -69,6 +69,9 @@ func (m *Machine) place(p *logv1.Place) *logv1.Result {
 		refusal = gang.Check(&m.s.View, p, job)
 	}
 	if refusal == nil {
+		refusal = gang.CheckNetwork(&m.s.View, p, job)
+	}
+	if refusal == nil {
 		refusal = m.checkQuotas(p, job)
 	}
 	if refusal == nil {

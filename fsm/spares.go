@@ -6,6 +6,8 @@ import (
 	"sort"
 
 	"github.com/muster-hpc/muster/fsm/internal/containers"
+	"github.com/muster-hpc/muster/fsm/internal/gang"
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/runs"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/quota"
@@ -91,7 +93,12 @@ func (m *Machine) checkJoining(a *apiv1.Attempt, joining *apiv1.Placement, spare
 	if check.reserved, refusal = m.reservations.ScopeOf(&m.s.View, p, m.withTimeLeft(job, a), a, runs.LeewayOf(&m.s.View, job)); refusal != nil {
 		return refusal
 	}
-	return check.nodes(joining)
+	if refusal := check.nodes(joining); refusal != nil {
+		return refusal
+	}
+	members := records.NodesOf(a.Placement)
+	staying := slices.DeleteFunc(slices.Clone(members), func(node uint32) bool { return m.hasReasonToLeave(a, node) })
+	return gang.CheckJoiningNetwork(&m.s.View, job, members, staying, shape.Nodes(joining))
 }
 
 func countNodes(p *apiv1.Placement) (count int) {

@@ -62,6 +62,15 @@ func (g *arranger) in(slots []int) []pick {
 	switch {
 	case len(slots) < int(g.s.nodesMin) || !g.hasAll(slots):
 		return nil
+	case g.a.partOf != nil:
+		return g.inFewParts(slots)
+	}
+	return g.inAnyParts(slots)
+}
+
+// inAnyParts is in for slots of which the network's rule allows any choice.
+func (g *arranger) inAnyParts(slots []int) []pick {
+	switch {
 	case g.a.contiguous:
 		return g.sideBySide(slots)
 	case g.bounded():

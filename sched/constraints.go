@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/proto/constraint"
+	"github.com/muster-hpc/muster/proto/fabric"
 )
 
 // constraints is what a job asks of its nodes besides their size, as the nodes are now. nil asks for nothing.
@@ -24,6 +25,12 @@ type constraints struct {
 	// switches bounds the leaf switches until a time.
 	switches int
 	until    Time
+	// rule is the network's hard rule, whose domains divide the sets. withoutRule is what the job itself asks for.
+	rule        fabric.Rule
+	withoutRule *constraints
+	// partOf numbers the part of each slot; nil unless the rule limits the parts. usedParts are those of nodes that the job already has.
+	partOf    []int32
+	usedParts map[int32]bool
 	// unknown is a feature that it names and no node has; empty if there is none.
 	unknown string
 	// joint: the nodes are those of several components.
@@ -40,13 +47,16 @@ type resolved struct {
 
 // arranges tells whether nodes have to be chosen with regard to each other at that time, beyond being in one set.
 func (a *constraints) arranges(at Time) bool {
-	return a.joint || a.seats != nil || a.segment > 0 || a.contiguous || a.switches > 0 && at < a.until
+	return a.joint || a.partOf != nil || a.seats != nil || a.segment > 0 || a.contiguous || a.switches > 0 && at < a.until
 }
 
-// constraintsOf resolves what a request asks for in a partition. gang tells that it may get several nodes.
-func (x *index) constraintsOf(r *Request, part *partition, gang bool) (*constraints, Reason) {
+// limitsSwitches reports whether a request ever waits for few switches.
+func (r *Request) limitsSwitches() bool { return r.Switches > 0 && r.SwitchesUntil != 0 }
+
+// askedConstraints resolves what a request asks for in a partition. gang tells that it may get several nodes.
+func (x *index) askedConstraints(r *Request, part *partition, gang bool) (*constraints, Reason) {
 	mixed := r.MixedProfiles || !gang || len(x.profiles) == 0
-	if r.Constraint == "" && mixed && r.Segment == 0 && r.Switches == 0 && !r.Contiguous && r.TmpDiskMB == 0 {
+	if r.Constraint == "" && mixed && r.Segment == 0 && !r.limitsSwitches() && !r.Contiguous && r.TmpDiskMB == 0 {
 		return nil, Reason{}
 	}
 	key := fmt.Sprintf("%s|%q|%t|%d|%d|%d|%t|%d", part.Name, r.Constraint, mixed, r.Segment, r.Switches, r.SwitchesUntil, r.Contiguous, r.TmpDiskMB)
@@ -112,7 +122,7 @@ func wordsOf(r *Request) string {
 	if r.Segment > 0 {
 		words = append(words, fmt.Sprintf("each %d of them in one block", r.Segment))
 	}
-	if r.Switches > 0 {
+	if r.limitsSwitches() {
 		words = append(words, "at no more than "+plural(int(r.Switches), "switch")+map[bool]string{true: "es"}[r.Switches > 1])
 	}
 	if r.Contiguous {
@@ -216,7 +226,9 @@ func (a *constraints) loose() *constraints {
 	if a.joint {
 		return a // No such job has spares.
 	}
-	return &constraints{key: a.key + "|loose", sets: a.sets, words: a.words, unknown: a.unknown}
+	return &constraints{
+		key: a.key + "|loose", sets: a.sets, words: a.words, unknown: a.unknown, rule: a.rule, withoutRule: a.withoutRule, partOf: a.partOf,
+	}
 }
 
 // forSpares is what is asked of nodes that only might take part: they must be of a set that has all the others.
@@ -224,7 +236,7 @@ func (a *constraints) forSpares(own []pick) *constraints {
 	if a == nil {
 		return nil
 	}
-	loose := &constraints{key: a.key + "|spares", words: a.words, unknown: a.unknown}
+	loose := &constraints{key: a.key + "|spares", words: a.words, unknown: a.unknown, rule: a.rule, partOf: a.partOf, usedParts: a.partsOf(own)}
 	for _, set := range a.sets {
 		if !slices.ContainsFunc(own, func(c pick) bool { return !set.has(c.slot) }) {
 			loose.sets = append(loose.sets, set)
@@ -285,6 +297,9 @@ func (inv *inventory) possibleAsked(s *classShape) Reason {
 	}
 	if inv.enoughAsked(s, false) {
 		return Reason{NodeNotAvail, inv.unavailable(s)}
+	}
+	if s.constraints.hasRule() {
+		return Reason{BadConstraints, inv.impossibleWithRule(s)}
 	}
 	return Reason{BadConstraints, inv.impossibleAsked(s)}
 }

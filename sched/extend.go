@@ -88,6 +88,7 @@ func (e *extender) addSpares(refills bool) {
 		if rep == nil || rep.shape.part.closed {
 			continue
 		}
+		rep.dropStraySpares() // The others count against the network's rule.
 		rep.spares = nil
 		rep.addSpares(shares, request.Add)
 		e.answer(nil, rep.placement(nil))

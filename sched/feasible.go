@@ -110,7 +110,7 @@ func (inv *inventory) evenShape(j *job, part *partition) classShape {
 	if s.extra, s.never = inv.idx.extras(&s.shape); s.never.Code != None {
 		return s
 	}
-	if s.constraints, s.never = inv.idx.constraintsOf(r, part, s.nodesMax > 1); s.never.Code != None {
+	if s.constraints, s.never = inv.idx.constraintsOf(r, &s); s.never.Code != None {
 		return s
 	}
 	for k, n := range part.all {
@@ -250,14 +250,14 @@ func (inv *inventory) enough(s *classShape, byKind []int, usable bool) bool {
 
 // unavailable says which nodes keep a job waiting because they are drained or down.
 func (inv *inventory) unavailable(s *classShape) string {
-	x, up := inv.idx, 0
+	x, up := inv.idx, newBitset(len(inv.idx.nodes))
 	both(s.slots(), x.up).each(func(slot int) bool {
 		n := x.nodes[slot]
 		isAllowed := !slices.Contains(s.exclude, slot) && s.constraints.admits(slot)
-		up += boolInt(n.Power.State == PowerUp && isAllowed && x.capacity(n.usable, s) > 0)
+		up.put(slot, n.Power.State == PowerUp && isAllowed && x.capacity(n.usable, s) > 0)
 		return true
 	})
-	return fmt.Sprintf("needs %s in partition %s; %s up%s", need(s), s.part.Name, isAre(up), inv.absent(s, true))
+	return fmt.Sprintf("needs %s in partition %s; %s up%s%s", need(s), s.part.Name, isAre(up.count()), s.constraints.describeRule(up), inv.absent(s, true))
 }
 
 // absent lists drained, down and unresponsive nodes that could take part: ", 1 is drained".

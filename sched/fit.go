@@ -44,7 +44,8 @@ type fitter struct {
 // pass. The result is valid until the next search.
 func (f *fitter) fit(q *query, s *classShape) []pick {
 	unusual := len(s.include) > 0 || len(s.exclude) > 0 || len(s.extra) > 0 || f.ledger.idx.windows != nil && (q.leavesWithinS() > 0 || q.isDisplaced() || q.hasLeeway())
-	if unusual || q.firm || q.preempting || q.open != nil {
+	needsPlaceForSpares := s.constraints.hasRule() && s.sparesFor(1) > 0
+	if unusual || needsPlaceForSpares || q.firm || q.preempting || q.open != nil {
 		return f.search(q, s)
 	}
 	demand := f.demands.lookup(f.ledger.idx, s, q.within)
@@ -66,6 +67,8 @@ func (f *fitter) search(q *query, s *classShape) []pick {
 	switch {
 	case s.constraints == nil:
 		return search.choose(s)
+	case s.constraints.hasRule():
+		return search.chooseDomain(s)
 	case s.constraints.arranges(f.ledger.now):
 		return search.arrange(s)
 	}

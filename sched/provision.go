@@ -242,7 +242,7 @@ func (st *starter) holdShares(q *query, partition string, nodes []*node, shares 
 
 // provideReplacements holds cold nodes for all lost shares of a restarting job, or for none. It reports whether it did.
 func (pr *provisioner) provideReplacements(q *query, rep *replacer, lost []Group) bool {
-	heldBefore, setsBefore := slices.Clone(pr.supply.held), rep.sets
+	heldBefore, setsBefore, partsBefore := slices.Clone(pr.supply.held), rep.sets, rep.cloneUsedParts()
 	var nodes []*node
 	var shares []Group
 	for i := range lost {
@@ -251,13 +251,13 @@ func (pr *provisioner) provideReplacements(q *query, rep *replacer, lost []Group
 			break
 		}
 		pr.supply.held.set(n.slot) // The next replacement must fit the pool's maximum beside this one.
-		rep.constrainBy(n)
+		rep.constrainBy(lost[i].Component, n)
 		nodes = append(nodes, n)
 		shares = append(shares, rep.ledger.chooseDevices(n, rep.shapeOfShare(&lost[i]), rep.unitsOf(&lost[i])))
 	}
 	copy(pr.supply.held, heldBefore)
 	if len(nodes) < len(lost) {
-		rep.sets = setsBefore
+		rep.sets, rep.usedParts = setsBefore, partsBefore
 		return false
 	}
 	pr.starter.holdShares(q, rep.shape.part.Name, nodes, shares, len(nodes))

@@ -59,7 +59,7 @@ func (e *explainer) describeFreeNodes(q *query, s *classShape) string {
 	if levels, gpus := e.ledger.free.levels[s.typ], int(s.least().gpus); gpus < len(levels) {
 		slots = both(slots, levels[gpus])
 	}
-	nodes, units := 0, uint64(0)
+	nodes, units, free := 0, uint64(0), newBitset(len(x.nodes))
 	slots.each(func(slot int) bool {
 		allowed := x.takes.has(slot) && !slices.Contains(s.exclude, slot) && s.constraints.admits(slot)
 		if !allowed || e.calendar.closes(q, slot, e.ledger.now) {
@@ -67,6 +67,7 @@ func (e *explainer) describeFreeNodes(q *query, s *classShape) string {
 		}
 		if capacity := search.capacity(slot, s); capacity > 0 {
 			nodes++
+			free.set(slot)
 			units += uint64(capacity)
 		}
 		return true
@@ -81,9 +82,10 @@ func (e *explainer) describeFreeNodes(q *query, s *classShape) string {
 	case busy != nil:
 		return fmt.Sprintf("node %s, which it asks for, is not free", busy.Name)
 	case s.units > 1 && nodes > 0:
-		return fmt.Sprintf("capacity for %d is free now on %s", units*uint64(max(s.unit.tasks, 1)), plural(nodes, "node"))
+		return fmt.Sprintf("capacity for %d is free now on %s", units*uint64(max(s.unit.tasks, 1)), plural(nodes, "node")) +
+			s.constraints.describeRule(free)
 	}
-	return isAre(nodes) + " free now"
+	return isAre(nodes) + " free now" + s.constraints.describeRule(free)
 }
 
 // describeReservedNodes counts the free nodes that advance reservations close to the job:

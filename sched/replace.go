@@ -51,6 +51,7 @@ func (v *View) Replace(r *Replacement) (Placement, bool) {
 		}
 		shares[i] = g
 	}
+	rep.dropStraySpares()
 	return rep.placement(shares), true
 }
 
@@ -94,6 +95,10 @@ type replacer struct {
 	// sets are the sets of the shape's constraints that have all surviving nodes. singleNode is set if there are no others.
 	sets       []bitset
 	singleNode bool
+	// usedParts has, for each component, the parts of the network that count against its rule.
+	usedParts map[uint32]map[int32]bool
+	// isSplit is set if the surviving nodes break a rule of the network.
+	isSplit bool
 }
 
 // newReplacer returns nil if the job can no longer run in the partition.
@@ -143,11 +148,11 @@ func (inv *inventory) shapeOfPlacedJob(j *Job, part *partition) *classShape {
 	if never.Code != None {
 		return nil
 	}
-	constraints, never := inv.idx.constraintsOf(r, part, shape.nodesMax > 1)
-	if never.Code != None {
+	s := &classShape{shape: shape, part: part, typ: typ, extra: extra}
+	if s.constraints, never = inv.idx.constraintsOf(r, s); never.Code != None {
 		return nil
 	}
-	return &classShape{shape: shape, part: part, typ: typ, extra: extra, constraints: constraints}
+	return s
 }
 
 // adopt marks the nodes of some groups as the job's, and returns their shares in rank order.
@@ -259,17 +264,19 @@ func (r *replacer) constrainBySurvivors(shares []Group, gaps []int) {
 		return
 	}
 	r.sets, r.singleNode = r.shape.constraints.sets, len(shares) == 1
+	r.usedParts, r.isSplit = map[uint32]map[int32]bool{}, r.breaksRule(shares, gaps)
 	for i := range shares {
 		if !slices.Contains(gaps, i) {
-			r.constrainBy(r.nodeOf(&shares[i]))
+			r.constrainBy(shares[i].Component, r.nodeOf(&shares[i]))
 		}
 	}
 }
 
 // constrainBy counts a node, which may be nil, among those that replacements must suit.
-func (r *replacer) constrainBy(n *node) {
+func (r *replacer) constrainBy(component uint32, n *node) {
 	if n != nil {
 		r.sets = setsWith(r.sets, n)
+		r.usePart(component, n)
 	}
 }
 
@@ -283,20 +290,21 @@ func setsWith(sets []bitset, n *node) (found []bitset) {
 	return found
 }
 
-// meetsConstraints reports whether the job's constraints still hold if n replaces old, which may be nil.
-func (r *replacer) meetsConstraints(s *classShape, n, old *node) bool {
-	c, x, now := s.constraints, r.ledger.idx, r.ledger.now
+// meetsConstraints reports whether the job's constraints still hold if n takes over a lost share.
+func (r *replacer) meetsConstraints(n *node, lost *Group) bool {
+	c, x, now := r.shape.of(lost.Component).constraints, r.ledger.idx, r.ledger.now
 	if c == nil {
 		return true
 	}
-	sets := r.sets
-	if r.shape.parts != nil { // The sets that have the old node have the rest of its component too.
+	sets, old := r.sets, r.nodeOf(lost)
+	// The sets that have the old node have the rest of its component too. A job that is older than a rule stays where it is.
+	if r.shape.parts != nil || r.isSplit {
 		sets = setsWith(c.sets, old)
 	}
 	switch {
 	case !slices.ContainsFunc(sets, func(set bitset) bool { return set.has(n.slot) }):
 		return false
-	case c.contiguous && !r.singleNode:
+	case c.contiguous && !r.singleNode, r.exceedsParts(lost.Component, n):
 		return false
 	case !c.arranges(now):
 		return true
@@ -336,16 +344,26 @@ func (r *replacer) replace(lost *Group) (Group, bool) {
 	if i < 0 {
 		return r.takeFreeNode(lost, true)
 	}
-	spare := r.spares[i]
-	if r.isDegraded(r.nodeOf(&spare)) {
+	if r.isDegraded(r.nodeOf(&r.spares[i])) {
 		if healthy, ok := r.takeFreeNode(lost, false); ok {
 			return healthy, true
 		}
 	}
+	return r.takeSpare(i, lost), true
+}
+
+// takeSpare gives the spare with an index the tasks of a lost share.
+func (r *replacer) takeSpare(i int, lost *Group) Group {
+	spare := r.spares[i]
 	spare.Tasks, spare.Component = lost.Tasks, lost.Component
 	r.spares = slices.Delete(r.spares, i, i+1)
-	r.constrainBy(r.nodeOf(&spare))
-	return spare, true
+	r.constrainBy(lost.Component, r.nodeOf(&spare))
+	return spare
+}
+
+// covers reports whether a spare has all that a lost share had.
+func (r *replacer) covers(spare, lost *Group) bool {
+	return r.cpusOf(spare) >= r.cpusOf(lost) && spare.GPUs.Count() >= lost.GPUs.Count() && spare.MemoryMB >= lost.MemoryMB
 }
 
 // bestSpare returns the index of the best spare for a lost share; -1 if none suits.
@@ -353,8 +371,7 @@ func (r *replacer) bestSpare(lost *Group) int {
 	old, best := r.nodeOf(lost), -1
 	for i := range r.spares {
 		spare := &r.spares[i]
-		largeEnough := r.cpusOf(spare) >= r.cpusOf(lost) && spare.GPUs.Count() >= lost.GPUs.Count() && spare.MemoryMB >= lost.MemoryMB
-		if !largeEnough || !r.meetsConstraints(r.shape.of(lost.Component), r.nodeOf(spare), old) {
+		if !r.covers(spare, lost) || !r.meetsConstraints(r.nodeOf(spare), lost) {
 			continue
 		}
 		if best < 0 || r.compareReplacements(r.nodeOf(spare), r.nodeOf(&r.spares[best]), old) < 0 {
@@ -377,7 +394,7 @@ func (r *replacer) shapeOfShare(lost *Group) *classShape {
 
 // canHold reports whether a node of the partition suits the job's other nodes and has a lost share free.
 func (r *replacer) canHold(slot int, s *classShape, lost *Group) bool {
-	if !r.shape.slots().has(slot) || !r.meetsConstraints(s, r.ledger.idx.nodes[slot], r.nodeOf(lost)) {
+	if !r.shape.slots().has(slot) || !r.meetsConstraints(r.ledger.idx.nodes[slot], lost) {
 		return false
 	}
 	return !r.isClosed(slot) && r.search.capacity(slot, s) >= max(r.unitsOf(lost), 1)
@@ -390,25 +407,32 @@ func (r *replacer) takeFreeNode(lost *Group, allowDegraded bool) (Group, bool) {
 	if n == nil || (r.isDegraded(n) && !allowDegraded) {
 		return Group{}, false
 	}
+	return r.takeNode(n, s, lost), true
+}
+
+// takeNode allocates on a free node what a lost share had.
+func (r *replacer) takeNode(n *node, s *classShape, lost *Group) Group {
 	g := r.ledger.chooseDevices(n, s, r.unitsOf(lost))
 	g.Component = lost.Component
 	r.taken[n.ID] = true
-	r.constrainBy(n)
+	r.constrainBy(lost.Component, n)
 	if r.allocate != nil {
 		r.allocate(n, &g)
 	}
-	return g, true
+	return g
 }
 
-// bestFreeNode goes by compareReplacements, and then takes the tightest fit: fewest free GPUs, then CPUs, then the first.
+// bestFreeNode goes by partOrder and compareReplacements, and then takes the tightest fit: fewest free GPUs, then CPUs, then the first.
 func (r *replacer) bestFreeNode(s *classShape, lost *Group) (best *node) {
 	x, free := r.ledger.idx, r.ledger.free
 	old, excluded := r.nodeOf(lost), r.requestOf(lost).Exclude
+	compareParts := r.partOrder(lost.Component)
 	for slot, n := range x.nodes {
 		if !x.takes.has(slot) || r.isRuledOut(n, excluded) || !r.canHold(slot, s, lost) {
 			continue
 		}
 		if best == nil || cmp.Or(
+			compareParts(n, best),
 			r.compareReplacements(n, best, old),
 			cmp.Compare(free.gpus[s.typ][slot], free.gpus[s.typ][best.slot]),
 			cmp.Compare(free.cpus[slot], free.cpus[best.slot]),
@@ -486,11 +510,11 @@ func (r *replacer) shapeOfReplacements(lost []Group) *classShape {
 	}
 	s := r.shape.uniformShare(largest, len(lost))
 	s.constraints = s.constraints.loose()
-	if s.constraints != nil {
-		s.constraints.sets = r.sets
+	if s.constraints != nil && !r.isSplit {
+		s.constraints.sets, s.constraints.usedParts = r.sets, r.usedParts[0]
 	}
 	for slot, n := range r.ledger.idx.nodes {
-		suits := func(g Group) bool { return r.meetsConstraints(r.shape.of(g.Component), n, r.nodeOf(&g)) }
+		suits := func(g Group) bool { return r.meetsConstraints(n, &g) }
 		if r.isRuledOut(n, r.job.Request.Exclude) || !slices.ContainsFunc(lost, suits) {
 			s.exclude = append(s.exclude, slot)
 		}

@@ -57,6 +57,8 @@ type Request struct {
 	Contiguous bool
 	// MixedProfiles allows nodes of different profiles.
 	MixedProfiles bool
+	// Elastic is set if the job may grow to NodesMax later, so that the network's rules count it with that size.
+	Elastic bool
 	// Components are placed together or not at all, each on nodes of its own. If there are any, nothing else is set but the spares,
 	// ExclusiveUser and LeavesWithinS.
 	Components []Request
@@ -82,6 +84,7 @@ func appendRequest(b []byte, r *Request) []byte {
 	b = strconv.AppendBool(b, r.OneThreadPerCore)
 	b = strconv.AppendBool(b, r.Contiguous)
 	b = strconv.AppendBool(b, r.MixedProfiles)
+	b = strconv.AppendBool(b, r.Elastic)
 	b = strconv.AppendBool(b, r.Pack)
 	b = strconv.AppendQuote(b, r.ExclusiveUser)
 	b = strconv.AppendQuote(b, r.Partition)

@@ -150,7 +150,15 @@ func (r *restarter) restart(q *query) Reason {
 		}
 		return r.quotas.await(q, short, kept)
 	}
+	if rep.mustRelocate(shares, gaps, keep) {
+		if moved, ok := rep.relocate(shares, gaps, keep.Elastic); ok {
+			shares, gaps = moved, nil
+		} else if rep.isSplit && !keep.Undecided {
+			return r.release(j)
+		}
+	}
 	shares, lost := fillGaps(rep, shares, gaps, keep)
+	rep.dropStraySpares()
 	if keep.Undecided {
 		return j.shownOr(Cleaning)
 	}

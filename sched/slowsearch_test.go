@@ -60,15 +60,25 @@ func TestAnUnavailableNodeDoesNotHideThatAJobCanNeverRun(t *testing.T) {
 }
 
 // slowSearchCheck compares passes with the slow search, and counts the cases that it met.
-type slowSearchCheck struct{ placed, refused, backfilled, replanned int }
+type slowSearchCheck struct {
+	hasNetworkRules                        bool
+	placed, refused, backfilled, replanned int
+}
 
 // run checks three passes over one random world. Jobs end and arrive between the passes.
 func (c *slowSearchCheck) run(r *rand.Rand) error {
-	w := randomWorld(r)
+	newWorld, newJob := randomWorld, randomJob
+	if c.hasNetworkRules {
+		newWorld, newJob = randomNetworkWorld, randomNetworkJob
+	}
+	w := newWorld(r)
 	now := Time(1_000_000)
 	for range 3 {
 		v := w.view(r)
 		d := v.Plan(now, DefaultLimits())
+		if err := w.checkReservedNetwork(d.Reservations); err != nil {
+			return fmt.Errorf("%w\n%s", err, v.Dump())
+		}
 		if err := c.applyDecisions(w, d, now); err != nil {
 			return fmt.Errorf("%w\n%s", err, v.Dump())
 		}
@@ -83,7 +93,7 @@ func (c *slowSearchCheck) run(r *rand.Rand) error {
 		for k := range r.IntN(3) {
 			id := JobID(1000*(int(now)%1000) + k + 20)
 			if _, runs := w.claims[id]; !runs {
-				w.jobs[id] = randomJob(r, id, len(w.nodes))
+				w.jobs[id] = newJob(r, id, len(w.nodes))
 			}
 		}
 	}

@@ -19,6 +19,8 @@ type world struct {
 	claims     map[JobID]Claim
 	// ranksStay: nodes were replaced, and are in the order of ranks and not of names.
 	ranksStay bool
+	// sizes caches fewestNodes.
+	sizes map[string]int
 }
 
 func flat(groups []Group) (nodes []NodeID) {
@@ -125,7 +127,7 @@ func (w *world) constraints(j Job, part *Partition, p Placement) error {
 	if why := allowed(j, part, nodes); why != "" {
 		return fmt.Errorf("%s", why)
 	}
-	if why := w.fulfils(j.Request, nodes); why != "" {
+	if why := cmp.Or(w.fulfils(j.Request, nodes), w.obeysNetwork(j, part, nodes)); why != "" {
 		return fmt.Errorf("%s", why)
 	}
 	return nil
@@ -485,8 +487,11 @@ func (w *world) laidOut(j Job, part *Partition) bool {
 	}
 	var try func(i int, chosen []layout) bool
 	try = func(i int, chosen []layout) bool {
+		if w.isHopeless(j, part, chosen) {
+			return false
+		}
 		if i == len(nodes) {
-			return len(chosen) > 0 && allowed(j, part, chosen) == "" && w.fulfils(j.Request, chosen) == ""
+			return len(chosen) > 0 && allowed(j, part, chosen) == "" && w.fulfils(j.Request, chosen) == "" && w.obeysNetwork(j, part, chosen) == ""
 		}
 		if try(i+1, chosen) {
 			return true
@@ -499,6 +504,18 @@ func (w *world) laidOut(j Job, part *Partition) bool {
 		return false
 	}
 	return try(0, nil)
+}
+
+// isHopeless reports whether some nodes are wrong in a way that no further node can cure. It only saves time.
+func (w *world) isHopeless(j Job, part *Partition, chosen []layout) bool {
+	tasks := 0
+	for _, l := range chosen {
+		if tasks += l.tasks; l.tasks == 0 {
+			return true
+		}
+	}
+	tooMany := j.Request.Tasks > 0 && tasks > int(j.Request.Tasks) || part.MaxNodes > 0 && len(chosen) > int(part.MaxNodes)
+	return tooMany || len(chosen) > 1 && w.obeysNetwork(j, part, chosen) != ""
 }
 
 // layouts are all ways in which a node could take part.

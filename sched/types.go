@@ -1,6 +1,9 @@
 package sched
 
-import "github.com/muster-hpc/muster/proto/wiring"
+import (
+	"github.com/muster-hpc/muster/proto/fabric"
+	"github.com/muster-hpc/muster/proto/wiring"
+)
 
 // Time is a point in time in milliseconds since 1970 UTC.
 type Time int64
@@ -101,6 +104,8 @@ type Partition struct {
 	DefaultMemoryPerCPUMB uint64
 	// MaxCPUsPerNode bounds the CPUs that its jobs have of one node, and so does MaxCPUsPerSocket times the sockets; 0 means no bound.
 	MaxCPUsPerNode, MaxCPUsPerSocket uint32
+	// Network has the hard rules for the nodes of each job; nil if there are none. It is replaced, never changed.
+	Network *fabric.Rules
 }
 
 // Job is a job that waits.

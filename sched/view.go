@@ -261,7 +261,7 @@ func (v *View) SetPartitions(all []Partition) {
 
 func samePartition(a, b *Partition) bool {
 	return a.Name == b.Name && a.Tier == b.Tier && a.Down == b.Down && a.Exclusive == b.Exclusive && a.MaxNodes == b.MaxNodes &&
-		a.MaxCPUsPerNode == b.MaxCPUsPerNode && a.MaxCPUsPerSocket == b.MaxCPUsPerSocket &&
+		a.MaxCPUsPerNode == b.MaxCPUsPerNode && a.MaxCPUsPerSocket == b.MaxCPUsPerSocket && a.Network == b.Network &&
 		a.MaxTimeS == b.MaxTimeS && a.DefaultMemoryPerCPUMB == b.DefaultMemoryPerCPUMB && slices.Equal(a.Nodes, b.Nodes)
 }
 

@@ -416,7 +416,7 @@ func (v *View) Impossible(j Job, quotas map[string][]Quota) (why Reason) {
 
 // patient is a request that takes any switches and profiles.
 func patient(r Request) Request {
-	r.Switches, r.SwitchesUntil, r.MixedProfiles, r.Components = 0, 0, true, slices.Clone(r.Components)
+	r.SwitchesUntil, r.MixedProfiles, r.Components = 0, true, slices.Clone(r.Components)
 	for i := range r.Components {
 		r.Components[i] = patient(r.Components[i])
 	}

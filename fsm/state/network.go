@@ -16,6 +16,26 @@ func Network(s *apiv1.Settings) (*fabric.Map, error) {
 	return fabric.New(all)
 }
 
+// NetworkRules returns the hard rules for the nodes of each job; nil if there are none.
+func (v *View) NetworkRules() *fabric.Rules { return v.rules }
+
+func networkRules(s *apiv1.Settings) *fabric.Rules {
+	oneFabric := s.GetOneFabric() != apiv1.FabricRule_FABRIC_RULE_UNSPECIFIED
+	if !oneFabric && len(s.GetBlockSizes()) == 0 {
+		return nil
+	}
+	rules := &fabric.Rules{
+		OneFabric: oneFabric, OnlyWithSwitches: s.OneFabric == apiv1.FabricRule_FABRIC_RULE_WITH_SWITCHES,
+		BlockSizes: s.BlockSizes, BlockOrder: map[string]int{},
+	}
+	for _, w := range s.Switches {
+		if w.Block {
+			rules.BlockOrder[w.Name] = len(rules.BlockOrder)
+		}
+	}
+	return rules
+}
+
 // Place returns where a node is in the network: as configured, or else as it reports.
 func (v *View) Place(n *apiv1.NodeSpec) fabric.Place {
 	return v.network.Place(n.GetName(), fabric.Reported(n.GetSwitches(), n.GetBlock()))

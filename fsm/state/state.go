@@ -217,7 +217,7 @@ func (s *State) Configure(c *apiv1.Configuration, revision *apiv1.Revision) erro
 		return err
 	}
 	s.configuration, s.configuredAt, s.partitions, s.network = c, revision, partitions, network
-	s.settings = Defaults(c.Settings)
+	s.settings, s.rules = Defaults(c.Settings), networkRules(c.Settings)
 	s.countPartitions()
 	for n := range s.nodeRecords() {
 		s.admit(n, nil)

@@ -90,6 +90,7 @@ type View struct {
 	nodeSpecsAt Rev
 	partitions  []*partition
 	network     *fabric.Map
+	rules       *fabric.Rules
 	digest      uint64
 	lineage     Lineage
 }

@@ -1,4 +1,5 @@
-// Package fabric knows the network of a cluster as a tree of switches and as blocks, and judges what jobs ask of it.
+// Package fabric knows the network of a cluster as a tree of switches and as blocks, and judges what jobs ask of it and what
+// the cluster enforces on them.
 //
 // A block is a set of nodes with the fastest network among them: an NVLink domain, a rack. A node is at one leaf switch and in at most one
 // block. Both come from the configuration or, where that does not know a node, from what the node reports.

@@ -86,6 +86,9 @@ func checkConfiguration(c *apiv1.Configuration, allowsEmpty bool) *apiv1.ErrorDe
 	if _, err := state.Network(c.Settings); err != nil {
 		return bad("settings.switches", "%s", err.Error())
 	}
+	if refusal := checkNetworkRules(c.Settings); refusal != nil {
+		return refusal
+	}
 	if refusal := checkPools(c.NodePools); refusal != nil {
 		return refusal
 	}

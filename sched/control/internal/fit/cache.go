@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"sync"
 
 	"google.golang.org/protobuf/proto"
@@ -57,6 +58,7 @@ func (q *fitQuery) class() fitClass {
 	for _, number := range []uint32{q.request.Spares, q.request.SparePercent, uint32(len(q.limits))} {
 		key = binary.BigEndian.AppendUint32(key, number)
 	}
+	key = strconv.AppendBool(key, q.request.Elastic)
 	for _, limit := range q.limits {
 		key = fmt.Appendf(key, "%q%d%d", limit.Name, limit.Each, limit.EachNode)
 	}

@@ -199,7 +199,7 @@ func (c *idleCluster) askAboutSpares(q *fitQuery, request sched.Request) sched.R
 	if why := c.planner.Impossible(q.job(bare, q.partition), nil); why.Code != sched.None || q.reservation != "" {
 		return why // No reservation is active at trialTime, so a job in one cannot be planned.
 	}
-	request.Switches, request.MixedProfiles = 0, true
+	request.SwitchesUntil, request.MixedProfiles = 0, true
 	job := q.job(request, q.partition)
 	job.ID, job.Attempt, job.TimeLimitS = 1, 1, 1
 	if f := c.planner.Try(trialTime, sched.DefaultLimits(), job); f.Start == trialTime || f.Reason.Code == sched.NodesStarting {

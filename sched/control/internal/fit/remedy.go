@@ -85,6 +85,7 @@ var restrictions = []struct {
 }{
 	{"remove --contiguous", func(r *sched.Request) bool { return unset(&r.Contiguous) }},
 	{"remove --segment", func(r *sched.Request) bool { return unset(&r.Segment) }},
+	{"remove --switches", func(r *sched.Request) bool { return unset(&r.Switches) }},
 	{"change --constraint", func(r *sched.Request) bool { return unset(&r.Constraint) }},
 	{"lower --tmp", func(r *sched.Request) bool { return unset(&r.TmpDiskMB) }},
 	{"change --nodelist", func(r *sched.Request) bool { return unsetList(&r.Include) }},

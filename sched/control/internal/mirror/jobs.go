@@ -111,6 +111,7 @@ func PlainJob(v *fsm.View, j *apiv1.Job) sched.Job {
 	asArray(j, &job)
 	setLeeway(v, j, &job)
 	job.Request.Spares, job.Request.SparePercent = j.Spec.Recovery.GetSpares(), j.Spec.Recovery.GetSparePercent()
+	job.Request.Elastic = j.Spec.Recovery.GetElastic() != nil
 	return job
 }
 

@@ -90,6 +90,7 @@ func Partition(v *fsm.View, p *apiv1.Partition) sched.Partition {
 	part := sched.Partition{
 		Name: p.Name, Tier: p.PriorityTier, Down: p.Down, Exclusive: p.Exclusive, MaxNodes: p.MaxNodes, MaxTimeS: p.MaxTimeS,
 		DefaultMemoryPerCPUMB: p.DefaultMemoryPerCpuMb, MaxCPUsPerNode: p.MaxCpusPerNode, MaxCPUsPerSocket: p.MaxCpusPerSocket,
+		Network: v.NetworkRules(),
 	}
 	for number := range v.PartitionNodes(p.Name).All() {
 		part.Nodes = append(part.Nodes, sched.NodeID(number))
