@@ -52,8 +52,9 @@ type importer struct {
 	globals statement
 	nodes   []*node
 	// sets has the nodes of each NodeSet.
-	sets    map[string][]string
-	cluster *apiv1.ClusterFile
+	sets     map[string][]string
+	cluster  *apiv1.ClusterFile
+	topology topologyInUse
 	// origins has the field that each setting comes from, and partitionLines the line of each partition.
 	origins        map[protoreflect.Name]*field
 	partitionLines map[string]statement
@@ -86,6 +87,7 @@ func Import(sources Sources) (*Result, error) {
 	if err := im.importTopology(); err != nil {
 		return nil, err
 	}
+	im.flattenFatTree()
 	im.convertSettings()
 	if err := im.convertAccounting(); err != nil {
 		return nil, err
@@ -94,6 +96,7 @@ func Import(sources Sources) (*Result, error) {
 	im.convertPreemption()
 	im.completeQos()
 	im.dropInvalid()
+	im.convertNetworkRules()
 	agents := im.agentGroups()
 	im.noteDefaults()
 	im.noteUntaken()

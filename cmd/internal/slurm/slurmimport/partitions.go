@@ -141,9 +141,14 @@ func (im *importer) convertTopology(statements []statement) {
 	case isUsed && len(statements) == 0:
 		im.note(NotCarried, plugin, "there is no topology.conf; name it with --topology-conf")
 	case isUsed:
-		plugin.taken = true
+		im.topology = topologyInUse{kind: kind, origin: plugin}
+	case kind == "3d_torus":
+		im.note(NotCarried, plugin, "it enforces no rule, and only prefers close nodes; Muster does not know their coordinates")
 	}
 	for _, s := range statements {
+		if sizes := s.find("BlockSizes"); sizes != nil {
+			im.topology.blockSizes = sizes
+		}
 		isBlock := s[0].is("BlockName")
 		if !isBlock && !s[0].is("SwitchName") {
 			continue
@@ -159,7 +164,7 @@ func (im *importer) convertTopology(statements []statement) {
 
 func (im *importer) addSwitch(origin *field, entry *apiv1.Switch) {
 	if entry.Block && entry.Nodes == "" {
-		im.note(NotNeeded, origin, "the block has no nodes")
+		im.note(Changed, origin, "the block has no nodes and is left out, so later blocks form other groups; list its future nodes to keep its place")
 		return
 	}
 	im.cluster.Topology = append(im.cluster.Topology, entry)

@@ -75,7 +75,7 @@ var rules = map[scope][]rule{
 			"FairShareDampeningFactor FederationParameters FirstJobId GpuFreqDef HashPlugin InteractiveStepOptions " +
 			"LaunchParameters MaxBatchRequeue MaxDBDMsgs MaxJobId MaxNodeCount MaxStepCount MaxTasksPerNode MCS* MpiParams NodeFeaturesPlugins " +
 			"PowerParameters PowerPlugin PreemptParameters PrEpP* PriorityParameters ReconfigFlags ScronParameters " +
-			"SrunPortRange SwitchParameters TopologyParam X11Parameters",
+			"SrunPortRange SwitchParameters X11Parameters",
 			kind: NotCarried, reason: "Muster has no equivalent"},
 	},
 	nodeScope: {
@@ -108,7 +108,7 @@ var rules = map[scope][]rule{
 	},
 	topologyScope: {
 		{keys: "LinkSpeed", kind: NotNeeded, reason: "Slurm does not use it either"},
-		{keys: "BlockSizes block_sizes", kind: NotCarried, reason: "blocks have one level; jobs ask for sizes with --segment"},
+		{keys: "BlockSizes block_sizes", kind: NotNeeded, reason: "only a block topology uses it"},
 		{keys: "ring torus3d", kind: NotCarried, reason: "only trees and blocks are supported"},
 	},
 	accountScope: {

@@ -70,8 +70,11 @@ func (im *importer) convertTopologyYAML(path string) error {
 		default:
 			keys.take("cluster_default")
 			keys.take("flat") // it is the same as no topology
-			file.convertSwitches(values[keys.take("tree")], "switches", "switch")
-			file.convertSwitches(values[keys.take("block")], "blocks", "block")
+			file.convertSwitches(values[keys.find("tree")], "switches", "switch")
+			file.convertSwitches(values[keys.find("block")], "blocks", "block")
+			if kind := cmp.Or(keys.take("tree"), keys.take("block")); kind != nil {
+				im.topology.kind, im.topology.origin = kind.key, kind
+			}
 		}
 	}
 	return file.Err()
@@ -84,6 +87,9 @@ func isYAMLTrue(text string) bool {
 // convertSwitches converts the list of a tree or block topology. definition is nil if the topology is of another type.
 func (t topologyFile) convertSwitches(definition *yaml.Node, listKey, nameKey string) {
 	keys, values := t.readMapping(definition)
+	if sizes := keys.find("block_sizes"); sizes != nil {
+		sizes.value, t.im.topology.blockSizes = t.joinScalars(values[sizes]), sizes
+	}
 	for _, item := range t.listItems(values[keys.take(listKey)]) {
 		entry, entryValues := t.readMapping(item)
 		name := entry.take(nameKey)

@@ -43,7 +43,7 @@ func writeTopologySite(t *testing.T, topology string) {
 func TestTheDefaultTopologyOfTheYAMLFileIsConverted(t *testing.T) {
 	for _, c := range []struct{ yaml, named, want, inReport string }{
 		{yaml: fmt.Sprintf(treeYAML, true) + blockYAML, want: "top::s[1-2]:false s1:n[1-2]::false s2:n[3-4]::false ", inReport: ":10: topology=racks: a cluster has one"},
-		{yaml: fmt.Sprintf(treeYAML, false) + blockYAML, want: "b1:n[1-2]::true ", inReport: ":13: block_sizes=...: blocks have one level"},
+		{yaml: fmt.Sprintf(treeYAML, false) + blockYAML, want: "b1:n[1-2]::true ", inReport: "(block_sizes: [2 4])"},
 		{yaml: "- {topology: r, cluster_default: true, ring: {rings: []}}", inReport: ":1: ring=...: only trees and blocks"},
 		{yaml: "- {topology: f, cluster_default: true, flat: true}", inReport: "topology.conf: topology.yaml is used instead"},
 		{yaml: blockYAML, named: "topology.conf", want: "old:n[1-4]::false ", inReport: "names another file"},

@@ -41,6 +41,7 @@ settings:
       cpu: 1000
   preempt_exempt: 5m
   enforce_accounts: true
+  one_fabric: always
 
 licenses:
   - name: a
