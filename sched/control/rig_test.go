@@ -232,6 +232,8 @@ type agent struct {
 	shy atomic.Bool
 	// scanning: its last scan for checkpoints is pending.
 	scanning atomic.Bool
+	// resume is the checkpoint that it has verified; nil if none.
+	resume atomic.Pointer[logv1.ResumeCheck]
 	// says is what it waits for instead of getting ready; nil if nothing.
 	says atomic.Pointer[nodev1.ActualAttempt]
 }
@@ -422,7 +424,7 @@ func (a *agent) sync() {
 		} else if at.Placement.Groups[0].Nodes[0] == a.number {
 			actual.Steps = []*nodev1.ActualStep{{StepId: fsm.BatchStep, State: nodev1.WorkState_WORK_STATE_PREPARED, Port: 29500}}
 		}
-		if a.scanning.Load() {
+		if actual.Resume = a.resume.Load(); a.scanning.Load() {
 			actual.Resume = resumecheck.Pending()
 		}
 		b.Actual = append(b.Actual, actual)

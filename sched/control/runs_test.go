@@ -79,6 +79,7 @@ func (s *site) reachLimit() {
 }
 
 func (s *site) save() {
+	s.nodes[0].resume.Store(&logv1.ResumeCheck{Path: "/ckpt/7"})
 	s.must(&logv1.Command{Principal: &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: 1000, Gid: 100, Name: "alice"},
 		Op: &logv1.Command_CommitCheckpoint{CommitCheckpoint: &logv1.CommitCheckpoint{Checkpoint: &apiv1.Checkpoint{
 			JobId: s.run, Fence: s.attempt().Fence, Step: 7, Path: "/ckpt/7", ManifestHash: hashOf("x"),
@@ -108,6 +109,7 @@ func (s *site) wantCap(attempt uint32, cause apiv1.TimeCap_Cause, end time.Time)
 
 func (s *site) wantWholeLimit(attempt uint32) {
 	s.t.Helper()
+	time.Sleep(time.Second) // It may have yet to start.
 	s.wantCap(attempt, apiv1.TimeCap_CAUSE_UNSPECIFIED, s.status().StartTime.AsTime().Add(runLimit))
 }
 
