@@ -418,6 +418,17 @@ func CheckReservation(v *View, request *apiv1.ChangeReservationRequest, chosen [
 	return reservations.Check(v, request, chosen)
 }
 
+// ReservationShortages returns what reservations lack at a time in seconds since 1970, and the nodes that they claim as replacements.
+func ReservationShortages(v *View, now int64) []reservations.Shortage {
+	return reservations.Shortages(v, now)
+}
+
+// ReplacesNodes reports whether a reservation takes other nodes for failed ones.
+func ReplacesNodes(r *apiv1.Reservation) bool { return reservations.ReplacesNodes(r) }
+
+// IsInService reports whether a node works, or will once its pool has brought it up. n may be nil.
+func IsInService(n *apiv1.Node) bool { return reservations.IsInService(n) }
+
 // ReservationUsage reports by name how reservations were used in a period, up to now in seconds since 1970.
 func ReservationUsage(v *View, period reserve.Span, now int64) []*apiv1.ReservationUsage {
 	return reservations.Usage(v, period, now)

@@ -25,7 +25,7 @@ func (v *View) SetWindows(all []Window) {
 }
 
 func sameWindow(a, b Window) bool {
-	sameFlags := a.Maintenance == b.Maintenance && a.Flex == b.Flex && a.Lend == b.Lend && a.Recurs == b.Recurs
+	sameFlags := a.Maintenance == b.Maintenance && a.Flex == b.Flex && a.Lend == b.Lend && a.Recurs == b.Recurs && a.IsClaim == b.IsClaim
 	sameAmounts := a.LendsUpToS == b.LendsUpToS && a.AnyNodes == b.AnyNodes && slices.Equal(a.Shares, b.Shares) && slices.Equal(a.Licenses, b.Licenses)
 	return a.Name == b.Name && sameFlags && sameAmounts && a.Spares == b.Spares && slices.Equal(a.Spans, b.Spans) && slices.Equal(a.Nodes, b.Nodes)
 }
@@ -162,7 +162,8 @@ func (inv *inventory) reservationOn(j *Job, id NodeID) *advanceReservation {
 		}
 	}
 	for _, name := range j.Windows {
-		if w := inv.idx.reservationNamed(name); w != nil && w.AnyNodes {
+		// A reservation that has replaced the node is still the job's, if the job can run in no other.
+		if w := inv.idx.reservationNamed(name); w != nil && (w.AnyNodes || j.Windowed && len(j.Windows) == 1) {
 			return w
 		}
 	}

@@ -33,7 +33,7 @@ func (q *query) clearUntil(w *advanceReservation, start Time) Time {
 		return end
 	}
 	leeway := q.job.Leeway
-	mayRunInto := leeway.Others
+	mayRunInto := leeway.Others && !w.IsClaim
 	if w == q.within {
 		mayRunInto = leeway.OwnEnd
 	} else if w.Maintenance {

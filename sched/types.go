@@ -262,6 +262,8 @@ type Window struct {
 	Shares []Share
 	// Licenses are the units that it keeps of licences.
 	Licenses []Draw
+	// IsClaim marks the nodes that a reservation waits for to replace failed ones. Apply knows no claims, and caps no job at one.
+	IsClaim bool
 }
 
 // Share is the part of a node that an advance reservation has.

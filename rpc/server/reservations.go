@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/preempt"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/clustertime"
@@ -49,6 +50,12 @@ func (s reservationService) ListReservations(ctx context.Context, request *apiv1
 			response.Reservations = append(response.Reservations, e.GetReservation())
 		}
 	}
+	for _, shortage := range fsm.ReservationShortages(view, clustertime.Now().Unix()) {
+		if len(request.Names) == 0 || slices.Contains(request.Names, shortage.Reservation.Name) {
+			response.Shortages = append(response.Shortages, shortage.Describe(view))
+		}
+	}
+	slices.SortFunc(response.Shortages, func(a, b *apiv1.ReservationShortage) int { return cmp.Compare(a.Name, b.Name) })
 	if request.UsageStartTime != nil {
 		now := clustertime.Now().Unix()
 		period := reserve.Span{Begin: request.UsageStartTime.Seconds, End: cmp.Or(request.UsageEndTime.GetSeconds(), reserve.Ever)}
@@ -147,8 +154,25 @@ func overrun(view *fsm.View, r *apiv1.Reservation) []string {
 // reviewReservation chooses a reservation's nodes, and checks the names in its lists.
 func reviewReservation(view *fsm.View, r *apiv1.Reservation) (nodes []uint32, warnings []string, refusal *apiv1.ErrorDetail) {
 	nodes, refusal = fsm.ChooseNodes(view, r)
+	if isChosen := nodes != nil || refusal != nil; isChosen && keepsItsNodes(view, r) {
+		nodes, refusal = reservationOf(view, r.Name).Nodes, nil
+	}
 	mistyped, warnings := fsm.CheckReservationLists(view, r)
+	if r.Preempt && !preempt.Of(view, &reserve.Book{}).Any() {
+		warnings = append(warnings, "PREEMPT has no effect until the cluster, a partition or a QOS has a preempt_mode")
+	}
 	return nodes, slices.Concat(warnings, unknownUsers(r.Users), unknownGroups(r.Groups)), cmp.Or(mistyped, refusal)
+}
+
+// keepsItsNodes reports whether an update leaves a reservation on its nodes, failed ones included. The leader replaces those, so an
+// extension does not depend on free nodes.
+func keepsItsNodes(view *fsm.View, r *apiv1.Reservation) bool {
+	old := reservationOf(view, r.Name)
+	if old == nil || !fsm.ReplacesNodes(r) || r.ReplaceAllocated {
+		return false
+	}
+	update := &apiv1.ChangeReservationRequest{Change: &apiv1.ChangeReservationRequest_Update{Update: r}}
+	return fsm.CheckReservation(view, update, old.Nodes) == nil
 }
 
 // outlasting warns of a reservation's own jobs that may run beyond its end. r may be nil.

@@ -30,6 +30,8 @@ type upkeep struct {
 	failed map[uint32]time.Time
 	// tried is when other nodes were looked for last, by reservation.
 	tried map[string]time.Time
+	// proposed has the last change of nodes for each reservation that is short.
+	proposed map[string]proposal
 	// looked is the revision of the reservations for which notices were checked.
 	looked state.Rev
 	// flagsChecked is when followFlags last looked at nodes and jobs.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -84,12 +85,22 @@ func (h *honour) had(node uint32) bool {
 
 // other returns another reservation that has the node at a time of this one and does not share it, or nil.
 func (h *honour) other(node uint32) *apiv1.Reservation {
+	// Maintenance may be announced over any reservation, and must not freeze that one.
+	crossesMaintenance := h.old != nil && h.v.Level() >= level.ReplacedReservedNodes
 	for _, o := range h.book.On(node) {
+		if o.Maintenance && crossesMaintenance {
+			continue
+		}
 		if o.Name != h.r.Name && !(isPartial(o) && isPartial(h.r)) && !h.r.Overlap && !h.r.Maintenance && !o.Overlap && reserve.Clash(o, h.r, h.now) {
 			return o
 		}
 	}
 	return nil
+}
+
+// isMaintenanceAtBegin reports whether another reservation is maintenance that is in force now, or when this one begins.
+func (h *honour) isMaintenanceAtBegin(o *apiv1.Reservation) bool {
+	return o.Maintenance && reserve.Meets(o, reserve.Span{Begin: h.begin, End: h.begin + 1})
 }
 
 // endOfRun is when an attempt's time limit ends it, in seconds since 1970.
@@ -198,6 +209,10 @@ func ChooseNodes(v *state.View, r *apiv1.Reservation) ([]uint32, *apiv1.ErrorDet
 			continue
 		}
 		if !h.look(n.Number) {
+			continue
+		}
+		if !isOwn && !r.Overlap && !r.Maintenance && slices.ContainsFunc(book.On(n.Number), h.isMaintenanceAtBegin) {
+			h.down++
 			continue
 		}
 		if r.ReplaceAllocated && h.old != nil && !isOwn && len(n.Owners) > 0 {

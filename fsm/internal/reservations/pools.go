@@ -32,6 +32,11 @@ func (a poolAllowance) take(n *apiv1.Node) bool {
 	return a[n.Power.Pool] >= 0
 }
 
+// hasRoomFor is take without the counting.
+func (a poolAllowance) hasRoomFor(n *apiv1.Node) bool {
+	return n.GetPower().GetState() != pools.Down || a[n.Power.Pool] > 0
+}
+
 // canBeReserved reports whether a node is in service, or its pool can bring it up.
 func canBeReserved(n *apiv1.Node) bool {
 	return !n.Drain && (n.State == apiv1.NodeState_NODE_STATE_UP || (pools.IsOff(n) && len(n.Owners) == 0))

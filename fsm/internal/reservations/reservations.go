@@ -272,6 +272,8 @@ func findFlagConflict(r *apiv1.Reservation) string {
 		return "a number of cores or GPUs must be at least 1"
 	case r.MaxStartDelayS > 0 && (r.Maintenance || r.ReplaceAllocated || r.FloatS > 0 || r.MaxStartDelayS > bounds.MaxLeadS):
 		return "MaxStartDelay is at most 7 days, and excludes MAINT, REPLACE and TIME_FLOAT"
+	case r.Preempt && (!ReplacesNodes(r) || isPartial(r) || r.FloatS > 0):
+		return "PREEMPT needs a NodeCnt of whole nodes, and excludes STATIC_ALLOC, MAINT and TIME_FLOAT"
 	case r.AnyNodes && r.Maintenance:
 		return "ANY_NODES and MAINT exclude each other"
 	}
@@ -336,16 +338,18 @@ func checkNodes(v *state.View, r *apiv1.Reservation, members *state.NodeSet) *ap
 	}
 	var names []string
 	block := ""
+	old := v.Entry(state.EntryReservation.Key(r.Name)).GetReservation()
 	for i, number := range r.Nodes {
 		n := v.Node(number)
+		mustSuit := !keepsUnsuitableNode(v, r, old, number)
 		switch {
 		case n == nil:
 			return txn.Refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", number), "there is no node with the number %d", number)
-		case members != nil && !members.Has(number):
+		case mustSuit && members != nil && !members.Has(number):
 			return txn.Refuse("NODE_NOT_IN_PARTITION", subject, "node %s is not in partition %s", n.Spec.Name, r.Partition)
-		case !hasGPUType(n, r.GpuType):
+		case mustSuit && !hasGPUType(n, r.GpuType):
 			return txn.Refuse("RESERVATION_INVALID", subject, "not all GPUs of node %s are of type %s", n.Spec.Name, r.GpuType)
-		case !suits(n):
+		case mustSuit && !suits(n):
 			return txn.Refuse("RESERVATION_INVALID", subject, "node %s does not have the features %s", n.Spec.Name, r.Constraint)
 		case r.OneBlock && (n.Spec.Block == "" || i > 0 && n.Spec.Block != block):
 			return txn.Refuse("RESERVATION_INVALID", subject, "the nodes of reservation %s are not all in one block", r.Name)

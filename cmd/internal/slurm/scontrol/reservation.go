@@ -432,9 +432,22 @@ func showReservations(ctx context.Context, c *call, word string) error {
 	var records [][]string
 	times := c.s.TimeFormat()
 	for _, r := range answer.GetReservations() {
-		records = append(records, reservationLines(r, now, times))
+		records = append(records, append(reservationLines(r, now, times), shortageLines(r, answer.GetShortages())...))
 	}
 	return c.print(records)
+}
+
+// shortageLines says what a reservation lacks. Slurm has no such lines, so there are none while all its nodes work.
+func shortageLines(r *apiv1.Reservation, shortages []*apiv1.ReservationShortage) []string {
+	i := slices.IndexFunc(shortages, func(s *apiv1.ReservationShortage) bool { return s.GetName() == r.GetName() })
+	if i < 0 {
+		return nil
+	}
+	s := shortages[i]
+	return []string{
+		fmt.Sprintf("   FailedNodeCnt=%d FailedNodes=%s ClaimedNodes=%s", s.GetFailedCount(), s.GetFailedNodeList(), value.Null(s.GetClaimedNodeList())),
+		"   Reason=" + s.GetMessage(),
+	}
 }
 
 // reservationLines writes a reservation as "show reservation" does.

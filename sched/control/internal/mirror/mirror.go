@@ -31,6 +31,8 @@ type Mirror struct {
 	hardware map[sched.NodeID]hardware
 	// customs are what reservations and preemption mean for jobs.
 	customs customs
+	// shortages are the nodes that reservations claim as replacements.
+	shortages shortages
 	// quotas are the limits that waiting jobs draw on, weights what decides about their order besides submission.
 	quotas  quotas
 	weights weights
@@ -98,6 +100,7 @@ func (m *Mirror) Follow(v *fsm.View) (rebuilt bool) {
 		case state.ChangeNode:
 			regroup = m.followNode(v, c.Node) || regroup
 			m.resizable.changes++
+			m.noteNodeForShortages(v, c.Node)
 		case state.ChangeLedger:
 			if m.customs.rules.Any() { // What was saved is not lost if the job makes way.
 				m.followClaim(v, c.Job)
@@ -107,7 +110,9 @@ func (m *Mirror) Follow(v *fsm.View) (rebuilt bool) {
 	}
 	if regroup {
 		m.followPartitions(v)
+		m.shortages.isStale = true
 	}
+	m.followShortages(v)
 	for _, id := range m.outages.takeStale() {
 		m.followJob(v, id)
 	}
@@ -132,6 +137,7 @@ func (m *Mirror) rebuild(v *fsm.View) {
 	m.followPools(v)
 	m.customs, m.quotas, m.weights, m.lenders = customs{}, quotas{}, weights{}, map[uint32]map[uint32]bool{}
 	m.followRules(v)
+	m.followShortages(v)
 	m.followScale(v)
 	m.at = v.Revision()
 	if !m.NodesOnly {

@@ -42,7 +42,7 @@ func (m *Mirror) followRules(v *fsm.View) bool {
 		for e := range v.Entries(state.EntryReservation) {
 			windows = append(windows, Window(e.GetReservation()))
 		}
-		m.view.SetWindows(windows)
+		m.shortages.windows, m.shortages.isStale = windows, true
 	}
 	next.rules = preempt.Of(v, next.book)
 	m.customs = next

@@ -1,0 +1,70 @@
+package mirror
+
+import (
+	"slices"
+
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/sched"
+)
+
+// reclaimEveryS is how often, in seconds of the state's time, claims follow the changes that free no node, such as a new time limit.
+// Finding claims reads all nodes, and a changed claim rebuilds the planner's index.
+const reclaimEveryS = 10
+
+// shortages keeps the queue off the nodes that reservations have claimed to replace failed ones. The claims are found before the pass
+// that first sees a node free, so no job can get there first.
+type shortages struct {
+	// windows are those of the reservations themselves.
+	windows []sched.Window
+	// failed has the failed nodes of the reservations that replace them, and claimed the revision at which each claimed node was last touched.
+	failed  map[uint32]bool
+	claimed map[uint32]state.Rev
+	foundAt int64
+	isStale bool
+}
+
+// noteNodeForShortages finds out whether a change of a node calls for other claims at once.
+func (m *Mirror) noteNodeForShortages(v *fsm.View, number uint32) {
+	s, n := &m.shortages, v.Node(number)
+	isReserved := len(m.customs.book.On(number)) > 0
+	hasFailedOrReturned := isReserved && fsm.IsInService(n) == s.failed[number]
+	mayBeFree := len(s.failed) > 0 && len(n.GetOwners()) == 0
+	s.isStale = s.isStale || hasFailedOrReturned || mayBeFree
+}
+
+// followShortages gives the planner the reservations and their claims.
+func (m *Mirror) followShortages(v *fsm.View) {
+	s, now := &m.shortages, v.StateTime().Unix()
+	for number, touched := range s.claimed { // A job there may have failed, and then restarts in place.
+		s.isStale = s.isStale || state.RevOf(v.NodeTouched(number)) != touched
+	}
+	isDue := len(s.windows) > 0 && now >= s.foundAt+reclaimEveryS
+	if !s.isStale && !isDue {
+		return
+	}
+	*s = shortages{windows: s.windows, failed: map[uint32]bool{}, claimed: map[uint32]state.Rev{}, foundAt: now}
+	windows := slices.Clip(s.windows)
+	for _, shortage := range fsm.ReservationShortages(v, now) {
+		r := shortage.Reservation
+		if !fsm.ReplacesNodes(r) {
+			continue
+		}
+		for _, number := range shortage.Failed {
+			s.failed[number] = true
+		}
+		if len(shortage.Claims) == 0 || len(r.Shares) > 0 { // A reservation of cores or GPUs has no right to whole nodes.
+			continue
+		}
+		// No job can name this window, and it lends nothing. It has the reservation's times, so that shorter jobs may come before it.
+		own := Window(r)
+		claim := sched.Window{Name: r.Name + " (claim)", Spans: own.Spans, Recurs: own.Recurs, IsClaim: true}
+		for _, c := range shortage.Claims {
+			claim.Nodes = append(claim.Nodes, sched.NodeID(c.Node))
+			s.claimed[c.Node] = state.RevOf(v.NodeTouched(c.Node))
+		}
+		slices.Sort(claim.Nodes)
+		windows = append(windows, claim)
+	}
+	m.view.SetWindows(windows)
+}
