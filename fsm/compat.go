@@ -443,6 +443,11 @@ func ReservationRevision(v *View, name string) *apiv1.Revision {
 // maintenance they are told, and make way.
 func StillThere(v *View, r *apiv1.Reservation) []*apiv1.Attempt { return reservations.StillThere(v, r) }
 
+// LeavesRunning reports whether a reservation lets an attempt run on beyond its start because of IGNORE_JOBS.
+func LeavesRunning(v *View, r *apiv1.Reservation, a *apiv1.Attempt) bool {
+	return reservations.LeavesRunning(v, r, a)
+}
+
 // Trespasses reports whether an attempt has a node of a reservation that its own, if it runs in one, does not have too.
 func Trespasses(v *View, a *apiv1.Attempt, r *apiv1.Reservation) bool {
 	return reservations.Trespasses(v, a, r)

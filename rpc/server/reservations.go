@@ -144,7 +144,7 @@ func overrun(view *fsm.View, r *apiv1.Reservation) []string {
 	if more := len(there) - len(ids); more > 0 {
 		named += fmt.Sprintf(" and %d more", more)
 	}
-	if r.Maintenance {
+	if r.Maintenance && slices.ContainsFunc(there, func(a *apiv1.Attempt) bool { return !fsm.LeavesRunning(view, r, a) }) {
 		return []string{fmt.Sprintf("%d jobs may still be running on its nodes when it starts; they are notified in time to save, then requeued, "+
 			"or terminated if they cannot be requeued: %s", len(there), named)}
 	}

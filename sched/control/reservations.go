@@ -64,6 +64,9 @@ func (u *upkeep) forewarn(v *fsm.View, at time.Time) []*logv1.Command {
 		}
 		begin := r.StartTime.AsTime()
 		for _, a := range fsm.StillThere(v, r) {
+			if fsm.LeavesRunning(v, r, a) {
+				continue
+			}
 			if !r.Maintenance {
 				if what = "reservation"; a.Suspension == nil || !fsm.Trespasses(v, a, r) {
 					continue

@@ -132,6 +132,7 @@ func copyReservation(r *apiv1.Reservation) *apiv1.Reservation {
 		IgnoreJobs: r.IgnoreJobs, UtcOffsetS: r.UtcOffsetS, StaticNodes: r.StaticNodes, ReplaceAllocated: r.ReplaceAllocated,
 		PartitionNodes: r.PartitionNodes, PurgeAfterS: r.PurgeAfterS, FloatS: r.FloatS, Groups: r.Groups, MaxStartDelayS: r.MaxStartDelayS,
 		AnyNodes: r.AnyNodes, Cores: r.Cores, Gpus: r.Gpus, GpuType: r.GpuType, Shares: r.Shares, Preempt: r.Preempt,
+		AnnounceTime: r.AnnounceTime,
 	}
 }
 
@@ -144,6 +145,7 @@ func (t *Table) setReservation(tx txn.Tx, asked, old *apiv1.Reservation, chosen 
 	if old == nil || r.Owner == "" {
 		r.Owner = tx.Caller().Name
 	}
+	r.AnnounceTime = announceTimeOf(tx.View(), r, old)
 	t.putReservation(tx, r)
 	return &logv1.Result{}
 }

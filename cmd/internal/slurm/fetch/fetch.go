@@ -229,7 +229,7 @@ func (n *Nodes) State(node *apiv1.Node) record.NodeState {
 	state := record.StateOfNode(node, n.AllCompleting(node))
 	state.Silent = state.Silent || n.Silent[node.GetNumber()]
 	if r := n.Reserved[node.GetNumber()]; r != nil {
-		state.Maintenance, state.Reserved = r.GetMaintenance(), !r.GetMaintenance()
+		state.Maintenance, state.Reserved = r.GetMaintenance(), true
 	}
 	return state
 }
