@@ -116,6 +116,7 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 	hasTimeMin := m.s.Job(c.JobId).Spec.TimeMinS != 0 // never below level.NodeRequests
 	job := m.changeJob(m.s.Job(c.JobId), func(s *apiv1.JobStatus) {
 		s.State, s.StartTime, s.LaunchFailures, s.Ahead = jobRunning, m.now(), 0, false
+		s.FailedNode = ""
 		if mayBeCapped {
 			limit.Show(s)
 		} else if hasTimeMin { // The job accepts the limit that its deadline leaves.
@@ -370,6 +371,9 @@ func (m *Machine) recordOutcome(job *apiv1.Job, a, next *apiv1.Attempt, e ending
 // showOutcome writes what follows on an ended attempt into its job's status.
 func (m *Machine) showOutcome(s *apiv1.JobStatus, a *apiv1.Attempt, e ending, f followUp, reason apiv1.WaitReason) {
 	s.Sentence = e.sentence
+	if m.s.Level() >= level.DelayedFencing && a.Failure == classHardware && a.FaultNode != "" {
+		s.FailedNode = a.FaultNode
+	}
 	switch {
 	case diagnosis.IsOpen(f.diagnosis):
 		s.Reason, s.Ahead = apiv1.WaitReason_WAIT_REASON_CLEANING, true

@@ -73,6 +73,7 @@ func (m *Machine) joinNode(j *logv1.JoinNode) *logv1.Result {
 		m.replaceInstance(n, j)
 		n = m.concludeReboot(n, j)
 	}
+	m.noteFenceDelaySupport(m.s.Node(n.Number))
 	return &logv1.Result{NodeNumber: n.Number, NodeEpoch: n.Epoch}
 }
 
@@ -269,8 +270,9 @@ func (m *Machine) fenceAttempt(f *logv1.FenceNode, n *apiv1.Node) *logv1.Result 
 	}
 	if slices.Contains(a.Unaccounted, n.Number) {
 		h, index := holding(a, n.Number)
+		selfFences := m.s.Job(f.JobId).Spec.AutomaticRecovery || FenceDelayOn(a, n) > 0
 		switch {
-		case f.PoweredOff || !m.s.Job(f.JobId).Spec.AutomaticRecovery && !NeverStartsOn(&m.s.View, a, n.Number):
+		case f.PoweredOff || !selfFences && !NeverStartsOn(&m.s.View, a, n.Number):
 			return txn.Refused(txn.Refuse("ATTEMPT_GOES_ON", subject, "job %d does not stop itself without a lease: node %s must account for it", f.JobId, n.Spec.Name))
 		case index >= 0 && (a.State == attemptPreparing || a.State == attemptRunning):
 			return txn.Refused(txn.Refuse("ATTEMPT_LIVE", subject, "attempt %d of job %d has not ended; it is ended before it is accounted for", a.Number, f.JobId))

@@ -404,8 +404,10 @@ func (m *Machine) takeNodes(p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) 
 		Fence:     &apiv1.Fence{Incarnation: m.s.Incarnation(), Attempt: p.Attempt, Placement: p.PlacementNumber},
 		PlaceTime: m.now(), TimeLimitS: m.reservations.TimeLimitOf(&m.s.View, p, job, old), Reservation: p.Reservation,
 	}
+	a.FenceDelayMs = chooseFenceDelayMs(&m.s.View, job.Spec)
 	if old != nil {
 		a.PlaceTime, a.Leftovers, a.Signals, a.Unprepared, a.Notice = old.PlaceTime, old.Leftovers, old.Signals, old.Unprepared, old.Notice
+		a.FenceDelayMs = old.FenceDelayMs // The nodes that stay have prepared with it.
 		a.TurnUsedS = old.TurnUsedS
 	} else {
 		a.TurnUsedS = runs.TurnUsedS(&m.s.View, job)

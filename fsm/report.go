@@ -253,10 +253,17 @@ func (m *Machine) stepEnded(node uint32, line *logv1.TaskReport, e *logv1.StepEn
 }
 
 // endIfSelfFenced draws the conclusion from a step that a node stopped because it was cut off: the attempt has failed with the node. Left to the job's
-// script, on another node, it would be an error of the job. A first step says so by its own end.
+// script, on another node, it would be an error of the job. A first step says so by its own end, unless the node was cut
+// off for a whole fence delay: that node is charged like one that never came back.
 func (m *Machine) endIfSelfFenced(a *apiv1.Attempt, step *apiv1.Step, node uint32) {
 	first, has := firstStepID(m.s.Job(a.JobId).Spec.Kind)
-	if m.s.Level() < level.Recovery || !has || step.Id == first || a.State != attemptRunning || m.goesOnWithout(a, node) || isStartedLeftover(a, node) {
+	if m.s.Level() < level.Recovery || !has || a.State != attemptRunning || m.goesOnWithout(a, node) || isStartedLeftover(a, node) {
+		return
+	}
+	if step.Id == first && a.FenceDelayMs == 0 {
+		if m.s.Level() >= level.DelayedFencing {
+			m.changeJob(m.s.Job(a.JobId), func(s *apiv1.JobStatus) { s.FailedNode = m.s.Node(node).Spec.Name })
+		}
 		return
 	}
 	m.failNode(a, ending{class: classHardware, fault: node, sentence: fmt.Sprintf(

@@ -11,7 +11,7 @@
 //   - Work that has started and is merely absent from the orders is reported, not ended. It ends by an order that names its fence,
 //     by a later placement of the same job, or when a rollback of the controllers' state has lost it (rollback.go).
 //   - Nothing starts without a valid lease. The lease runs on CLOCK_BOOTTIME from the sending of the Sync that obtained it.
-//   - Self-fencing steps are killed at the fencing deadline. Peers that have no lease either can postpone that, but grant no lease.
+//   - Self-fencing steps are killed at the fencing deadline, or their fence delay later. Peers that have no lease either can postpone that, but grant no lease.
 //   - The end of a step is in the journal before it is reported, and is reported until it is acknowledged.
 //   - The cleanup of an attempt is confirmed only when none of its processes is left, or when the controllers know that unkillable
 //     ones keep its devices out of service (cgroups.go).

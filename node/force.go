@@ -54,10 +54,10 @@ func (a *Agent) armDeadline(s *step, deadline time.Duration) {
 // was silent.
 func (a *Agent) deadlineOver(s *step) {
 	a.mu.Lock()
-	handle := s.handle
-	if _, shared := a.handover.SharedLease(); shared > a.boot() { // a lease keeper has moved it while this agent hung
+	handle, delay := s.handle, s.fenceDelay()
+	if _, shared := a.handover.SharedLease(); shared != 0 && shared+delay > a.boot() { // a lease keeper has moved it while this agent hung
 		if !a.stopped && !s.phase.over() {
-			a.armDeadline(s, shared)
+			a.armDeadline(s, shared+delay)
 		}
 		a.mu.Unlock()
 		return
@@ -73,6 +73,9 @@ func (a *Agent) deadlineOver(s *step) {
 			defer a.mu.Unlock()
 			if !a.stopped && !s.phase.over() {
 				a.armDeadline(s, later)
+			}
+			if delay > 0 {
+				return // The node's own deadline has passed, which is final.
 			}
 			if _, ok := a.lease.ExtendDeadline(later); ok {
 				a.extender.WorkChanged() // The agent asks again from here on.

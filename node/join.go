@@ -100,10 +100,13 @@ func (a *Agent) highestJob() uint32 {
 // networksLevel is the feature level from which controllers keep NodeSpec.other_addresses. The agent may not import package fsm.
 const networksLevel = 10
 
+// fenceDelayLevel is that for NodeSpec.delays_fencing.
+const fenceDelayLevel = 12
+
 // specWasCut reports whether the node must join again: the feature level of its last join dropped a part of its specification that the
 // current level keeps.
 func specWasCut(spec *apiv1.NodeSpec, joinLevel, currentLevel uint32) bool {
 	hasReached := func(level uint32) bool { return joinLevel < level && currentLevel >= level }
 	return describesFabric(spec) && hasReached(fabricLevel) || spec.CanReboot != nil && hasReached(rebootLevel) ||
-		len(spec.OtherAddresses) > 0 && hasReached(networksLevel)
+		len(spec.OtherAddresses) > 0 && hasReached(networksLevel) || spec.DelaysFencing && hasReached(fenceDelayLevel)
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"time"
@@ -40,6 +41,7 @@ func (a *Agent) withdrawFromPeers() {
 
 // applyGrant renews the lease and passes the new deadline to the supervisors of self-fencing steps. a.mu is held.
 func (a *Agent) applyGrant(controller string, grant *nodev1.Grant) {
+	previous := a.lease.Deadline()
 	renewal, ok := a.lease.ApplyGrant(grant)
 	if !ok {
 		return
@@ -54,7 +56,7 @@ func (a *Agent) applyGrant(controller string, grant *nodev1.Grant) {
 	}
 	a.observer().LeaseRenewed(a.lease.Remaining())
 	a.armLeaseTimer()
-	a.pushDeadline(renewal.DeadlineHadPassed)
+	a.pushDeadline(previous)
 }
 
 // armLeaseTimer has checkLeaseExpiry called when the lease ends. a.mu is held.
@@ -90,7 +92,7 @@ func (a *Agent) checkLeaseExpiry() {
 func (a *Agent) nextPeerPoll() (peers.Poll, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	needed := !a.lease.IsValid() && a.hasSelfFencingSteps() && !a.extender.HasWitnesses()
+	needed := !a.lease.IsValid() && a.hasStep((*step).selfFences) && !a.extender.HasWitnesses()
 	return peers.Poll{Peers: a.peerBook.Peers(), FenceWindow: a.peerBook.FenceWindow()}, needed
 }
 
@@ -101,6 +103,7 @@ func (a *Agent) extendDeadline(deadline time.Duration, asked *nodev1.PeerBook) {
 	if a.handover.Superseded() {
 		return
 	}
+	previous := a.lease.Deadline()
 	extension, ok := a.lease.ExtendDeadline(deadline)
 	if !ok {
 		return
@@ -109,16 +112,19 @@ func (a *Agent) extendDeadline(deadline time.Duration, asked *nodev1.PeerBook) {
 		a.log.Warn("too many nodes have no lease for any to be declared lost; self-fencing steps keep running until a controller answers",
 			"nodes", asked.GetNodes(), "limit", asked.GetLimit())
 	}
-	a.pushDeadline(extension.DeadlineHadPassed)
+	a.pushDeadline(previous)
 }
 
-// pushDeadline passes the deadline to the supervisors of self-fencing steps, and rearms the timers that back them up. a.mu is held.
-func (a *Agent) pushDeadline(previousHadPassed bool) {
+// pushDeadline passes the deadline to the supervisors of self-fencing steps, and rearms the timers that back them up.
+// previous is the node's deadline before it moved, or 0. a.mu is held.
+func (a *Agent) pushDeadline(previous time.Duration) {
 	for _, at := range a.attempts {
 		for _, s := range at.steps {
 			if !s.selfFences() {
 				continue
 			}
+			s.deadline = a.lease.Deadline() + s.fenceDelay()
+			previousHadPassed := previous != 0 && a.boot() >= previous+s.fenceDelay()
 			switch {
 			case s.end != nil: // the timer of its end is running
 			case previousHadPassed && s.phase == PhasePreparing:
@@ -126,22 +132,36 @@ func (a *Agent) pushDeadline(previousHadPassed bool) {
 				a.abortPrepare(s, "the node had lost contact with the controllers for too long while the step was being prepared")
 				s.cancelPrepare()
 			default:
-				a.armDeadline(s, a.lease.Deadline())
+				a.armDeadline(s, s.deadline)
 			}
-			s.deadline = a.lease.Deadline()
 			s.kick.Notify()
 		}
 	}
 }
 
-// selfFences reports whether the step is live and must end at the fencing deadline. a.mu is held.
+// selfFences reports whether an attempt must end at the fencing deadline, or a fence delay after it.
+func selfFences(order *nodev1.DesiredAttempt) bool {
+	return order.GetStopsItself() || fenceDelayOf(order) > 0
+}
+
+func fenceDelayOf(order *nodev1.DesiredAttempt) time.Duration {
+	return time.Duration(order.GetFenceDelayMs()) * time.Millisecond
+}
+
+// selfFences reports whether the step is live and has a deadline. a.mu is held.
 func (s *step) selfFences() bool { return s.record.GetOrder().GetStopsItself() && !s.phase.over() }
 
-// hasSelfFencingSteps reports whether anything on the node ends at the fencing deadline. a.mu is held.
-func (a *Agent) hasSelfFencingSteps() bool {
+// selfFencesAtOnce reports whether the step is live and must end at the node's own deadline. a.mu is held.
+func (s *step) selfFencesAtOnce() bool { return s.selfFences() && s.fenceDelay() == 0 }
+
+// fenceDelay is how long the step outlives the node's deadline. a.mu is held.
+func (s *step) fenceDelay() time.Duration { return fenceDelayOf(s.record.GetOrder()) }
+
+// hasStep reports whether any step of an open attempt meets a condition. a.mu is held.
+func (a *Agent) hasStep(condition func(*step) bool) bool {
 	for _, at := range a.openAttempts() {
 		for _, s := range at.steps {
-			if s.selfFences() {
+			if condition(s) {
 				return true
 			}
 		}
@@ -150,11 +170,16 @@ func (a *Agent) hasSelfFencingSteps() bool {
 }
 
 // planWitness returns the command with which a supervisor asks the peers when no agent moves its deadline; nil if there is none.
-func planWitness(program []string, agentDir string, fenceWindow time.Duration) *supervisorv1.Witness {
+// A step with a fence delay also needs it after the node's own deadline, from which on the agent asks no more.
+func planWitness(program []string, agentDir string, fenceWindow, fenceDelay time.Duration) *supervisorv1.Witness {
 	if len(program) == 0 || fenceWindow == 0 {
 		return nil
 	}
-	shareMS := uint32(fenceWindow.Milliseconds()) / witnessShare
-	command := append(slices.Clone(program), "--dir", agentDir, "--for", strconv.Itoa(int(shareMS*9/10))+"ms")
+	share := cmp.Or(fenceDelay, fenceWindow) / witnessShare
+	shareMS := uint32(share.Milliseconds())
+	command := append(slices.Clone(program), "--dir", agentDir, "--for", strconv.Itoa(int(shareMS)*9/10)+"ms")
+	if fenceDelay > 0 {
+		command = append(command, "--fence-delay", fenceDelay.String())
+	}
 	return &supervisorv1.Witness{Command: command, BeforeMs: shareMS, TimeoutMs: shareMS}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/sessions"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -48,6 +49,25 @@ func (a *Agent) knownOrder(at *attempt) *nodev1.DesiredAttempt {
 	return cmp.Or(at.recordedOrder(), at.started)
 }
 
+// attemptsPastFenceDelay is sessions.Config.PastDelay. It leaves an attempt with a live step to that step's supervisor, which may have
+// obtained a later deadline.
+func (a *Agent) attemptsPastFenceDelay() (overdue []confine.Attempt) {
+	if !a.extender.HasWitnesses() {
+		return nil
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	_, deadline := a.lease.OfNode()
+	for key, at := range a.attempts {
+		delay := fenceDelayOf(a.knownOrder(at))
+		hasLiveStep := slices.ContainsFunc(slices.Collect(maps.Values(at.steps)), (*step).selfFences)
+		if delay > 0 && deadline != 0 && a.boot() >= deadline+delay && !hasLiveStep {
+			overdue = append(overdue, confine.Attempt{Job: key.job, Number: key.attempt})
+		}
+	}
+	return overdue
+}
+
 func (a *Agent) connectSessions() {
 	opened := a.boot()
 	a.sessions.Config = sessions.Config{Node: a.isolation, Jobs: a.userOrders, Log: a.log, UntilDeadline: func() time.Duration {
@@ -57,6 +77,7 @@ func (a *Agent) connectSessions() {
 		ofUnknownLease := opened + a.peerBook.LeaseLength() + a.peerBook.FenceWindow()
 		return cmp.Or(deadline, ofUnknownLease) - a.boot()
 	}}
+	a.sessions.PastDelay = a.attemptsPastFenceDelay
 	if a.cfg.KeeperSetup != nil {
 		a.sessions.Unit = a.cfg.KeeperSetup.Unit
 	}

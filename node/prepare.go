@@ -77,6 +77,8 @@ func prepareTimeout(settings *apiv1.Settings) time.Duration {
 func (a *Agent) beginPrepare(ctx context.Context, at *attempt, action Action) {
 	order := proto.Clone(action.Order).(*nodev1.DesiredAttempt)
 	order.Steps = []*nodev1.DesiredStep{proto.Clone(action.StepOrder).(*nodev1.DesiredStep)}
+	// An older agent or lease keeper knows no fence delay. It then moves the step's deadline all the same, only by less.
+	order.StopsItself = selfFences(order)
 	record := &nodev1.StepRecord{Order: order, BootId: a.instance.GetBootId(), Cookie: a.records.cookie(order)}
 	for _, signal := range order.GetSignals() {
 		record.SignalsBefore = max(record.SignalsBefore, signal.GetOrdinal())
@@ -437,8 +439,8 @@ func (a *Agent) plan(s *step, src source, who account, l *binding.Layout, in env
 	}
 	s.toldLimit = limit
 	if order.GetStopsItself() {
-		plan.DeadlineBootNs = int64(a.lease.Deadline())
-		plan.Witness = planWitness(a.cfg.Witness, a.cfg.Dir, a.peerBook.FenceWindow())
+		plan.DeadlineBootNs = int64(a.lease.Deadline() + s.fenceDelay())
+		plan.Witness = planWitness(a.cfg.Witness, a.cfg.Dir, a.peerBook.FenceWindow(), s.fenceDelay())
 	}
 	plan.AnswersAlive = len(order.GetSteps()[0].GetTasksPerNode()) > 1
 	plan.AliveListen = loopback(a.cfg.Spec.GetTaskAddress())

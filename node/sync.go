@@ -111,7 +111,7 @@ func (a *Agent) newSync(address string) contact.Sync {
 // holdTime is how long a controller may hold a Sync. a.mu is held.
 func (a *Agent) holdTime() time.Duration {
 	window := time.Duration(a.control.settings.GetFenceWindowMs()) * time.Millisecond
-	return lease.HoldTime(a.control.leaseLength(), window, a.hasSelfFencingSteps())
+	return lease.HoldTime(a.control.leaseLength(), window, a.hasStep((*step).selfFencesAtOnce))
 }
 
 // applySync applies the response to any Sync, in any order, and reports whether it had nothing new. An acknowledgement counts only

@@ -45,20 +45,30 @@ func (a *Agent) WitnessService() nodev1connect.WitnessServiceHandler {
 // AskWitnesses obtains an extension for the supervisors of an agent's directory when neither an agent nor a lease keeper moves their
 // deadline. It returns the new deadline on the boot-time clock.
 func AskWitnesses(ctx context.Context, dir string, witnesses Witnesses) (time.Duration, error) {
-	load := func() (*nodev1.WitnessRecord, error) {
+	return extension.AskForSupervisor(ctx, dir, witnessRecordIn(dir), witnesses, bootClock)
+}
+
+// AskWitnessesAfterDeadline is AskWitnesses for a step with a fence delay. It asks until ctx ends, and the caller adds the delay.
+func AskWitnessesAfterDeadline(ctx context.Context, dir string, witnesses Witnesses) (time.Duration, error) {
+	return extension.AskAfterDeadline(ctx, dir, witnessRecordIn(dir), witnesses, bootClock)
+}
+
+func witnessRecordIn(dir string) func() (*nodev1.WitnessRecord, error) {
+	return func() (*nodev1.WitnessRecord, error) {
 		record := new(nodev1.WitnessRecord)
 		return record, protofile.Read(filepath.Join(dir, WitnessFile), record)
 	}
-	return extension.AskForSupervisor(ctx, dir, load, witnesses, func() time.Duration { return time.Duration(run.BootNow()) })
 }
+
+func bootClock() time.Duration { return time.Duration(run.BootNow()) }
 
 // leaseForWitnesses is extension.Config.Lease. A job counts also between its steps: the leader ends it when a node's deadline passes.
 func (a *Agent) leaseForWitnesses() (witness.Lease, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	selfFences := a.hasSelfFencingSteps() || slices.ContainsFunc(a.control.desired, (*nodev1.DesiredAttempt).GetStopsItself)
+	hasSelfFencingWork := a.hasStep((*step).selfFences) || slices.ContainsFunc(a.control.desired, selfFences)
 	end, deadline := a.lease.OfNode()
-	return witness.Lease{Length: a.peerBook.LeaseLength(), End: end, Deadline: deadline}, selfFences && !a.handover.Superseded()
+	return witness.Lease{Length: a.peerBook.LeaseLength(), End: end, Deadline: deadline}, hasSelfFencingWork && !a.handover.Superseded()
 }
 
 // applyExtension is extension.Config.Extend.
@@ -68,6 +78,7 @@ func (a *Agent) applyExtension(deadline time.Duration) {
 	if a.handover.Superseded() {
 		return
 	}
+	previous := a.lease.Deadline()
 	extended, ok := a.lease.ExtendByWitnesses(deadline)
 	if !ok {
 		return
@@ -76,7 +87,7 @@ func (a *Agent) applyExtension(deadline time.Duration) {
 		a.log.Warn("no controller renews the lease; the node's witnesses have extended its deadline, so self-fencing steps keep running",
 			"deadline_in", (deadline - a.boot()).Round(time.Second))
 	}
-	a.pushDeadline(extended.DeadlineHadPassed)
+	a.pushDeadline(previous)
 }
 
 // applyWitnesses takes the witnesses from a response that was not overtaken. a.mu is held.

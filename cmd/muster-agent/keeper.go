@@ -90,5 +90,6 @@ func (d *declared) prepareKeeper(cfg *node.Config, supervisor string) (release f
 	}}
 	// The installed program may be broken by the time a supervisor needs its witness.
 	cfg.Witness = []string{filepath.Join(standby.Dir(cfg.Dir), standby.ProgramName), witnessVerb}
+	cfg.Spec.DelaysFencing = true // That needs both the keeper and the witness.
 	return port.release, nil
 }

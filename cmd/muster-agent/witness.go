@@ -25,7 +25,7 @@ import (
 // witnessVerb is the first argument of a process that asks the other nodes in the place of the agent.
 const witnessVerb = "witness"
 
-const witnessUsage = `Usage: muster-agent witness --dir DIR [--for DURATION]
+const witnessUsage = `Usage: muster-agent witness --dir DIR [--for DURATION] [--fence-delay DURATION]
 
 Ask this node's witnesses to extend the fencing deadline of its jobs. If enough agree, print the new deadline (nanoseconds
 on the boot-time clock) and exit 0; otherwise exit 1.
@@ -41,6 +41,7 @@ func runWitness(ctx context.Context, args []string, stdout, stderr io.Writer) in
 	fs := flag.NewFlagSet("muster-agent witness", flag.ContinueOnError)
 	dir := fs.String("dir", "", "data `directory` of the agent")
 	limit := fs.Duration("for", 0, "give up after this `duration` (default: the fence window)")
+	delay := fs.Duration("fence-delay", 0, "ask for a job that outlives the node's deadline by this `duration`")
 	err := parseFlags(fs, args, witnessUsage, stdout)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
@@ -53,7 +54,7 @@ func runWitness(ctx context.Context, args []string, stdout, stderr io.Writer) in
 		return 2
 	}
 	clustertime.Inherit(node.SocketIn(*dir))
-	deadline, err := askAround(ctx, *dir, *limit)
+	deadline, err := askAround(ctx, *dir, *limit, *delay)
 	if err != nil {
 		fmt.Fprintf(stderr, "muster-agent witness: %v\n", err)
 		return 1
@@ -63,7 +64,7 @@ func runWitness(ctx context.Context, args []string, stdout, stderr io.Writer) in
 }
 
 // askAround returns the new deadline, or why there is none.
-func askAround(ctx context.Context, dir string, limit time.Duration) (time.Duration, error) {
+func askAround(ctx context.Context, dir string, limit, fenceDelay time.Duration) (time.Duration, error) {
 	clock := func() time.Duration { return time.Duration(run.BootNow()) }
 	data, err := os.ReadFile(filepath.Join(dir, node.WitnessFile))
 	if err != nil {
@@ -83,9 +84,13 @@ func askAround(ctx context.Context, dir string, limit time.Duration) (time.Durat
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+	witnesses := client.OpenWitnesses(identity.ClientTLS(pki.RoleNode, ""))
+	defer witnesses.Close()
+	if fenceDelay > 0 {
+		deadline, err := node.AskWitnessesAfterDeadline(ctx, dir, witnesses)
+		return deadline + fenceDelay, err
+	}
 	if len(record.GetWitnesses().GetWitnesses()) > 0 {
-		witnesses := client.OpenWitnesses(identity.ClientTLS(pki.RoleNode, ""))
-		defer witnesses.Close()
 		return node.AskWitnesses(ctx, dir, witnesses)
 	}
 	peers := client.OpenPeers(identity.ClientTLS(pki.RoleNode, ""))

@@ -159,6 +159,7 @@ func TestAutoResumeComesFromThePartitionOrFromSrun(t *testing.T) {
 
 func TestAJobThatWaitsForProofOfADeathSaysSo(t *testing.T) {
 	s := startSite(t, 4)
+	s.configure(func(c *apiv1.Configuration) { c.Settings.NodeFailNeedsProof = true })
 	id := s.submit("srun "+s.rank, "-N2", "--mail-type=FAIL")
 	s.awaitStarts(id, "n2", "n3")
 	s.Dev("kill", "n3")
@@ -194,7 +195,7 @@ func TestAShortOutageOfTheDataNeedsNoPerson(t *testing.T) {
 
 func TestAJobWhoseOnlyNodeIsLostSaysThatItNeedsAPerson(t *testing.T) {
 	s := startSite(t, 3)
-	s.configure(func(c *apiv1.Configuration) { c.Settings.LostAfterMs = 6000 })
+	s.configure(func(c *apiv1.Configuration) { c.Settings.LostAfterMs, c.Settings.NodeFailNeedsProof = 6000, true })
 	id := s.submit("srun "+s.rank, "--mail-type=FAIL")
 	s.awaitStarts(id, "n2")
 	s.Dev("kill", "n2")

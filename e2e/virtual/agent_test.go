@@ -474,7 +474,7 @@ func (m *machine) grant(g *nodev1.Grant) {
 	if end <= m.leaseEnd {
 		return
 	}
-	lapsed := m.deadline != 0 && m.s.now >= m.deadline
+	previous := m.deadline
 	m.leaseEnd, m.sharedLeaseEnd = end, max(m.sharedLeaseEnd, end)
 	if m.keeper {
 		m.s.outages.grants++
@@ -484,10 +484,10 @@ func (m *machine) grant(g *nodev1.Grant) {
 	for _, a := range m.attempts {
 		for _, x := range a.steps {
 			switch {
-			case x.result != nil || !x.order.StopsItself:
+			case x.result != nil || !selfFences(x.order):
 			case x.sup != nil:
 				x.sup.extend(m.deadline)
-			case lapsed && x.phase == node.PhasePreparing:
+			case previous != 0 && m.s.now >= previous+fenceDelay(x.order) && x.phase == node.PhasePreparing:
 				// Nobody may be left who would end it: the attempt may be accounted for.
 				x.result, x.phase = &result{failed: true}, node.PhaseFailed
 				m.reportEnd(a, x)
@@ -630,6 +630,9 @@ func (m *machine) prepare(a *attempt, action node.Action) {
 			return
 		}
 		x.sup = &supervisor{m: m, job: a.job, fence: a.fence, step: x, deadline: m.deadline, limitS: x.limitS}
+		if m.deadline != 0 {
+			x.sup.deadline += fenceDelay(x.order)
+		}
 		m.supervisors = append(m.supervisors, x.sup)
 		x.phase = node.PhasePrepared
 		m.s.prepared(x.sup)

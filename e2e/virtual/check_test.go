@@ -229,7 +229,7 @@ func (s *sim) checkAccounted(a *apiv1.Attempt) {
 		for _, p := range m.supervisors {
 			mayStart := p.deadline > 0
 			if !p.step.order.StopsItself {
-				mayStart = a.StartTime != nil && p.fence.Placement == a.Fence.Placement
+				mayStart = (mayStart || !selfFences(p.step.order)) && a.StartTime != nil && p.fence.Placement == a.Fence.Placement
 			}
 			if p.job == a.JobId && p.fence.Attempt == a.Number && (p.started || mayStart) {
 				s.fail("G2: attempt %d of job %d is accounted for everywhere, and its step %d is still on node %d (started %t)", a.Number, a.JobId,

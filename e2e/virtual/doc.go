@@ -16,6 +16,7 @@
 // some have older agents and poll their peers.
 // Some jobs hang; urgent ones have others suspended or queued again (standstill_test.go).
 // Agents are away for hours, alone or all at once, and lease keepers stand in on the busy nodes (outage_test.go).
+// On some days ordinary jobs self-fence after a fence delay, and nodes are dead or cut off for longer than that (fence_delay_test.go).
 // On other days jobs have replica groups and local checkpoints, change their size and report nodes (membership_test.go).
 // On yet others trainings diverge in silence, and retention must keep their newest sound checkpoint (G9, divergence_test.go).
 // On days with repair rules, jobs fail wherever they run, and no node may leave service for that (G10, failing_test.go).

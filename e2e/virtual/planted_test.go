@@ -105,6 +105,18 @@ func TestPlantedBugsOfRetentionAreNoticed(t *testing.T) {
 	}
 }
 
+func TestPlantedBugsOfFenceDelaysAreNoticed(t *testing.T) {
+	for _, comment := range []string{"planted-no-delay", "planted-no-late-extension"} {
+		var err error
+		for seed := uint64(1); seed <= plantedSeeds && err == nil; seed++ {
+			err = dayWithLongFaults(seed, bugs{comment: comment}).run()
+		}
+		if err == nil || !strings.Contains(err.Error(), "G2") {
+			t.Errorf("%s: %d days noticed %v", comment, plantedSeeds, err)
+		}
+	}
+}
+
 // TestPlantedBugsAreNoticedOverRaft plants bugs in the real duties of the leader.
 func TestPlantedBugsAreNoticedOverRaft(t *testing.T) {
 	for _, c := range []struct {

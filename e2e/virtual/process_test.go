@@ -36,7 +36,7 @@ func (p *supervisor) start() bool {
 	if p.started || p.ended {
 		return p.started
 	}
-	if p.step.order.StopsItself && (p.deadline == 0 || s.now >= p.deadline) {
+	if selfFences(p.step.order) && (p.deadline == 0 || s.now >= p.deadline) {
 		return false
 	}
 	p.started, p.startAt = true, s.now
@@ -122,16 +122,20 @@ func (p *supervisor) terminate(grace time.Duration) {
 }
 
 func (p *supervisor) extend(deadline time.Duration) {
-	p.deadline = max(p.deadline, deadline)
+	p.deadline = max(p.deadline, deadline+fenceDelay(p.step.order))
 	p.watch()
 }
 
 // watch ends the tree at the lease deadline, at once.
 func (p *supervisor) watch() {
-	if !p.step.order.StopsItself || p.deadline == 0 || p.watching {
+	if !selfFences(p.step.order) || p.deadline == 0 || p.watching {
 		return
 	}
 	p.watching = true
+	if !p.step.order.StopsItself {
+		p.watchDelayed()
+		return
+	}
 	next := p.deadline
 	if window := windowMs * time.Millisecond; p.m.s.now < p.deadline { // Its lease is over a fence window before the deadline: then it asks others.
 		next = min(p.deadline, max(p.deadline-window+time.Millisecond, p.m.s.now+window/3))

@@ -30,6 +30,8 @@ type witnessing struct {
 	register *witness.Register
 	// extensions counts those that the machine has obtained.
 	extensions int
+	// delayedFences counts the steps that have self-fenced after a fence delay, and lateExtensions those that supervisors have obtained.
+	delayedFences, lateExtensions int
 }
 
 // fileMemory is witness.Memory for one process of a machine.
@@ -85,9 +87,9 @@ func (m *machine) hasSelfFenced() bool {
 func (m *machine) extendWhenDue() {
 	lease := m.leaseOfNode()
 	wait := witness.NextRound(m.list, lease) - m.s.now
-	selfFences := slices.ContainsFunc(m.desired, (*nodev1.DesiredAttempt).GetStopsItself) ||
-		slices.ContainsFunc(m.supervisors, func(p *supervisor) bool { return p.step.order.StopsItself })
-	if wait <= 0 && selfFences && m.hasWitnesses() && !m.hasSelfFenced() {
+	hasSelfFencingWork := slices.ContainsFunc(m.desired, selfFences) ||
+		slices.ContainsFunc(m.supervisors, func(p *supervisor) bool { return selfFences(p.step.order) })
+	if wait <= 0 && hasSelfFencingWork && m.hasWitnesses() && !m.hasSelfFenced() {
 		m.askWitnesses(witness.NewRound(m.list, lease, m.s.now))
 	}
 	m.later(max(wait, roundPause), m.extendWhenDue)

@@ -213,6 +213,7 @@ func CheckSettings(full *apiv1.Settings) *apiv1.ErrorDetail {
 		{"progress_after_s", full.ProgressAfterS, 1, 7 * 86_400},
 		{"checkpoint_scan_s", full.CheckpointScanS, minScanS, maxScanS},
 		{"power_fence_timeout_s", full.PowerFenceTimeoutS, 1, 3_600},
+		{"node_fail_after_s", full.NodeFailAfterS, 0, 86_400},
 		{"lemon_faults", full.LemonFaults, 1, MaxFaults},
 	} {
 		if b.value < b.least || b.value > b.most {

@@ -133,6 +133,9 @@ func (r *leaderTerm) admit(v *fsm.View, join *nodev1.JoinRequest, at time.Time) 
 	if v.Level() < level.NodeNetworks {
 		spec.OtherAddresses = nil
 	}
+	if v.Level() < level.DelayedFencing {
+		spec.DelaysFencing = false
+	}
 	op := &logv1.JoinNode{Spec: spec, Instance: join.Instance, TakesOver: takesOver, HighestJobId: join.HighestJobId, AfterEpoch: follows}
 	n := v.NodeByName(spec.Name)
 	op.SilentSinceOutage = r.nodes.SilentSinceOutage(v, n)

@@ -57,6 +57,11 @@ var switches = []replacement{
 	// A suspended attempt resumes while other jobs still have some of its CPUs (G2).
 	{"fsm/suspend.go", "m.suspend(a, left, a.Suspension.ByOperator)", "if m.faults.ResumeEarly { left = nil }; OLD"},
 
+	// The leader takes an ordinary job for dead before its fence delay is over, or although the witnesses have extended it (G2).
+	{"sched/control/internal/liveness/delayed.go", "due := deadline.Add(delay)", `if n.Spec.TaskAddress == "planted-no-delay" { delay = 0 }; OLD`},
+	{"sched/control/internal/liveness/delayed.go", "found := p.weigh(n.Node, i)",
+		`OLD; if n.Spec.TaskAddress == "planted-no-late-extension" { found.endsBy = time.Time{} }`},
+
 	// Everything on a silent node is ended (G3).
 	{"fsm/node.go", "case m.s.Job(a.JobId).Spec.AutomaticRecovery", "OLD || m.faults.EndOnSilence"},
 

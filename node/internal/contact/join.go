@@ -289,6 +289,8 @@ func (j *joinState) followRebootOrder(epoch uint32) {
 // dropNewField leaves out of later requests the newest field that an older controller may not know. It returns false if none is left.
 func (j *joinState) dropNewField(address string, refused *nodev1.JoinRequest) bool {
 	switch spec := j.Spec; {
+	case spec.DelaysFencing:
+		spec.DelaysFencing = false
 	case refused.Position != nil:
 		j.legacyAddress = address
 	case spec.KeeperAddress != "" || spec.CanReboot != nil || spec.TmpDiskMb != 0 || spec.RunsContainers != nil:

@@ -103,8 +103,6 @@ func (l *Lease) ApplyGrant(grant *nodev1.Grant) (Renewal, bool) {
 type Extension struct {
 	// First is set for the first extension of an outage.
 	First bool
-	// DeadlineHadPassed is as in Renewal.
-	DeadlineHadPassed bool
 }
 
 // ExtendDeadline moves the deadline on the word of peers. It returns false if the lease is valid or the deadline is no later.
@@ -137,7 +135,7 @@ func (l *Lease) extend(deadline time.Duration) (Extension, bool) {
 	if deadline <= l.deadline {
 		return Extension{}, false
 	}
-	extension := Extension{First: !l.extendedByPeers, DeadlineHadPassed: l.DeadlineHasPassed()}
+	extension := Extension{First: !l.extendedByPeers}
 	l.deadline, l.extendedByPeers = deadline, true
 	l.shared.PublishLease(l.end, l.deadline)
 	return extension, true

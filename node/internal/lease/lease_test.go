@@ -82,7 +82,7 @@ func TestPeersMoveOnlyTheDeadlineAndOnlyWithoutALease(t *testing.T) {
 		t.Error("the loss is not reported exactly once")
 	}
 	extension, ok := l.ExtendDeadline(2 * time.Hour)
-	if !ok || !extension.First || !extension.DeadlineHadPassed || l.IsValid() || m.deadline != 2*time.Hour {
+	if !ok || !extension.First || l.IsValid() || m.deadline != 2*time.Hour {
 		t.Errorf("%+v, %t; valid %t, shared %+v", extension, ok, l.IsValid(), m)
 	}
 	renewal, _ := l.ApplyGrant(grant(l.BeginSync()))

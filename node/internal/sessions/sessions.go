@@ -18,12 +18,8 @@ import (
 	"github.com/muster-hpc/muster/ops/wake"
 )
 
-const (
-	// unfencedStep is cgroup.FencedSessionStep for jobs that keep running without a lease.
-	unfencedStep = cgroup.FencedSessionStep - 1
-	// checkInterval bounds the wait for the fencing deadline, because timers do not run on the boot-time clock.
-	checkInterval = time.Second
-)
+// checkInterval bounds the wait for the fencing deadline, because timers do not run on the boot-time clock.
+const checkInterval = time.Second
 
 // Errors of Adopt.
 var (
@@ -41,7 +37,9 @@ type Config struct {
 	Jobs func(uid uint32) map[uint32]*nodev1.DesiredAttempt
 	// UntilDeadline returns the time until self-fencing jobs must be dead.
 	UntilDeadline func() time.Duration
-	Log           *slog.Logger
+	// PastDelay returns the attempts whose fence delay is over too. It may be nil.
+	PastDelay func() []confine.Attempt
+	Log       *slog.Logger
 }
 
 // Manager has the sessions of one node. It is safe for concurrent use.
@@ -67,7 +65,7 @@ func (m *Manager) Adopt(ctx context.Context, uid uint32, pid int) error {
 	}
 	job := slices.Max(slices.Collect(maps.Keys(jobs)))
 	order := jobs[job]
-	hasSelfFenced := order.GetStopsItself() && m.UntilDeadline() <= 0
+	hasSelfFenced := endsAtDeadline(order) && m.UntilDeadline() <= 0
 	if order == nil || hasSelfFenced {
 		return ErrNoContact
 	}
@@ -79,6 +77,10 @@ func (m *Manager) Adopt(ctx context.Context, uid uint32, pid int) error {
 	return nil
 }
 
+func endsAtDeadline(order *nodev1.DesiredAttempt) bool {
+	return order.GetStopsItself() && order.GetFenceDelayMs() == 0
+}
+
 func (m *Manager) move(order *nodev1.DesiredAttempt, pid int) error {
 	// When the job's memory runs out, the kernel would otherwise kill its largest process, which is usually a task.
 	if err := os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", pid), []byte("1000"), 0); err != nil {
@@ -87,8 +89,8 @@ func (m *Manager) move(order *nodev1.DesiredAttempt, pid int) error {
 	if err := m.leaveScope(pid); err != nil {
 		return err
 	}
-	step := uint32(unfencedStep)
-	if order.GetStopsItself() {
+	step := uint32(cgroup.OtherSessionStep)
+	if endsAtDeadline(order) {
 		step = cgroup.FencedSessionStep
 	}
 	return m.Node.Attach(order, step, order.GetGpuMask(), pid)
@@ -129,7 +131,7 @@ func (m *Manager) findGroups(attempt confine.Attempt) []*cgroup.Group {
 	m.adopting.Lock()
 	defer m.adopting.Unlock()
 	var groups []*cgroup.Group
-	for _, step := range []uint32{unfencedStep, cgroup.FencedSessionStep} {
+	for _, step := range []uint32{cgroup.OtherSessionStep, cgroup.FencedSessionStep} {
 		group := m.Node.Cgroups.Find(cgroup.Name{Job: attempt.Job, Attempt: attempt.Number, Step: step, IsStep: true})
 		if group.Exists() {
 			groups = append(groups, group)
@@ -159,6 +161,14 @@ func (m *Manager) killFenced() error {
 	for _, name := range names {
 		if name.Step == cgroup.FencedSessionStep {
 			err = errors.Join(err, m.Node.Cgroups.Find(name).Kill())
+		}
+	}
+	if m.PastDelay == nil {
+		return err
+	}
+	for _, attempt := range m.PastDelay() {
+		for _, group := range m.findGroups(attempt) {
+			err = errors.Join(err, group.Kill())
 		}
 	}
 	return err

@@ -82,6 +82,9 @@ func (h *Hierarchy) main() string {
 // FencedSessionStep names the step cgroup for the login sessions of a self-fencing job. No step has this id.
 const FencedSessionStep = 0xfffffff1
 
+// OtherSessionStep is FencedSessionStep for a job that outlives its node's deadline, by a fence delay or for ever.
+const OtherSessionStep = FencedSessionStep - 1
+
 // Name names the group of a job, or of one of its steps.
 type Name struct {
 	// Job and Attempt.

@@ -19,8 +19,8 @@ const removeTimeout = 500 * time.Millisecond
 type confinement struct {
 	step  *cgroup.Group
 	tasks []*cgroup.Group
-	// sessions has the login sessions that end when the job self-fences. It need not exist.
-	sessions *cgroup.Group
+	// sessions has the login sessions that end when the job self-fences. The groups need not exist.
+	sessions []*cgroup.Group
 	// missing are sentences about limits that the machine does not offer.
 	missing []string
 	// denied: killing by group failed; it was said.
@@ -46,7 +46,9 @@ func confine(plan *supervisorv1.StepPlan) (*confinement, error) {
 		return nil, fmt.Errorf("the job's cgroups: %w", err)
 	}
 	c := new(confinement)
-	c.sessions = h.Find(cgroup.Name{Job: where.GetJobId(), Attempt: where.GetAttempt(), Step: cgroup.FencedSessionStep, IsStep: true})
+	for _, step := range []uint32{cgroup.FencedSessionStep, cgroup.OtherSessionStep} {
+		c.sessions = append(c.sessions, h.Find(cgroup.Name{Job: where.GetJobId(), Attempt: where.GetAttempt(), Step: step, IsStep: true}))
+	}
 	if err := c.limit(job, where.GetJob()); err != nil {
 		return nil, fmt.Errorf("limiting the job: %w", err)
 	}
@@ -115,8 +117,10 @@ func (c *confinement) killSessions(log *slog.Logger) {
 	if c == nil {
 		return
 	}
-	if err := c.sessions.Kill(); err != nil {
-		log.Error("the job's login sessions cannot be killed", "error", err)
+	for _, group := range c.sessions {
+		if err := group.Kill(); err != nil {
+			log.Error("the job's login sessions cannot be killed", "error", err)
+		}
 	}
 }
 

@@ -100,7 +100,7 @@ func identity(r *record.Row) Object {
 		{"derived_exit_code", Exit(status.GetDerivedExitCode(), status.GetDerivedExitSignal(), active)},
 		{"exit_code", Exit(status.GetExitCode(), status.GetExitSignal(), active)},
 		{"extra", spec.GetExtra()},
-		{"failed_node", ""},
+		{"failed_node", status.GetFailedNode()},
 		{"group_id", r.Job.GetOwner().GetGid()},
 		{"group_name", r.Group()},
 		{"het_job_id", Number(r.HetID())},

@@ -259,7 +259,7 @@ var fields = []field{
 	{"End", 19, stamp((*line).end)},
 	{"ExitCode", 8, func(l *line) string { return value.AccountedExitCode(l.exit()) }},
 	{"Extra", 20, jobOnly(spec((*apiv1.JobSpec).GetExtra))},
-	{"FailedNode", 20, func(l *line) string { return l.attempt.GetFaultNode() }},
+	{"FailedNode", 20, (*line).failedNode},
 	{"Flags", 20, jobOnly(func(*line) string { return "SchedMain" })},
 	{"GID", 6, jobOnly(func(l *line) string { return number(l.Job.GetOwner().GetGid()) })},
 	{"Group", 9, jobOnly(func(l *line) string { return l.Group() })},

@@ -151,7 +151,7 @@ func jobObject(l *line, steps []object) object {
 		{Key: "block", Value: ""},
 		{Key: "container", Value: l.ContainerImages()},
 		{Key: "extra", Value: spec.GetExtra()},
-		{Key: "failed_node", Value: l.attempt.GetFaultNode()},
+		{Key: "failed_node", Value: l.failedNode()},
 		{Key: "flags", Value: document.List()},
 		{Key: "hold", Value: status.GetHeld() != 0},
 		{Key: "mcs", Value: object{{Key: "label", Value: ""}}},

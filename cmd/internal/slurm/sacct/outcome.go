@@ -92,3 +92,14 @@ func (l *line) hasReachedOwnLimit() bool {
 	isOwn := limitS != 0 && limitS < l.Job.GetStatus().GetTimeLimitS() && l.Step.GetElapsedMs()/1000+1 >= uint64(limitS)
 	return isOwn && l.Step.GetState() == apiv1.StepState_STEP_STATE_TIMEOUT
 }
+
+// failedNode is the node whose failure ended the line's attempt. As in Slurm, a step has none.
+func (l *line) failedNode() string {
+	switch {
+	case l.Step != nil || l.isResizing:
+		return ""
+	case l.attempt != nil:
+		return l.attempt.GetFaultNode()
+	}
+	return l.Job.GetStatus().GetFailedNode()
+}

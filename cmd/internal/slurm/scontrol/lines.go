@@ -157,6 +157,9 @@ func placeLines(r *record.Row, shares []*apiv1.NodeShare, details bool) []string
 	if host := r.FirstHost(); host != "" {
 		lines = append(lines, "   BatchHost="+host)
 	}
+	if node := r.Job.GetStatus().GetFailedNode(); node != "" {
+		lines = append(lines, "   FailedNode="+node)
+	}
 	lines = append(lines,
 		fmt.Sprintf("   NumNodes=%s NumCPUs=%d NumTasks=%d CPUs/Task=%d ReqB:S:C:T=0:0:*:%s", nodes, r.CPUs(), r.Tasks(), r.CPUsPerTask(), r.Threads()),
 		"   ReqTRES="+r.ReqTres(),

@@ -14,7 +14,7 @@ import (
 // fieldNames are the keys of "show job" and "show step". Other text with "=", such as lr=0.1, is printed as Slurm prints it.
 const fieldNames = `Account AccrueTime AdminComment AllocNode:Sid AllocTRES ArrayJobId ArrayTaskId ArrayTaskThrottle BatchFlag BatchHost CPUFreqReq
 CPU_IDs CPUs CPUs/Task Command Comment Contiguous CoreSpec CpusPerTres Deadline DelayBoot Dependency DerivedExitCode Dist EligibleTime EndTime
-ExcNodeList ExitCode Extra Features GRES GroupId HetJobId HetJobOffset JOB_GRES JobId JobName JobState LastSchedEval Licenses MCS_label Mem
+ExcNodeList ExitCode Extra FailedNode Features GRES GroupId HetJobId HetJobOffset JOB_GRES JobId JobName JobState LastSchedEval Licenses MCS_label Mem
 MailType MailUser Prefer MemPerTres MinCPUsNode MinMemoryCPU MinMemoryNode MinMemoryTRES
 MinTmpDiskNode Name Network Nice NodeList Nodes NtasksPerN:B:S:C NtasksPerTRES NumCPUs
 NumNodes NumTasks OverSubscribe Partition PreemptEligibleTime PreemptTime Priority QOS Reason Reboot ReqB:S:C:T ReqNodeList ReqTRES Requeue

@@ -64,6 +64,8 @@ func TestEachLineIsCarriedOrNamed(t *testing.T) {
 		{conf: "TopologyPlugin=topology/none", inReport: ":1: TopologyPlugin: "},
 		{conf: "PreemptType=preempt/none", inReport: ":1: PreemptType: "},
 		{conf: "PriorityType=priority/basic", inReport: ":1: PriorityType: "},
+		{conf: "SlurmdTimeout=120", inFile: "node_fail_after: 2m"},
+		{conf: "SlurmdTimeout=0", inFile: "node_fail_needs_proof: true"},
 		{conf: "UsePAM=1", inReport: "no PAM session"},
 		{conf: "PrivateData=jobs,usage", inFile: "private_jobs: true", inReport: "only jobs can be private"},
 		{conf: "MpiDefault=pmix_v4", inFile: "mpi_default: pmix"},

@@ -28,7 +28,7 @@ func (im *importer) convertSettings() {
 	s := im.cluster.Settings
 	im.cluster.ClusterName = strings.ToLower(im.takeSetting("ClusterName", "cluster_name").text())
 	s.KillGraceS = im.positive(im.takeSetting("KillWait", "kill_grace_s"))
-	s.LostAfterMs = 1000 * min(im.positive(im.takeSetting("SlurmdTimeout", "lost_after_ms")), math.MaxUint32/1000)
+	im.convertSlurmdTimeout()
 	s.MaxArraySize = im.positive(im.takeSetting("MaxArraySize", "max_array_size"))
 	s.MaxActiveJobs = im.positive(im.takeSetting("MaxJobCount", "max_active_jobs"))
 	s.PrologTimeoutS = im.positive(im.takeSetting("PrologEpilogTimeout", "prolog_timeout_s"))
@@ -54,6 +54,17 @@ func (im *importer) positive(f *field) uint32 {
 		im.note(NotCarried, f, "0 is not possible; Muster's default applies")
 	}
 	return im.number(f)
+}
+
+// convertSlurmdTimeout sets both when a silent node is down and when its jobs end. With 0, Slurm never gives a silent node up.
+func (im *importer) convertSlurmdTimeout() {
+	s, timeout := im.cluster.Settings, im.takeSetting("SlurmdTimeout", "lost_after_ms")
+	if timeout != nil {
+		im.origins["node_fail_after_s"] = timeout
+	}
+	s.NodeFailAfterS = min(im.number(timeout), math.MaxUint32/1000)
+	s.LostAfterMs = 1000 * s.NodeFailAfterS
+	s.NodeFailNeedsProof = timeout.text() == "0"
 }
 
 func (im *importer) program(f *field) string {

@@ -24,7 +24,8 @@
 // Invariants:
 //   - A new leader assumes that every lease was granted when its term began.
 //   - After a cold start nothing is placed on a node until it has reported, and no failure is charged to it.
-//   - Only in SelfFenced does the passing of time confirm the cleanup of tasks that have started.
+//   - Only in SelfFenced does the passing of time confirm the cleanup of tasks that have started. For an attempt with a fence delay,
+//     the witnesses must confirm instead that the node's deadline has been over for that long.
 //   - While more nodes are overdue than Settings.lost_limit_percent allows, and for a lease and a fence window afterwards, silence alone
 //     decides nothing. After a pause of one extension, the nodes whose witnesses confirm that they have self-fenced are handled.
 package liveness

@@ -160,7 +160,13 @@ func (p *pass) isNextRoundDue(last *round, found testimony) bool {
 // ask begins a round. A final one also revokes the node's extensions: otherwise a node that reaches its witnesses and no controller
 // would run for ever.
 func (p *pass) ask(n *absentNode, i *inquiry, isFinal bool) {
-	i.round = &round{askedAt: p.at, isFinal: isFinal, answers: map[uint32]answer{}}
+	p.sendQuestions(n, i, isFinal && !n.keepsExtensions)
+	i.round.isFinal = isFinal
+}
+
+// sendQuestions replaces the round of an inquiry by a new one.
+func (p *pass) sendQuestions(n *absentNode, i *inquiry, revokes bool) {
+	i.round = &round{askedAt: p.at, answers: map[uint32]answer{}}
 	var asked []uint32
 	for _, set := range n.WitnessSets {
 		for _, number := range set.Nodes {
@@ -171,7 +177,7 @@ func (p *pass) ask(n *absentNode, i *inquiry, isFinal bool) {
 			asked = append(asked, number)
 			p.Questions = append(p.Questions, Question{
 				Witness: witness, Addresses: outage.AgentAddresses(witness.Spec), Timeout: p.timing.FenceWindow,
-				Request:  &nodev1.InspectRequest{Node: n.Spec.Name, Revoke: isFinal && !n.keepsExtensions},
+				Request:  &nodev1.InspectRequest{Node: n.Spec.Name, Revoke: revokes},
 				IsSilent: p.isAbsent(witness), round: i.round,
 			})
 		}

@@ -74,8 +74,12 @@ func (p *pass) findWorkOnLostNodes() map[*apiv1.Attempt][]uint32 {
 	found := map[*apiv1.Attempt][]uint32{}
 	for _, n := range p.absent {
 		for a := range p.view.NodeAttempts(n.Number) {
-			if !isUp(n.Node) && !selfFences(p.view, a) && a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING && p.isLiveOn(a, n.Number) &&
-				slices.Contains(a.Unaccounted, n.Number) {
+			runsThere := a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING && p.isLiveOn(a, n.Number) && slices.Contains(a.Unaccounted, n.Number)
+			if isUp(n.Node) || selfFences(p.view, a) || !runsThere {
+				continue
+			}
+			isKnown := slices.Contains(p.view.Job(a.JobId).Status.Intervention.GetNodes(), n.Number)
+			if isKnown || !p.mayYetSelfFence(a, n.Node) {
 				found[a] = append(found[a], n.Number)
 			}
 		}
@@ -92,7 +96,8 @@ func (p *pass) findUnfencedNodes(a *apiv1.Attempt, known []uint32) (unfenced []u
 	waited, patience := p.at.Sub(clustertime.ToLocal(a.EndTime.AsTime())), p.patienceWithSilence(a)
 	isStuck := a.Diagnosis.GetDeadline() == nil && waited >= stuckCleanupAfter+2*time.Duration(p.view.Settings().GetPrologTimeoutS())*time.Second
 	for _, number := range a.Unaccounted {
-		isSilent := waited >= patience && p.tracker.SilenceOf(p.view.Node(number), p.at) >= patience
+		n := p.view.Node(number)
+		isSilent := waited >= patience && p.tracker.SilenceOf(n, p.at) >= patience && !p.mayYetSelfFence(a, n)
 		if isStuck || isSilent || slices.Contains(known, number) {
 			unfenced = append(unfenced, number)
 		}

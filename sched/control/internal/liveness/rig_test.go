@@ -28,6 +28,8 @@ type rig struct {
 	last    Survey
 	// block is that of the nodes that join.
 	block string
+	// joinsAsOlder is set while the nodes that join know no fence delay.
+	joinsAsOlder bool
 }
 
 type agent struct {
@@ -76,17 +78,19 @@ func (r *rig) apply(command *logv1.Command) *logv1.Result {
 
 func (r *rig) join(name, boot string) {
 	instance := &apiv1.Instance{BootId: boot, Nonce: name}
-	spec := &apiv1.NodeSpec{Name: name, AgentAddress: name + ":1", TaskAddress: name, Cpus: 1, MemoryMb: 100, Block: r.block}
+	spec := &apiv1.NodeSpec{Name: name, AgentAddress: name + ":1", TaskAddress: name, Cpus: 1, MemoryMb: 100, Block: r.block, DelaysFencing: !r.joinsAsOlder}
 	result := r.apply(&logv1.Command{Op: &logv1.Command_JoinNode{JoinNode: &logv1.JoinNode{Spec: spec, Instance: instance, TakesOver: true}}})
 	r.tracker.Joined(result.NodeNumber, result.NodeEpoch, instance, r.now)
 	r.agents[result.NodeNumber] = &agent{extensions: map[string]time.Time{}}
 }
 
 // startJob starts a self-fencing job on some nodes.
-func (r *rig) startJob(nodes ...uint32) uint32 {
+func (r *rig) startJob(nodes ...uint32) uint32 { return r.startBatchJob(true, true, nodes...) }
+
+func (r *rig) startBatchJob(requeues, recovers bool, nodes ...uint32) uint32 {
 	blob := &logv1.BlobContent{Sha256: fmt.Sprintf("%x", sha256.Sum256([]byte("#!/bin/sh\n"))), Data: []byte("#!/bin/sh\n")}
 	spec := &apiv1.JobSpec{
-		Name: "train", Kind: apiv1.JobKind_JOB_KIND_BATCH, WorkDir: "/", ScriptBlob: blob.Sha256, Requeue: true, AutomaticRecovery: true,
+		Name: "train", Kind: apiv1.JobKind_JOB_KIND_BATCH, WorkDir: "/", ScriptBlob: blob.Sha256, Requeue: requeues, AutomaticRecovery: recovers,
 		Resources: &apiv1.ResourceRequest{NodesMin: uint32(len(nodes))},
 	}
 	job := r.apply(&logv1.Command{

@@ -63,6 +63,8 @@ type record struct {
 
 	// inquiry is nil until the witnesses are asked. A grant discards it.
 	inquiry *inquiry
+	// delayedInquiry is the same for attempts with a fence delay.
+	delayedInquiry *inquiry
 }
 
 type beatTime struct {

@@ -86,8 +86,12 @@ func (t *Tracker) Survey(v *fsm.View, at time.Time) Survey {
 		case !isMassOutage:
 			p.consultWitnesses(n, mayStillPoll[n.Number])
 			p.chooseCommands(n)
+			p.concludeDelayedWork(n)
 		case t.hasOutlastedPause(p.timing, at) && !mayStillPoll[n.Number]:
 			p.recoverInMassOutage(n)
+			if p.hasEnoughWitnesses(n.Node) {
+				p.concludeDelayedWork(n)
+			}
 		}
 	}
 	p.reviewAttempts()

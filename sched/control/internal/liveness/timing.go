@@ -46,9 +46,12 @@ func (t Timing) FirstReportDue() time.Duration { return t.Lease / 5 }
 // Deadline is the time from a grant until the node self-fences, unless it obtains an extension.
 func (t Timing) Deadline() time.Duration { return t.Lease + t.FenceWindow }
 
-// confirmAfter is the time from a grant until the leader takes the deadline to have passed. The margin, 2 s by default, allows for a
-// node's clock that is 11 % slower than the leader's. chrony slews a clock by up to 8 %.
-func (t Timing) confirmAfter() time.Duration { return t.Deadline() + t.Deadline()*2/15 }
+// confirmAfter is the time from a grant until the leader takes the deadline to have passed. The margin is 2 s by default.
+func (t Timing) confirmAfter() time.Duration { return allowForSlowClock(t.Deadline()) }
+
+// allowForSlowClock returns how long the leader waits until a time has passed on a node whose clock is 11 % slower than its own. chrony
+// slews a clock by up to 8 %.
+func allowForSlowClock(onNode time.Duration) time.Duration { return onNode + onNode*2/15 }
 
 func (t Timing) extension() time.Duration { return milliseconds(t.extensionMS()) }
 

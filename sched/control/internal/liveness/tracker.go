@@ -162,7 +162,7 @@ func (t *Tracker) Grant(beats []*peerv1.Beat, timing Timing, heard, answered tim
 		if b.LastGrant != 0 {
 			t.noteLeaseLeft(timing.Lease - answered.Sub(t.lastLeaseBegan(r, timing)))
 		}
-		r.granted, r.inquiry = heard, nil
+		r.granted, r.inquiry, r.delayedInquiry = heard, nil, nil
 	}
 }
 
