@@ -288,6 +288,11 @@ func (a *Agent) Run(ctx context.Context) error {
 
 // serve is Run without the handover between agent and lease keeper.
 func (a *Agent) serve(ctx context.Context) error {
+	if a.IsOnlyWitness() {
+		a.withdrawFromPeers()
+		<-ctx.Done()
+		return nil
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer a.checkpoints.Close()
 	defer a.wg.Wait()

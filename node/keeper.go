@@ -38,6 +38,10 @@ type Keeper struct {
 
 func (a *Agent) isKeeper() bool { return a.cfg.Keeper != nil }
 
+// IsOnlyWitness reports whether this is the lease keeper of a node without work. It only answers the nodes of which this one is a
+// witness, so that their jobs outlast an outage of all controllers and agents. It does not join, so the node is shown as down.
+func (a *Agent) IsOnlyWitness() bool { return a.isKeeper() && a.cfg.Keeper.Board.IsOnlyWitness() }
+
 // reportsDir holds the journal and the ledger memory.
 func (a *Agent) reportsDir() string {
 	if a.isKeeper() {

@@ -36,10 +36,14 @@ func (a *Agent) openWitnesses() {
 
 // WitnessService answers the nodes of which this one is a witness, and the leader's questions about them.
 func (a *Agent) WitnessService() nodev1connect.WitnessServiceHandler {
-	return extension.Service{Node: a.cfg.Spec.GetName(), Instance: a.instance, Register: a.register, HasLease: func() bool {
-		left, known := a.Lease()
-		return left > 0 || !known
-	}}
+	return extension.Service{
+		Node: a.cfg.Spec.GetName(), Instance: a.instance, Register: a.register,
+		HasLease: func() bool {
+			left, known := a.Lease()
+			return left > 0 || !known
+		},
+		Called: func(duty time.Duration) { a.handover.NoteWitnessDuty(a.boot() + duty) },
+	}
 }
 
 // AskWitnesses obtains an extension for the supervisors of an agent's directory when neither an agent nor a lease keeper moves their

@@ -190,10 +190,7 @@ func commands() string {
 // answer runs the agent and what it answers; it ends when the agent does.
 func answer(ctx context.Context, agent *node.Agent, calls *client.Client, identity *pki.Live, listener net.Listener,
 	observer *agentmetrics.Node, name string, log *slog.Logger) error {
-	if err := agent.VacateSocket(); err != nil {
-		return err
-	}
-	local, err := serve.ListenLocalIfVacant(agent.SocketPath())
+	local, err := listenForUsers(agent)
 	if err != nil {
 		return err
 	}
@@ -217,7 +214,9 @@ func answer(ctx context.Context, agent *node.Agent, calls *client.Client, identi
 	var wg sync.WaitGroup
 	wg.Go(func() { cancel(listening(clients.ServeTLS(listener, "", ""))) })
 	wg.Go(func() { renewer.Run(ctx) })
-	wg.Go(func() { cancel(listening(users.Serve(local))) })
+	if local != nil {
+		wg.Go(func() { cancel(listening(users.Serve(local))) })
+	}
 	systemd.NotifyReady(log)
 	err = agent.Run(ctx)
 	if cause := context.Cause(ctx); err == nil && cause != nil && !errors.Is(cause, context.Canceled) {
@@ -229,6 +228,17 @@ func answer(ctx context.Context, agent *node.Agent, calls *client.Client, identi
 	wg.Wait()
 	relay.Close()
 	return err
+}
+
+// listenForUsers takes the node's socket. It returns nil for a keeper that is only a witness.
+func listenForUsers(agent *node.Agent) (net.Listener, error) {
+	if agent.IsOnlyWitness() {
+		return nil, nil
+	}
+	if err := agent.VacateSocket(); err != nil {
+		return nil, err
+	}
+	return serve.ListenLocalIfVacant(agent.SocketPath())
 }
 
 // listening is why a server stopped; nil if it was closed.

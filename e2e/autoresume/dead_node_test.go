@@ -51,10 +51,17 @@ func TestHeavyAnOrdinaryJobSelfFencesOnlyOnANodeThatIsCutOff(t *testing.T) {
 		s.awaitStarts(id, "n2")
 	}
 
+	s.Eventually(patience, "the idle witnesses have watchdogs", func() bool { return s.Watchdog("n1") != 0 && s.Watchdog("n3") != 0 })
 	s.Dev("kill", "c1")
+	for _, node := range []string{"n1", "n2", "n3"} {
+		s.Dev("kill", node, "--agent-only")
+	}
 	time.Sleep(extension + 2*failAfter)
-	s.Dev("start", "c1")
+	for _, process := range []string{"c1", "n1", "n2", "n3"} {
+		s.Dev("start", process)
+	}
 	checkUndisturbed()
+	c.AwaitWitnesses()
 
 	s.Silence("n2")
 	time.Sleep(extension + 2*failAfter)

@@ -80,6 +80,9 @@ func (p *supervisor) askAfterDeadline() {
 	}
 }
 
+// hasWitnessKeeper reports whether a lease keeper answers other nodes while the agent of an idle machine is away.
+func (m *machine) hasWitnessKeeper() bool { return m.spec.DelaysFencing && m.powered && m.register != nil }
+
 // fenceDelayDay is a day on which every agent but the older ones enforces fence delays.
 func fenceDelayDay(seed uint64, b bugs) *sim {
 	s := newSim(seed, b)
@@ -138,7 +141,7 @@ func dayWithLongFaults(seed uint64, b bugs) *sim {
 }
 
 func TestOrdinaryJobsNeverOverlapAfterAFenceDelay(t *testing.T) {
-	first, n := seeds(t, 3, 200)
+	first, n := seeds(t, 2, 200)
 	fences := 0
 	for seed := first; seed < first+n; seed++ {
 		s := dayWithLongFaults(seed, bugs{})

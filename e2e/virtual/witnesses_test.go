@@ -135,7 +135,7 @@ func (m *machine) sendToPeer(to *machine, do func()) {
 		return
 	}
 	s.after(s.delay(longDelays), func() {
-		if to.up && !to.cut {
+		if (to.up || to.hasWitnessKeeper()) && !to.cut {
 			do()
 		}
 	})

@@ -2,6 +2,7 @@ package extension
 
 import (
 	"context"
+	"time"
 
 	"connectrpc.com/connect/v2"
 
@@ -18,10 +19,15 @@ type Service struct {
 	Instance *apiv1.Instance
 	Register *witness.Register
 	HasLease func() bool
+	// Called, unless nil, is told of each call by another node, and for how long that node may count on this one without another call.
+	Called func(duty time.Duration)
 }
 
 // Extend answers the node that the caller's certificate names.
 func (s Service) Extend(ctx context.Context, request *nodev1.ExtendRequest) (*nodev1.ExtendResponse, error) {
+	if s.Called != nil {
+		s.Called(keepOpenInterval + longestGreetingPause)
+	}
 	if request.GetOnlyInOutage() && s.HasLease() {
 		return nil, rpc.Refuse(connect.CodeUnavailable, "NO_OUTAGE", "node "+s.Node, "node "+s.Node+" has a lease, so the controllers are not down")
 	}

@@ -47,6 +47,14 @@ func (h *Handover) SharedLease() (end, deadline time.Duration) {
 	return h.Board.LeaseEnd(), h.Board.Deadline()
 }
 
+// NoteWitnessDuty has a keeper stand in until some time, because another node has called this one as its witness.
+func (h *Handover) NoteWitnessDuty(until time.Duration) {
+	if h.Board != nil {
+		h.Board.NoteWitnessDuty(until)
+		h.WorkArrived()
+	}
+}
+
 // Close releases the agent's link to the watchdog.
 func (h *Handover) Close() error {
 	if h.agent == nil {

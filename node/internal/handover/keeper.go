@@ -79,7 +79,13 @@ func (h *Handover) RunKeeper(ctx context.Context, hasWork func() bool) error {
 			h.KeepAlive()
 		}
 		idle := h.keeper.now() - time.Duration(h.keeper.lastNeeded.Load())
-		if idle >= keeperLinger {
+		switch {
+		case idle < keeperLinger:
+		case h.Board.HasWitnessDuty() && h.Board.IsOnlyWitness():
+		case h.Board.HasWitnessDuty():
+			h.Board.BecomeOnlyWitness() // The watchdog starts another keeper, which does not join.
+			return fmt.Errorf("%w: the node is only a witness from now on", ErrKeeperNotNeeded)
+		default:
 			h.Board.Retire()
 			return fmt.Errorf("%w: the node has no work left", ErrKeeperNotNeeded)
 		}

@@ -9,6 +9,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/node/run"
 )
 
 const (
@@ -39,6 +41,9 @@ type page struct {
 	keeperFor atomic.Int64
 	// takeovers counts the keepers that have acted for the node.
 	takeovers atomic.Int64
+	// witnessUntil is the time until which other nodes count on this one as their witness. onlyWitness is set while busy has no other cause.
+	witnessUntil atomic.Int64
+	onlyWitness  atomic.Bool
 }
 
 // Board is the memory that the agent, the watchdog and the keeper of a node share. It is not a file on disk, so a full or hung disk does
@@ -163,3 +168,15 @@ func (b *Board) AgentIsBack() bool { return b.page.heartbeat.Load() != b.page.ke
 
 // Retire tells the watchdog that no keeper is needed. The heartbeat of a busy agent revokes it.
 func (b *Board) Retire() { b.page.busy.Store(0) }
+
+// NoteWitnessDuty records that other nodes count on this one as their witness until some time on the boot-time clock.
+func (b *Board) NoteWitnessDuty(until time.Duration) { raise(&b.page.witnessUntil, int64(until)) }
+
+// HasWitnessDuty reports whether that time is still ahead. The node then needs a keeper even without work of its own.
+func (b *Board) HasWitnessDuty() bool { return run.BootNow() < b.page.witnessUntil.Load() }
+
+// IsOnlyWitness reports whether a keeper has nothing to do but to answer as a witness.
+func (b *Board) IsOnlyWitness() bool { return b.page.onlyWitness.Load() }
+
+// BecomeOnlyWitness tells the next keeper that the node's own work has ended. The heartbeat of a busy agent revokes it.
+func (b *Board) BecomeOnlyWitness() { b.page.onlyWitness.Store(true) }

@@ -105,7 +105,7 @@ func (l *Link) yieldAfterCrash() {
 	silence := l.Timing().Silence
 	lived := time.Duration(l.page.heartbeat.Load() - l.page.agentSince.Load())
 	sameProcess := l.page.agentPID.Load() == int64(os.Getpid())
-	if lived >= 2*silence || sameProcess || l.page.busy.Load() == 0 {
+	if lived >= 2*silence || sameProcess || l.page.busy.Load() == 0 || l.IsOnlyWitness() {
 		return
 	}
 	wait := 2*silence + time.Second // the watchdog's silence, then the keeper's start and first Sync
@@ -136,6 +136,9 @@ func (l *Link) Heartbeat(busy bool, timing Timing) bool {
 	l.page.silence.Store(int64(timing.Silence))
 	l.page.patience.Store(int64(timing.Patience))
 	l.page.heartbeat.Store(run.BootNow())
+	isOnlyWitness := !busy && l.HasWitnessDuty()
+	l.page.onlyWitness.Store(isOnlyWitness)
+	busy = busy || isOnlyWitness
 	if busy {
 		l.page.busy.Store(1)
 	} else {

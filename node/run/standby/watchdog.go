@@ -105,7 +105,8 @@ func (w *watchdog) agentIsAway(timing Timing) bool {
 	if w.silent < timing.Silence {
 		return false
 	}
-	return w.silent >= timing.Patience || !canRun(int(w.board.page.agentPID.Load()))
+	seemsHung := w.silent >= timing.Patience && !w.board.IsOnlyWitness() // A slow agent still answers as a witness.
+	return seemsHung || !canRun(int(w.board.page.agentPID.Load()))
 }
 
 // canRun reports whether a process exists and is neither stopped nor a zombie.
