@@ -88,7 +88,9 @@ func TestANewLeaderWaitsOutTheWholeFenceDelay(t *testing.T) {
 
 func TestOrdinaryJobsLeaveAFailedRackAboveTheOutageLimit(t *testing.T) {
 	r, job := ordinaryRig(t, 16, nil)
-	r.startBatchJob(true, false, 2, 3, 4, 5) // Idle nodes would be lost after the pause, which ends the outage.
+	for node := uint32(2); node <= 5; node++ { // Idle nodes would be lost after the pause, which ends the outage.
+		r.startBatchJob(true, false, node)
+	}
 	r.cutOff(1, 2, 3, 4, 5)
 	r.expectCleanup(job, nodeFailAfter)
 	if !r.tracker.IsMassOutage() {
