@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/blobs"
 	"github.com/muster-hpc/muster/fsm/internal/clusterconfig"
+	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/internal/outputs"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
@@ -135,6 +136,7 @@ func (m *Machine) raiseLevel(r *logv1.RaiseLevel) (*logv1.Result, error) {
 		m.shareSteps()
 	}
 	m.s.SetLevel(r.Level)
+	notify.ExtendChatDefaults(m.tx())
 	return &logv1.Result{}, nil
 }
 

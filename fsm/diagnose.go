@@ -169,6 +169,7 @@ func (m *Machine) reviewAttempt(c *logv1.ReviewAttempt) *logv1.Result {
 	m.watch(m.s.Attempt(c.JobId, c.Attempt)).review()
 	m.recordUnfencedNodes(m.s.Attempt(c.JobId, c.Attempt), c.Unfenced)
 	m.scheduleRemedyReview(m.s.Attempt(c.JobId, c.Attempt))
+	noteRecovery(m, c.JobId, c.Attempt)
 	return &logv1.Result{Attempt: a.Number}
 }
 

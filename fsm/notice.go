@@ -148,6 +148,7 @@ func (m *Machine) progressed(node uint32, line *logv1.TaskReport, p *logv1.Progr
 			}
 		}
 	})
+	noteRecovery(m, a.JobId, a.Number)
 	if m.s.Job(a.JobId).Spec.Recovery.GetHang() != nil { // Its first node judges whether the attempt hangs.
 		m.s.Touch(a.Placement.Groups[0].Nodes[0])
 	}

@@ -63,6 +63,7 @@ func (m *Machine) changeJob(job *apiv1.Job, change func(*apiv1.JobStatus)) *apiv
 	m.forgetEarlierStart(job.Status, next.Status)
 	m.restoreTimeLimit(job, next)
 	m.showEndingState(next)
+	notify.CountInterruption(m.tx(), job, next)
 	m.s.PutJob(next)
 	m.noteMove(job, next)
 	notify.JobChanged(m.tx(), job, next)

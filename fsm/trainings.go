@@ -91,6 +91,7 @@ func (m *Machine) noteSave(a *apiv1.Attempt, saved *apiv1.Checkpoint) {
 	if !a.HasSaved {
 		m.changeAttempt(a, func(a *apiv1.Attempt) { a.HasSaved = true })
 	}
+	noteRecovery(m, a.JobId, a.Number)
 }
 
 // noteFirstStep records where a program has begun, and returns the attempt. mismatch may be nil.

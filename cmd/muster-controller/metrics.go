@@ -8,6 +8,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/daemon/controllermetrics"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/telemetry/metrics"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/sched/control"
 )
@@ -50,6 +51,12 @@ func (m *monitoring) whileLeading(lead controllermetrics.LeadFunc) controllermet
 		return lead
 	}
 	return m.recorder.WhileLeading(lead)
+}
+
+func (m *monitoring) reportAttention(list *apiv1.Attention) {
+	if m.recorder != nil {
+		m.recorder.AttentionListed(list)
+	}
 }
 
 // reportMetrics runs until ctx ends.

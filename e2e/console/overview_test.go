@@ -2,7 +2,18 @@
 
 package console
 
-import "testing"
+import (
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/muster-hpc/muster/e2e/cluster"
+)
 
 func TestTheOverviewStaysLiveAndSaysWhenItCannot(t *testing.T) {
 	c := startCluster(t, "--controllers", "3", "--nodes", "4")
@@ -55,4 +66,69 @@ func TestTheOverviewStaysLiveAndSaysWhenItCannot(t *testing.T) {
 	evaluate[bool](b, "setTimeout(() => location.reload()), true")
 	b.waitText("main", "Open the link that it prints")
 	b.screenshot("login")
+}
+
+// brokenTraining saves once, and then crashes at every start.
+const brokenTraining = `#!/bin/sh
+if [ $MUSTER_ATTEMPT = 1 ]; then echo w > step-100; muster checkpoint commit step-100 --step 100; sleep 2; fi
+exit 1
+`
+
+func TestTheOverviewTheStatusTheMetricsAndChatAgreeThatAJobNeedsAPerson(t *testing.T) {
+	c := startCluster(t, "--controllers", "1", "--nodes", "1", "--metrics")
+	var posted atomic.Value
+	posted.Store("")
+	chat := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, request *http.Request) {
+		body, _ := io.ReadAll(request.Body)
+		posted.Store(posted.Load().(string) + string(body))
+	}))
+	defer chat.Close()
+	c.Must(c.Dir, "muster", "webhook", "add", "chat", "--chat", "--url", chat.URL)
+	b := openBrowser(t)
+	b.logIn(loginLink(c))
+	b.waitText("main", "Nothing needs attention")
+
+	job := c.Must(c.Dir, "sbatch", "--parsable", "--auto-resume", "-J", "<b>llm</b>", c.Script("train", brokenTraining))
+	remedy := "muster release " + job
+	c.Eventually(time.Minute, "the chat hears of the job", func() bool { return strings.Contains(posted.Load().(string), remedy) })
+	b.open("/jobs/" + job)
+	b.waitText("main", "This job needs a person")
+	b.open("/")
+	// Nothing is awaited: the list is never older than the job's page.
+	for surface, text := range map[string]string{"overview": b.text("#attention"), "status": c.Must(c.Dir, "muster", "cluster", "status")} {
+		t.Log(text)
+		for _, want := range []string{"1 job in partition main needs a person (failing starts)", "<b>llm</b>", remedy} {
+			if !strings.Contains(text, want) {
+				t.Errorf("the %s lacks %q", surface, want)
+			}
+		}
+	}
+	b.screenshot("overview-needy-job")
+	awaitMetrics(t, c, `muster_needing_attention{kind="jobs",level="failure"} 1`,
+		`muster_jobs_needing_intervention{partition="main",reason="failing_starts"} 1`)
+
+	c.Must(c.Dir, "scancel", job)
+	b.waitText("main", "Nothing needs attention")
+	if status := c.Must(c.Dir, "muster", "cluster", "status"); strings.Contains(status, "Attention") {
+		t.Errorf("after the job has ended:\n%s", status)
+	}
+}
+
+// awaitMetrics waits until the first controller reports all lines.
+func awaitMetrics(t *testing.T, c *cluster.Cluster, lines ...string) {
+	var status struct{ Processes []struct{ Metrics string } }
+	if err := json.Unmarshal([]byte(c.Dev("status", "--json")), &status); err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range lines {
+		c.Eventually(20*time.Second, "the metric "+line, func() bool {
+			response, err := http.Get("http://" + status.Processes[0].Metrics + "/metrics")
+			if err != nil {
+				return false
+			}
+			defer response.Body.Close()
+			page, _ := io.ReadAll(response.Body)
+			return strings.Contains(string(page), "\n"+line+"\n")
+		})
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,8 +12,9 @@ import (
 	"github.com/muster-hpc/muster/e2e/cluster"
 )
 
-func testChat(t *testing.T, c *cluster.Cluster) {
-	texts := make(chan string, 100)
+// startChat returns the address of a receiver, and the texts that are posted to it.
+func startChat(t *testing.T) (url string, texts chan string) {
+	texts = make(chan string, 100)
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, request *http.Request) {
 		var message struct{ Text string }
 		if err := json.NewDecoder(request.Body).Decode(&message); err != nil {
@@ -20,8 +22,13 @@ func testChat(t *testing.T, c *cluster.Cluster) {
 		}
 		texts <- message.Text
 	}))
-	defer server.Close()
-	if out := c.Must(c.Dir, "muster", "webhook", "add", "chat", "--chat", "--url", server.URL+"/hooks/t0ken"); out != "" {
+	t.Cleanup(server.Close)
+	return server.URL, texts
+}
+
+func testChat(t *testing.T, c *cluster.Cluster) {
+	url, texts := startChat(t)
+	if out := c.Must(c.Dir, "muster", "webhook", "add", "chat", "--chat", "--url", url+"/hooks/t0ken"); out != "" {
 		t.Errorf("a chat needs no secret, but got %q", out)
 	}
 	defer c.Must(c.Dir, "muster", "webhook", "remove", "chat")
@@ -41,5 +48,41 @@ func testChat(t *testing.T, c *cluster.Cluster) {
 		if out := c.Must(c.Dir, "muster", strings.Fields(line)...); strings.Contains(out, "t0ken") {
 			t.Errorf("muster %s shows the URL's path:\n%s", line, out)
 		}
+	}
+}
+
+// brokenTraining saves once, and then crashes at every start until the file "mended" exists. It reports no progress.
+const brokenTraining = `#!/bin/sh
+if [ $MUSTER_ATTEMPT = 1 ]; then echo w > step-100; muster checkpoint commit step-100 --step 100; sleep 2; fi
+[ -e mended ] && exec sleep 600
+exit 1
+`
+
+func TestHeavyAChatFollowsACrashLoopAcrossAChangeOfLeader(t *testing.T) {
+	c := cluster.Up(t, "--controllers", "3", "--nodes", "2")
+	url, texts := startChat(t)
+	c.Must(c.Dir, "muster", "webhook", "add", "chat", "--chat", "--url", url)
+	var heard []string
+	await := func(text string) {
+		t.Helper()
+		c.Eventually(90*time.Second, "the message "+text, func() bool {
+			for len(texts) > 0 {
+				heard = append(heard, <-texts)
+				t.Log(heard[len(heard)-1])
+			}
+			return slices.ContainsFunc(heard, func(line string) bool { return strings.Contains(line, text) })
+		})
+	}
+	c.Must(c.Dir, "muster", "nodes", "drain", "n2", "--reason", "fan")
+	job := c.Must(c.Dir, "sbatch", "--parsable", "--auto-resume", c.Script("train", brokenTraining))
+	await("; user code")
+	c.Must(c.Dir, "muster", "cluster", "transfer")
+	await("needs intervention")
+	c.Script("mended", "")
+	c.Must(c.Dir, "muster", "release", job)
+	await("it runs again")
+	await("1 node drained or draining; n2: fan")
+	if distinct := slices.Compact(heard); len(distinct) != 4 { // A new leader may repeat a message.
+		t.Errorf("the chat got %d messages, want 4", len(distinct))
 	}
 }

@@ -12,7 +12,7 @@ import (
 // is for tests.
 func (v *View) CheckIndexes() error {
 	var pending []uint64
-	var active []uint32
+	var active, needy []uint32
 	var live, keeping []uint64
 	var onNode []nodeAttempt
 	var liveSteps []stepKey
@@ -26,6 +26,9 @@ func (v *View) CheckIndexes() error {
 		}
 		if !Ended(j.Status.State) {
 			active = append(active, j.Id)
+		}
+		if needsPerson(j) {
+			needy = append(needy, j.Id)
 		}
 		changes[changeKey{rev: RevOf(j.Revision), kind: ChangeJob, a: PackAttempt(j.Id, 0)}] = true
 	}
@@ -76,6 +79,8 @@ func (v *View) CheckIndexes() error {
 		return fmt.Errorf("the index of pending jobs differs: %d of %d", v.pending.Len(), len(pending))
 	case !slices.Equal(active, slices.Collect(v.active.All())):
 		return fmt.Errorf("the index of active jobs differs: %d of %d", v.active.Len(), len(active))
+	case !slices.Equal(needy, slices.Collect(v.needy.All())):
+		return fmt.Errorf("the index of jobs with an intervention differs: %d of %d", v.needy.Len(), len(needy))
 	case !slices.Equal(live, slices.Collect(v.live.All())):
 		return fmt.Errorf("the index of live attempts is %v, there are %v", slices.Collect(v.live.All()), live)
 	case !slices.Equal(keeping, slices.Collect(v.keeping.All())):

@@ -47,6 +47,9 @@ func (s *State) putJob(j *apiv1.Job, stored storedJob) {
 	if !Ended(j.Status.State) {
 		s.active.Put(j.Id)
 	}
+	if needsPerson(j) {
+		s.needy.Put(j.Id)
+	}
 	s.relate(old, j)
 	s.tally.Job(old, j)
 	if j.Status.Attempt > 0 {
@@ -73,7 +76,12 @@ func (s *State) unindexJob(j *apiv1.Job) {
 	if !Ended(j.Status.State) {
 		s.active.Delete(j.Id)
 	}
+	if needsPerson(j) {
+		s.needy.Delete(j.Id)
+	}
 }
+
+func needsPerson(j *apiv1.Job) bool { return j.Status.Intervention != nil && !Ended(j.Status.State) }
 
 // RemoveJob removes a job with its attempts, steps and ledger, and remembers that for watches. The job must have ended, and be
 // accounted for on every node.

@@ -57,6 +57,7 @@ type View struct {
 	// indexes, derived
 	pending   *table.Index[uint64] // inverted priority<<32 | job
 	active    *table.Index[uint32]
+	needy     *table.Index[uint32] // active jobs with an intervention
 	live      *table.Index[uint64]
 	keeping   *table.Index[uint64] // attempts that keep nodes for their job
 	onNode    *table.Index[nodeAttempt]
@@ -177,6 +178,17 @@ func (v *View) ActiveJobs() iter.Seq[*apiv1.Job] { return v.ActiveJobsFrom(0) }
 func (v *View) ActiveJobsFrom(first uint32) iter.Seq[*apiv1.Job] {
 	return func(yield func(*apiv1.Job) bool) {
 		for id := range v.active.From(first) {
+			if !yield(v.Job(id)) {
+				return
+			}
+		}
+	}
+}
+
+// JobsWithIntervention yields the jobs that have not ended and need a person, by id.
+func (v *View) JobsWithIntervention() iter.Seq[*apiv1.Job] {
+	return func(yield func(*apiv1.Job) bool) {
+		for id := range v.needy.All() {
 			if !yield(v.Job(id)) {
 				return
 			}

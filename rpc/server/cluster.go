@@ -139,6 +139,19 @@ func (s clusterService) GetCluster(ctx context.Context, request *apiv1.GetCluste
 	if err != nil {
 		return nil, err
 	}
+	response := s.describeCluster(ctx, view)
+	if request.WithCalls {
+		response.Calls = s.gatherCalls(ctx, view, response.Members)
+	}
+	if request.WithAttention {
+		response.Attention = s.listAttention(view, response, rpc.PrincipalOf(ctx))
+	}
+	response.Scheduler = jobview.ViewerOf(ctx, view).Scheduler(response.Scheduler)
+	return response, nil
+}
+
+// describeCluster asks the members. Its alarms may name any job.
+func (s *Server) describeCluster(ctx context.Context, view *fsm.View) *apiv1.GetClusterResponse {
 	response := &apiv1.GetClusterResponse{
 		Configuration:     view.Configuration(),
 		EffectiveSettings: view.Settings(),
@@ -169,12 +182,8 @@ func (s clusterService) GetCluster(ctx context.Context, request *apiv1.GetCluste
 	if response.Scheduler != nil {
 		response.Scheduler.Alarms = append(response.Scheduler.Alarms, followerAlarms...)
 	}
-	if request.WithCalls {
-		response.Calls = s.gatherCalls(ctx, view, response.Members)
-	}
 	addStorageAlarms(response, view)
-	response.Scheduler = jobview.ViewerOf(ctx, view).Scheduler(response.Scheduler)
-	return response, nil
+	return response
 }
 
 // ownFollowerAlarms returns the alarms of this controller while it follows. A server that never leads needs no Config.Control.

@@ -41,6 +41,8 @@ const (
 	eventJobNeedsPerson  = "job.needs_intervention"
 	eventJobGroupStopped = "job.group_stopped"
 	eventJobQuiet        = "job.quiet"
+	eventJobRecovered    = "job.recovered"
+	eventJobEndedEarly   = "job.ended_early"
 	eventNodeJoined      = "node.joined"
 	eventNodeDown        = "node.down"
 	eventNodeReleased    = "node.released"
@@ -81,8 +83,8 @@ func checkEventTypes(w *apiv1.Webhook, at uint32) *apiv1.ErrorDetail {
 	if at >= level.Evaluations {
 		known = append(known, eventCheckpointVerified)
 	}
-	if at >= level.ContinuedRuns {
-		known = append(known, eventJobEndingSoon)
+	if at >= level.Attention {
+		known = append(known, attentionEvents...)
 	}
 	for _, selector := range w.EventTypes {
 		if !slices.ContainsFunc(known, func(eventType string) bool { return selectsEvent(selector, eventType) }) {
@@ -128,7 +130,10 @@ func subscribers(v *state.View, eventType string, owner *apiv1.JobOwner) []*logv
 
 // emitEvent gives an event to the webhooks that want it. The event is built only if there is one.
 func emitEvent(tx txn.Tx, eventType string, owner *apiv1.JobOwner, describe func() *apiv1.WebhookEventData) {
-	records := subscribers(tx.View(), eventType, owner)
+	emitEventTo(tx, subscribers(tx.View(), eventType, owner), eventType, describe)
+}
+
+func emitEventTo(tx txn.Tx, records []*logv1.WebhookRecord, eventType string, describe func() *apiv1.WebhookEventData) {
 	if len(records) == 0 {
 		return
 	}
@@ -155,7 +160,7 @@ func JobChanged(tx txn.Tx, old, job *apiv1.Job) {
 	noteMailEvents(tx, old, job)
 	before, after := old.Status, job.Status
 	if after.Restarts > before.Restarts {
-		emit(eventJobRestarted)
+		emitRestart(tx, old, job)
 	}
 	if eventType, changed := stateChangeEvent(before, after); changed {
 		emit(eventType)
@@ -181,6 +186,9 @@ func JobChanged(tx txn.Tx, old, job *apiv1.Job) {
 	}
 	if hasNewIntervention(before, after) {
 		emitWithMessage(tx, eventJobNeedsPerson, job, after.Intervention.Message)
+	}
+	if tx.State.Level() >= level.Attention {
+		emitOutcome(tx, old, job)
 	}
 	if isBlocked(tx.View(), after) && !isBlocked(tx.View(), before) {
 		emit(eventJobBlocked)
@@ -291,7 +299,7 @@ func describeJob(v *state.View, old, job *apiv1.Job) *apiv1.WebhookJob {
 		Id: job.Id, Name: job.Spec.Name, User: job.Owner.User, Uid: job.Owner.Uid, Account: job.Spec.Account, Partition: s.Partition,
 		State: slurmStateName(s), Attempt: s.Attempt, Restarts: s.Restarts, NodeList: omitLongList(s.NodeList),
 		ArrayJobId: s.ArrayJobId, ArrayIndexes: omitLongList(s.ArrayIndexes), Message: ShortenText(s.Sentence),
-		Observations: s.Observations, IdempotencyKey: s.IdempotencyKey,
+		Observations: s.Observations, IdempotencyKey: s.IdempotencyKey, Interruptions: s.Interruptions,
 	}
 	if v.Level() >= level.PipelineEvents {
 		described.Comment = job.Spec.Comment

@@ -102,7 +102,7 @@ func addWebhook(tx txn.Tx, request *apiv1.AddWebhookRequest) *apiv1.ErrorDetail 
 	case record.Owner == nil && countWebhooks(tx.View(), isAdmins) >= MaxWebhooks:
 		return txn.Refuse("WEBHOOKS_TOO_MANY", "webhooks", "the cluster has %d webhooks, which is the limit: remove one first", MaxWebhooks)
 	}
-	record.Webhook = settings
+	record.Webhook = withChatDefaults(settings, tx.State.Level())
 	reportOverflow(tx, record)
 	putWebhook(tx, record)
 	return nil

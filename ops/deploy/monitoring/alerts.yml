@@ -174,6 +174,14 @@ groups:
         annotations:
           summary: '{{ $value }} jobs in partition {{ $labels.partition }} cannot go on until a person acts ({{ $labels.reason }}).'
           runbook: *runbook
+      - alert: MusterNeedsAttention
+        # Everything that is red in the console's overview. The other alerts come sooner, but each covers only one matter.
+        expr: max by (cluster, kind) (muster_needing_attention{level="failure"}) > 0
+        for: 15m
+        labels: {severity: info}
+        annotations:
+          summary: '"muster cluster status" lists {{ $value }} failures of the kind "{{ $labels.kind }}".'
+          runbook: *runbook
       - alert: MusterCheckpointStale
         expr: |
           max by (cluster, job_id) (

@@ -252,6 +252,16 @@ tests:
       - expr: count by (cluster) (ALERTS{alertname="MusterJobNeedsIntervention", alertstate="firing"})
         eval_time: 5m
         exp_samples: [{labels: '{cluster="bad"}', value: 1}]
+  - name: MusterNeedsAttention
+    interval: 1m
+    input_series:
+      - {series: 'muster_needing_attention{cluster="bad",instance="c1",kind="alarm",level="failure"}', values: '1+0x30'}
+      - {series: 'muster_needing_attention{cluster="good",instance="c1",kind="nodes",level="failure"}', values: '0+0x25 1+0x4'}
+      - {series: 'muster_needing_attention{cluster="good",instance="c1",kind="nodes",level="warning"}', values: '1+0x30'}
+    promql_expr_test:
+      - expr: count by (cluster) (ALERTS{alertname="MusterNeedsAttention", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{cluster="bad"}', value: 1}]
   - name: MusterJobGPUsIdle
     interval: 1m
     input_series:

@@ -23,12 +23,16 @@ func (v *Viewer) Job(job *apiv1.Job) *apiv1.Job {
 		return job
 	}
 	sentence := v.textAbout(job.Id, job.Status.Sentence)
-	if sentence == job.Status.Sentence && len(job.Status.Suspension.GetForJobs()) == 0 {
+	if sentence == job.Status.Sentence && job.Status.Intervention == nil && len(job.Status.Suspension.GetForJobs()) == 0 {
 		return job
 	}
 	shown := state.CopyJob(job)
 	shown.Status = state.CopyJobStatus(job.Status)
 	shown.Status.Sentence, shown.Status.Suspension = sentence, v.suspension(job.Status.Suspension)
+	if needed := proto.CloneOf(job.Status.Intervention); needed != nil {
+		needed.Message = v.textAbout(job.Id, needed.Message)
+		shown.Status.Intervention = needed
+	}
 	return shown
 }
 

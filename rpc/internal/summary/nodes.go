@@ -23,13 +23,21 @@ type nodeTotals struct {
 
 func sumNodes(nodes iter.Seq[*apiv1.Node], version string) nodeTotals {
 	totals := nodeTotals{nodes: &queryv1.Capacity{}, gpus: &queryv1.Capacity{}, cpus: &queryv1.Capacity{}}
-	byKind := map[queryv1.NodeProblemKind][]*queryv1.ProblemNode{}
 	for node := range nodes {
 		addNode(totals.nodes, node)
 		addDevices(totals.gpus, node, countGPUs(node), countBits(node.GpusAllocatedMask, nil), countBits(node.GpusUnusableMask, node.GpusAllocatedMask))
 		addDevices(totals.cpus, node, int(node.Spec.GetCpus()), int(node.CpusAllocated), countBits(node.CpusUnusableMask, node.CpusAllocatedMask))
+	}
+	totals.problems, totals.otherVersions = FindNodeProblems(nodes, version)
+	return totals
+}
+
+// FindNodeProblems groups the nodes that need an operator, and counts the agents that are up with another version.
+func FindNodeProblems(nodes iter.Seq[*apiv1.Node], version string) (problems []*queryv1.NodeProblem, otherVersions uint32) {
+	byKind := map[queryv1.NodeProblemKind][]*queryv1.ProblemNode{}
+	for node := range nodes {
 		if node.State == apiv1.NodeState_NODE_STATE_UP && node.Spec.GetAgentVersion() != version {
-			totals.otherVersions++
+			otherVersions++
 		}
 		if kind, problem := findProblem(node); problem != nil {
 			byKind[kind] = append(byKind[kind], problem)
@@ -39,9 +47,9 @@ func sumNodes(nodes iter.Seq[*apiv1.Node], version string) nodeTotals {
 		affected := byKind[kind]
 		slices.SortStableFunc(affected, func(a, b *queryv1.ProblemNode) int { return b.Since.AsTime().Compare(a.Since.AsTime()) })
 		newest := affected[:min(len(affected), shownNodes)]
-		totals.problems = append(totals.problems, &queryv1.NodeProblem{Kind: kind, Count: uint32(len(affected)), Newest: newest})
+		problems = append(problems, &queryv1.NodeProblem{Kind: kind, Count: uint32(len(affected)), Newest: newest})
 	}
-	return totals
+	return problems, otherVersions
 }
 
 func isSilent(node *apiv1.Node) bool { return node.Suspect || outage.AgentAway(node) }

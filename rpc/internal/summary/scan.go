@@ -37,12 +37,7 @@ type restart struct {
 }
 
 func newScan(view *fsm.View, version string, now time.Time) *Scan {
-	scan := &Scan{View: view, Time: now, nodes: sumNodes(view.Nodes(), version)}
-	for _, pool := range view.Configuration().GetNodePools() {
-		if status := pools.Status(view, pool.Name); pools.IsBackingOff(status, now) {
-			scan.failingPools = append(scan.failingPools, status)
-		}
-	}
+	scan := &Scan{View: view, Time: now, nodes: sumNodes(view.Nodes(), version), failingPools: FindFailingPools(view, now)}
 	for job := range view.ScanActiveJobs(0) {
 		isInFirstAttempt := job.Status.Attempt == 1 && job.Status.State != apiv1.JobState_JOB_STATE_PENDING && !job.Status.Completing &&
 			job.Status.NodeChange == nil
@@ -58,6 +53,17 @@ func newScan(view *fsm.View, version string, now time.Time) *Scan {
 		return cmp.Or(b.entry.EndTime.AsTime().Compare(a.entry.EndTime.AsTime()), cmp.Compare(b.entry.JobId, a.entry.JobId))
 	})
 	return scan
+}
+
+// FindFailingPools returns the pools that back off.
+func FindFailingPools(view *fsm.View, now time.Time) []*apiv1.PoolStatus {
+	var failing []*apiv1.PoolStatus
+	for _, pool := range view.Configuration().GetNodePools() {
+		if status := pools.Status(view, pool.Name); pools.IsBackingOff(status, now) {
+			failing = append(failing, status)
+		}
+	}
+	return failing
 }
 
 // listRestarts returns the job's attempts and replica groups that failed after since, newest first.

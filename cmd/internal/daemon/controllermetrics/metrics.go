@@ -75,6 +75,7 @@ func (m *Metrics) Run(ctx context.Context, member Member, identity *pki.Live) {
 			term.collect(batch)
 			collectFollowers(batch, view, sample)
 			collectCluster(batch, view)
+			collectAttention(batch, view, term.attention.Load())
 			collectHistory(batch, view, sample.archiveWait)
 		}
 	})

@@ -11,10 +11,9 @@ import (
 )
 
 var (
-	jobsByState   = metrics.Family{Name: "muster_jobs", Help: "Jobs that have not ended. Each array element counts."}
-	pendingJobs   = metrics.Family{Name: "muster_pending_jobs", Help: "Pending jobs by the reason that they wait for."}
-	needingPerson = metrics.Family{Name: "muster_jobs_needing_intervention", Help: "Jobs that cannot go on until a person acts, by what they wait for."}
-	longestWait   = metrics.Family{Name: "muster_queue_longest_wait_seconds", Help: "Longest time for which a pending job has been eligible to run."}
+	jobsByState = metrics.Family{Name: "muster_jobs", Help: "Jobs that have not ended. Each array element counts."}
+	pendingJobs = metrics.Family{Name: "muster_pending_jobs", Help: "Pending jobs by the reason that they wait for."}
+	longestWait = metrics.Family{Name: "muster_queue_longest_wait_seconds", Help: "Longest time for which a pending job has been eligible to run."}
 )
 
 type jobState uint8
@@ -32,9 +31,8 @@ var jobStateNames = [jobStates]string{"pending", "configuring", "running", "susp
 
 // partitionQueue counts the active jobs of one partition.
 type partitionQueue struct {
-	states        [jobStates]int
-	reasons       map[apiv1.WaitReason]int
-	interventions map[apiv1.Intervention_Kind]int
+	states  [jobStates]int
+	reasons map[apiv1.WaitReason]int
 	// eligibleSince is the earliest such time of a pending job, in Unix seconds.
 	eligibleSince int64
 }
@@ -62,10 +60,9 @@ func jobStateOf(status *apiv1.JobStatus) jobState {
 // collectQueue counts the active jobs in one scan, and returns those that run.
 func collectQueue(batch *metrics.Batch, view *fsm.View) []runningJob {
 	newQueue := func() *partitionQueue {
-		// Resources and held are always reported, so that an empty queue shows as 0 rather than as missing data.
+		// Resources is always reported, so that an empty queue shows as 0 rather than as missing data.
 		return &partitionQueue{
 			eligibleSince: batch.Now.Unix(), reasons: map[apiv1.WaitReason]int{apiv1.WaitReason_WAIT_REASON_RESOURCES: 0},
-			interventions: map[apiv1.Intervention_Kind]int{apiv1.Intervention_KIND_HELD: 0},
 		}
 	}
 	queues := map[string]*partitionQueue{}
@@ -94,9 +91,6 @@ func collectQueue(batch *metrics.Batch, view *fsm.View) []runningJob {
 }
 
 func (q *partitionQueue) add(job *apiv1.Job, jobIs jobState) {
-	if needed := job.Status.Intervention; needed != nil {
-		q.interventions[needed.Kind]++
-	}
 	if jobIs != jobPending {
 		q.states[jobIs]++
 		return
@@ -113,9 +107,6 @@ func (q *partitionQueue) report(batch *metrics.Batch, partition attribute.KeyVal
 	reportByState(batch, jobsByState, jobStateNames[:], q.states[:], partition)
 	for reason, count := range q.reasons {
 		batch.Gauge(pendingJobs, float64(count), partition, enumLabel("reason", reason.String(), "WAIT_REASON_"))
-	}
-	for kind, count := range q.interventions {
-		batch.Gauge(needingPerson, float64(count), partition, enumLabel("reason", kind.String(), "KIND_"))
 	}
 	batch.Gauge(longestWait, float64(batch.Now.Unix()-q.eligibleSince), partition)
 }

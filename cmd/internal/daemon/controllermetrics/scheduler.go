@@ -9,6 +9,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/muster-hpc/muster/ops/telemetry/metrics"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 var (
@@ -39,6 +40,8 @@ type leaderTerm struct {
 	leases atomic.Pointer[leaseLows]
 	// alarms is replaced, never changed.
 	alarms atomic.Pointer[map[string]bool]
+	// attention is nil before the first list of what needs a person.
+	attention atomic.Pointer[apiv1.Attention]
 }
 
 // LeadFunc is the argument of replica.Lead.

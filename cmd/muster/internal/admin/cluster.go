@@ -25,7 +25,7 @@ func ClusterCommand(a *cli.App) *cobra.Command {
 	showStatus := a.Connected(func(ctx context.Context, api *client.Client, _ []string) error { return clusterStatus(ctx, a, api) })
 	c := &cobra.Command{Use: "cluster", Short: "Show and manage the control plane", Args: cli.NoArguments, RunE: showStatus}
 	status := &cobra.Command{
-		Use: "status", Short: "Show the controllers, the leader, the feature level and job counts", Args: cli.NoArguments, RunE: showStatus,
+		Use: "status", Short: "Show what needs a person, the controllers, the feature level and job counts", Args: cli.NoArguments, RunE: showStatus,
 	}
 	c.AddCommand(status, membersCommand(a), transferCommand(a), configureCommand(a), configurationCommand(a), exportCommand(a), levelCommand(a))
 	c.AddCommand(upgradeCommand(a), backups.RecoverCommand(a), heldCommand(a))
@@ -33,9 +33,9 @@ func ClusterCommand(a *cli.App) *cobra.Command {
 }
 
 func clusterStatus(ctx context.Context, a *cli.App, c *client.Client) error {
-	answer, err := c.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
+	answer, err := c.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{WithAttention: true})
 	if rpc.Reason(err) == rpc.ReasonNoQuorum {
-		old, again := c.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{
+		old, again := c.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{WithAttention: true,
 			Read: &apiv1.ReadOptions{Consistency: apiv1.ReadConsistency_READ_CONSISTENCY_STALE}})
 		if again == nil {
 			fmt.Fprintln(a.ErrOut, "muster: "+rpc.AsOf(old.Info, err))
@@ -71,12 +71,7 @@ func clusterStatus(ctx context.Context, a *cli.App, c *client.Client) error {
 			f.Add("Free", "%s", text)
 		}
 	}
-	for _, alarm := range answer.Scheduler.GetAlarms() {
-		f.Add("Alarm", "%s", alarm)
-	}
-	for _, warning := range slices.Concat(answer.CertificateWarnings, answer.AccessWarnings) {
-		f.Add("Warning", "%s", warning)
-	}
+	addAttention(f, answer)
 	f.Write(a.Out)
 	fmt.Fprintln(a.Out)
 	printMembers(a, answer.Members)

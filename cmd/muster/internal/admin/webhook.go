@@ -34,6 +34,7 @@ type addedWebhook struct {
 }
 
 // chatEvents are those that a person wants to hear of. All events would exceed Slack's one message per second.
+// The cluster adds the later types that its feature level has to exactly this selection.
 var chatEvents = []string{
 	"job.needs_intervention", "job.restarted", "job.quiet", "job.group_stopped", "node.needs_intervention",
 }
@@ -50,11 +51,13 @@ Event types:
   job.submitted, job.placed, job.started, job.completing, job.ended, job.requeued, job.restarted,
   job.suspended, job.resumed, job.held, job.released, job.nodes_changed, job.straggler, job.gpus_idle,
   job.array_ended, job.blocked, job.needs_intervention, job.group_stopped, job.quiet,
+  job.recovered, job.ending_soon, job.ended_early,
   node.joined, node.down, node.released, node.drained, node.resumed, node.removed, node.needs_intervention,
-  checkpoint.verified (only if it is named)
+  checkpoint.verified, cluster.needs_attention (these two only if they are named)
 
 The default with --chat:
-  ` + strings.Join(chatEvents, ", "),
+  ` + strings.Join(chatEvents, ", ") + `,
+  job.recovered, job.ending_soon, job.ended_early, cluster.needs_attention`,
 		Example: "  muster webhook add pipeline --url https://ci.example.org/muster --events job.ended,'node.*'",
 		RunE: func(c *cobra.Command, args []string) error {
 			settings.Name = args[0]

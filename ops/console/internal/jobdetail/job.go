@@ -82,7 +82,7 @@ func (v *view) notices() g.Node {
 		}
 		return ui.Notice(ui.JobTone(status.State), g.Text(sentence(cause)))
 	}
-	if needed := status.Intervention; needed != nil {
+	if needed := status.Intervention; needed != nil && !v.hasEnded() {
 		return ui.Notice(ui.Bad, g.Text("This job needs a person. "+sentence(needed.Message)))
 	}
 	notice := last.GetNotice()

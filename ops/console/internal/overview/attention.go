@@ -1,7 +1,7 @@
 package overview
 
 import (
-	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -9,77 +9,52 @@ import (
 	h "maragu.dev/gomponents/html"
 
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
-	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// finding is something that needs a person.
-type finding struct {
-	tone    ui.Tone
-	subject string
-	content g.Node
-}
-
-var nodeProblems = map[queryv1.NodeProblemKind]struct {
-	tone  ui.Tone
-	words string
-}{
-	queryv1.NodeProblemKind_NODE_PROBLEM_KIND_DOWN:           {ui.Bad, "down"},
-	queryv1.NodeProblemKind_NODE_PROBLEM_KIND_NOT_RESPONDING: {ui.Bad, "not responding"},
-	queryv1.NodeProblemKind_NODE_PROBLEM_KIND_DRAINED:        {ui.Warning, "drained or draining"},
-	queryv1.NodeProblemKind_NODE_PROBLEM_KIND_DEGRADED:       {ui.Warning, "degraded"},
-}
-
 func (o *overview) renderAttention() g.Node {
-	findings := o.listFindings()
-	if len(findings) == 0 {
-		return ui.Notice(ui.Good, h.Strong(g.Text("Nothing needs attention. ")), g.Text("There is no alarm, and no controller or node has a problem."))
+	items := o.cluster.Attention.GetItems()
+	if len(items) == 0 {
+		return ui.Notice(ui.Good, h.Strong(g.Text("Nothing needs attention. ")),
+			g.Text("There is no alarm, and no job, controller or node has a problem."))
 	}
-	return ui.Section("Needs attention", h.ID("attention"), h.Ul(h.Class("attention"), g.Map(findings, func(f finding) g.Node {
-		return h.Li(ui.Badge(f.tone, f.subject), h.Div(f.content))
-	})))
+	return ui.Section("Needs attention", h.ID("attention"), h.Ul(h.Class("attention"), g.Map(items, o.renderItem)))
 }
 
-// listFindings returns the failures before the warnings.
-func (o *overview) listFindings() []finding {
-	var findings []finding
-	for _, alarm := range o.cluster.Scheduler.GetAlarms() {
-		findings = append(findings, finding{ui.Bad, "Alarm", renderMessage(alarm)})
+func (o *overview) renderItem(item *apiv1.AttentionItem) g.Node {
+	tone := ui.Warning
+	if item.IsFailure {
+		tone = ui.Bad
 	}
-	for _, member := range o.cluster.Members {
-		if troubles := listTroubles(member); len(troubles) > 0 {
-			content := g.Group{h.Strong(g.Text(nameOf(member))), g.Text(": " + strings.Join(troubles, "; "))}
-			findings = append(findings, finding{ui.Bad, "Controller", content})
+	badge := ui.Badge(tone, ui.EnumWords(item.Kind.String(), "KIND_"))
+	if len(item.Examples) == 0 {
+		return h.Li(badge, h.Div(renderMessage(item.Message)))
+	}
+	examples := g.Map(item.Examples, o.renderExample)
+	if others := int(item.Count) - len(item.Examples); others > 0 {
+		all := ui.NodesPath
+		if item.Kind == apiv1.AttentionItem_KIND_JOBS {
+			all = ui.WithQuery(ui.JobsPath, nil, "partition", item.Name)
 		}
+		examples = append(examples, h.Li(ui.Link(all, "and "+ui.Number(others)+" more")))
 	}
-	for _, problem := range o.summary.Problems {
-		findings = append(findings, finding{nodeProblems[problem.Kind].tone, "Nodes", o.renderNodeProblem(problem)})
-	}
-	for _, pool := range o.summary.FailingPools {
-		content := g.Group{h.Strong(g.Text(pool.Name)), g.Text(" backs off after " + ui.Count(pool.Failures, "failed request") + ": " + pool.FailureMessage)}
-		findings = append(findings, finding{ui.Warning, "Pool", content})
-	}
-	for _, warning := range o.cluster.CertificateWarnings {
-		findings = append(findings, finding{ui.Warning, "Certificate", renderMessage(warning)})
-	}
-	if step := o.describeUnfinishedUpgrade(); step != "" {
-		findings = append(findings, finding{ui.Warning, "Upgrade", renderMessage(step)})
-	}
-	for _, warning := range o.cluster.AccessWarnings {
-		findings = append(findings, finding{ui.Warning, "Settings", renderMessage(warning)})
-	}
-	slices.SortStableFunc(findings, func(a, b finding) int { return cmp.Compare(b.tone, a.tone) })
-	return findings
+	return h.Li(badge, h.Div(h.Strong(g.Text(item.Message)), h.Ul(h.Class("examples"), examples)))
 }
 
-func (o *overview) renderNodeProblem(problem *queryv1.NodeProblem) g.Node {
-	examples := g.Map(problem.Newest, func(node *queryv1.ProblemNode) g.Node {
-		return h.Li(h.ID("problem-"+node.Name), ui.NodeLink(node.Name), g.Text(" "+node.Reason+" "),
-			g.If(node.Since != nil, h.Span(h.Class("muted"), o.clock.Ago(node.Since))))
-	})
-	if others := int(problem.Count) - len(problem.Newest); others > 0 {
-		examples = append(examples, h.Li(ui.Link(ui.NodesPath, "and "+ui.Number(others)+" more")))
+func (o *overview) renderExample(example *apiv1.AttentionExample) g.Node {
+	since := g.If(example.Since != nil, h.Span(h.Class("muted"), o.clock.Ago(example.Since)))
+	if example.JobId == 0 {
+		return h.Li(h.ID("problem-"+example.Name), ui.NodeLink(example.Name), g.Text(" "+example.Message+" "), since)
 	}
-	return g.Group{h.Strong(g.Text(ui.Count(problem.Count, "node") + " " + nodeProblems[problem.Kind].words)), h.Ul(h.Class("examples"), examples)}
+	return h.Li(h.ID(fmt.Sprint("needy-", example.JobId)), ui.JobLink(example.JobId), renderJobName(example.Name),
+		g.Text(" of "+example.User+": "+example.Message+" "), since)
+}
+
+// isListed reports whether an item of a kind has a name; "" for the kinds that have none.
+func (o *overview) isListed(kind apiv1.AttentionItem_Kind, name string) bool {
+	return slices.ContainsFunc(o.cluster.Attention.GetItems(), func(item *apiv1.AttentionItem) bool {
+		return item.Kind == kind && item.Name == name
+	})
 }
 
 // renderMessage shows the parts of a message that are between backquotes as code.

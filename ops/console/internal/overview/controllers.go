@@ -3,8 +3,6 @@ package overview
 import (
 	"cmp"
 	"fmt"
-	"math"
-	"slices"
 
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
@@ -14,35 +12,6 @@ import (
 )
 
 func nameOf(member *apiv1.Member) string { return cmp.Or(member.Name, member.Id) }
-
-func listTroubles(member *apiv1.Member) []string {
-	if member.Quarantine == "" {
-		return member.Troubles
-	}
-	return slices.Concat([]string{"quarantined: " + member.Quarantine}, member.Troubles)
-}
-
-// describeUnfinishedUpgrade returns the step of an upgrade that comes next; "" if there is none.
-func (o *overview) describeUnfinishedUpgrade() string {
-	versions := map[string]bool{}
-	supported := uint32(math.MaxUint32)
-	for _, member := range o.cluster.Members {
-		if member.Version != "" {
-			versions[member.Version] = true
-		}
-		supported = min(supported, member.SupportedLevel)
-	}
-	const remedy = "; `muster upgrade` shows the next step"
-	switch {
-	case len(versions) > 1:
-		return "the controllers run different versions" + remedy
-	case o.summary.AgentsOfOtherVersions > 0:
-		return "the version of " + ui.Count(o.summary.AgentsOfOtherVersions, "agent") + " differs from that of the controllers" + remedy
-	case len(versions) == 1 && supported > o.cluster.Level:
-		return fmt.Sprintf("the feature level is %d, but every controller supports %d", o.cluster.Level, supported) + remedy
-	}
-	return ""
-}
 
 func (o *overview) renderControllers() g.Node {
 	var newest uint64
@@ -55,7 +24,7 @@ func (o *overview) renderControllers() g.Node {
 			lag = ui.Number(newest - member.AppliedIndex)
 		}
 		health := ui.Badge(ui.Good, "Healthy")
-		if len(listTroubles(member)) > 0 {
+		if o.isListed(apiv1.AttentionItem_KIND_CONTROLLER, nameOf(member)) {
 			health = ui.Badge(ui.Bad, "Needs attention")
 		}
 		return h.Tr(h.ID("controller-"+member.Id),
@@ -64,7 +33,7 @@ func (o *overview) renderControllers() g.Node {
 	})
 	columns := []ui.Column{{Label: "Name"}, {Label: "Role"}, {Label: "Health"}, {Label: "Address"}, {Label: "Version"}, {Label: "Lag in log entries", Numeric: true}}
 	upgrade := fmt.Sprintf("None in progress; feature level %d", o.cluster.Level)
-	if o.describeUnfinishedUpgrade() != "" {
+	if o.isListed(apiv1.AttentionItem_KIND_UPGRADE, "") {
 		upgrade = fmt.Sprintf("Unfinished; feature level %d", o.cluster.Level)
 	}
 	return ui.Section("Controllers", h.ID("controllers"), ui.Table(columns, rows), ui.Facts(ui.Fact("Upgrade", g.Text(upgrade)), o.renderLastBackup()))

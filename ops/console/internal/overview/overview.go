@@ -69,7 +69,7 @@ func load(r *page.Request) (*overview, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.cluster, err = apiv1connect.NewClusterServiceClient(r.API).GetCluster(ctx, &apiv1.GetClusterRequest{Read: stale})
+	o.cluster, err = apiv1connect.NewClusterServiceClient(r.API).GetCluster(ctx, &apiv1.GetClusterRequest{Read: stale, WithAttention: true})
 	if err != nil {
 		return nil, err
 	}

@@ -35,7 +35,18 @@ func (*troubledCluster) GetCluster(context.Context, *apiv1.GetClusterRequest) (*
 			{Id: "b", Name: "c2", ApiAddress: "c2:6817", Voter: true, Version: "1.1.0", SupportedLevel: 8, AppliedIndex: 909},
 			{Id: "c", Name: "c3", ApiAddress: "c3:6817", Voter: true, Version: "1.0.0", SupportedLevel: 8, Troubles: []string{"does not answer"}},
 		},
-		Scheduler: &apiv1.SchedulerStatus{Alarms: []string{"the scheduled backup on controller c3 is overdue; see `muster backup schedule`"}},
+		Attention: &apiv1.Attention{Items: []*apiv1.AttentionItem{
+			{Kind: apiv1.AttentionItem_KIND_JOBS, IsFailure: true, Name: "main", Count: 3, Message: "3 jobs in partition main need a person (held)",
+				Examples: []*apiv1.AttentionExample{{JobId: 8790, Name: "<b>", User: "ann", Message: "<i>run: muster release 8790", Since: ago(200)}}},
+			{Kind: apiv1.AttentionItem_KIND_ALARM, IsFailure: true, Message: "the scheduled backup on controller c3 is overdue; see `muster backup schedule`"},
+			{Kind: apiv1.AttentionItem_KIND_CONTROLLER, IsFailure: true, Name: "c3", Message: "controller c3: does not answer"},
+			{Kind: apiv1.AttentionItem_KIND_NODES, IsFailure: true, Count: 1, Message: "1 node down",
+				Examples: []*apiv1.AttentionExample{{Name: "gpu0412", Message: "Not responding", Since: ago(9)}}},
+			{Kind: apiv1.AttentionItem_KIND_NODES, Count: 31, Message: "31 nodes drained or draining",
+				Examples: []*apiv1.AttentionExample{{Name: "gpu1207", Message: "Xid 79", Since: ago(70)}}},
+			{Kind: apiv1.AttentionItem_KIND_POOL, Message: "pool spot backs off after 2 failed requests: <no capacity>"},
+			{Kind: apiv1.AttentionItem_KIND_UPGRADE, Message: "the controllers run different versions"},
+		}},
 	}, nil
 }
 
@@ -47,11 +58,6 @@ func (*troubledCluster) GetSummary(context.Context, *queryv1.GetSummaryRequest) 
 	return &queryv1.GetSummaryResponse{
 		Nodes: &queryv1.Capacity{InUse: 1840, Idle: 128, Unavailable: 31, Down: 1, PoweredDown: 500},
 		Gpus:  &queryv1.Capacity{InUse: 14512, Idle: 1228, Unavailable: 248, Down: 12},
-		Problems: []*queryv1.NodeProblem{
-			{Kind: queryv1.NodeProblemKind_NODE_PROBLEM_KIND_DOWN, Count: 1, Newest: []*queryv1.ProblemNode{{Name: "gpu0412", Reason: "Not responding", Since: ago(9)}}},
-			{Kind: queryv1.NodeProblemKind_NODE_PROBLEM_KIND_DRAINED, Count: 31, Newest: []*queryv1.ProblemNode{{Name: "gpu1207", Reason: "Xid 79", Since: ago(70)}}},
-		},
-		FailingPools: []*apiv1.PoolStatus{{Name: "spot", Failures: 2, FailureMessage: "<no capacity>"}},
 		Restarts: []*queryv1.JobRestart{
 			{JobId: 8812, JobName: "pretrain-70b", Failure: apiv1.FailureClass_FAILURE_CLASS_HARDWARE, FaultNode: "gpu0412", FaultTime: ago(10), EndTime: ago(9), RestartTime: ago(8)},
 			{JobId: 8790, JobName: "<script>", Failure: apiv1.FailureClass_FAILURE_CLASS_HANG, EndTime: ago(200), Held: true},
@@ -84,9 +90,11 @@ func newConsole(t *testing.T, api *troubledCluster) *pagetest.Console {
 func TestWhatNeedsAPersonStandsFirst(t *testing.T) {
 	console := newConsole(t, &troubledCluster{})
 	rest := console.Get("/").Body
-	for _, text := range []string{"is overdue", "c3</strong>: does not answer", "1 node down", "31 nodes drained", "and 30 more",
+	for _, text := range []string{"3 jobs in partition main", `href="/jobs/8790"`, "&lt;b&gt;", "of ann: &lt;i&gt;run: muster release 8790",
+		"and 2 more", "is overdue", "c3: does not answer", "1 node down", "31 nodes drained", "and 30 more",
 		"after 2 failed requests: &lt;no capacity&gt;", "different versions", "14,512", "91% of 16,000", "500 powered down",
-		"4,100", ">300<", "Restarted in 2m", "&lt;script&gt;", "Held", "Out of memory", "Leader", `"num">3<`, "s3://backups/research"} {
+		"4,100", ">300<", "Restarted in 2m", "&lt;script&gt;", "Held", "Out of memory", "Leader", `"num">3<`,
+		"Needs attention", "Unfinished", "s3://backups/research"} {
 		var found bool
 		if _, rest, found = strings.Cut(rest, text); !found {
 			t.Fatalf("%q is missing, or comes too early", text)

@@ -5,7 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -52,17 +55,13 @@ func describeEvent(event *apiv1.WebhookEvent) (headline string, facts []string) 
 	words := strings.NewReplacer("job.", "", "node.", "", ".", " ", "_", " ").Replace(event.Type)
 	switch data := event.Data; {
 	case data.Job != nil:
-		job := data.Job
-		if event.Type == "job.restarted" { // The event comes at the end of an attempt, also if the job is then held.
-			words = "was interrupted"
+		return fmt.Sprintf("Job %d %s", data.Job.Id, describeJobEvent(event, words)), listJobFacts(event)
+	case data.Attention != nil:
+		facts = []string{data.Attention.Message}
+		for _, node := range data.Attention.Examples {
+			facts = append(facts, strings.TrimSuffix(node.Name+": "+node.Message, ": "))
 		}
-		state := job.State
-		if job.GetExitCode() != 0 {
-			state += fmt.Sprintf(" with exit code %d", job.GetExitCode())
-		}
-		// The name is cut short, and the nodes come last, so that neither displaces the remedy in the message.
-		owned := fmt.Sprintf("%.100s of %s", job.Name, job.User)
-		return fmt.Sprintf("Job %d %s", job.Id, words), []string{owned, state, job.Message, job.CheckpointPath, job.NodeList}
+		return "The cluster needs attention", facts
 	case data.Node != nil:
 		return "Node " + words, []string{data.Node.Name, data.Node.Message}
 	case data.Dropped > 0:
@@ -70,6 +69,54 @@ func describeEvent(event *apiv1.WebhookEvent) (headline string, facts []string) 
 	default:
 		return "Muster " + words, []string{"cluster " + data.ClusterId}
 	}
+}
+
+// describeJobEvent returns what follows the job's id in a headline. words are those of the event's type.
+func describeJobEvent(event *apiv1.WebhookEvent, words string) string {
+	series := event.Data.Job.Interruptions
+	switch {
+	case event.Type == "job.restarted" && series.GetCount() > 1:
+		return "keeps being interrupted"
+	case event.Type == "job.restarted": // The event comes at the end of an attempt, also if the job is then held.
+		return "was interrupted"
+	case event.Type == "job.recovered":
+		return "has recovered"
+	}
+	return words
+}
+
+// listJobFacts cuts the name and the cause short, and puts the nodes last, so that none displaces the remedy in the message.
+func listJobFacts(event *apiv1.WebhookEvent) []string {
+	job := event.Data.Job
+	state := job.State
+	if job.GetExitCode() != 0 {
+		state += fmt.Sprintf(" with exit code %d", job.GetExitCode())
+	}
+	cause := strings.ReplaceAll(job.FailureClass, "_", " ")
+	if !strings.Contains(job.Message, job.CauseMessage) {
+		cause += fmt.Sprintf(": %.400s", job.CauseMessage)
+	}
+	owned := fmt.Sprintf("%.100s of %s", job.Name, job.User)
+	return []string{owned, state, cause, job.Message, sumUpInterruptions(event), job.CheckpointPath, job.NodeList}
+}
+
+// sumUpInterruptions says how long a recovery took, and counts the restarts of a crash loop.
+func sumUpInterruptions(event *apiv1.WebhookEvent) string {
+	series := event.Data.Job.Interruptions
+	isOver := series.GetRecoverTime() != nil && event.Type != "job.recovered"
+	if series == nil || isOver {
+		return ""
+	}
+	sinceFirst := func(t *timestamppb.Timestamp) time.Duration {
+		return t.AsTime().Sub(series.FirstTime.AsTime()).Round(time.Second)
+	}
+	switch {
+	case series.Count > 1:
+		return fmt.Sprintf("%d restarts in %s", series.Count, sinceFirst(series.LastTime))
+	case event.Type == "job.recovered":
+		return fmt.Sprintf("interrupted %s ago", sinceFirst(event.Timestamp))
+	}
+	return ""
 }
 
 // replaceMarkup replaces what could end a code span. Both products expand <!channel> and <URL|text> even inside one,

@@ -37,7 +37,7 @@ func (p *pass) reviewAttempts() {
 		}
 		isAboutOther := known != nil && (known.Kind != apiv1.Intervention_KIND_UNFENCED_NODES || known.Attempt != a.Number)
 		hasChanged := !isAboutOther && !slices.Equal(unfenced, known.GetNodes())
-		if hasChanged || p.hasReachedReviewTime(status, a) || p.hasOverdueDiagnosis(a) || p.hasOverdueProgress(a) {
+		if hasChanged || p.hasReachedReviewTime(status, a) || p.hasOverdueDiagnosis(a) || p.hasOverdueProgress(a) || p.hasRecovered(status, a) {
 			review := &logv1.ReviewAttempt{JobId: a.JobId, Attempt: a.Number, Unfenced: unfenced}
 			p.Decisions = append(p.Decisions, Decision{Command: &logv1.Command{Op: &logv1.Command_ReviewAttempt{ReviewAttempt: review}}})
 		}
@@ -48,6 +48,18 @@ func (p *pass) hasReachedReviewTime(status *apiv1.JobStatus, a *apiv1.Attempt) b
 	isRunning := a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING
 	due := cmp.Or(a.Drill.GetDeadline(), status.ReviewTime)
 	return isRunning && due != nil && p.at.After(clustertime.ToLocal(due.AsTime()))
+}
+
+// hasRecovered reports whether an interrupted job has run long enough for webhooks to hear that it is back.
+func (p *pass) hasRecovered(status *apiv1.JobStatus, a *apiv1.Attempt) bool {
+	series := status.Interruptions
+	isRunning := a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING && a.Suspension.GetSince() == nil
+	if series == nil || series.RecoverTime != nil || !isRunning {
+		return false
+	}
+	awaitsProgress := series.ExpectsProgress && a.Progress == nil && !a.HasSaved
+	steadyAt := clustertime.ToLocal(a.StartTime.AsTime()).Add(time.Duration(series.SteadyS) * time.Second)
+	return !awaitsProgress && p.at.After(steadyAt)
 }
 
 // hasOverdueProgress reports whether a silence is to be inspected, or its inspection has waited long enough.
