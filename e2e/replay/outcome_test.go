@@ -28,7 +28,9 @@ type outcome struct {
 	// missed counts the interruptions that have not met a running training.
 	missed        int
 	buggyAttempts int
-	useful        float64
+	shortJobs     int
+	// useful is the share of the time outside maintenance.
+	useful float64
 }
 
 // check holds for the default assumptions.
@@ -58,6 +60,7 @@ func (o outcome) check(t *testing.T) {
 func (o outcome) figures() map[string]float64 {
 	figures := map[string]float64{
 		"useful time in percent":                         100 * o.useful,
+		"short jobs of the queue":                        float64(o.shortJobs),
 		"warnings during retries":                        float64(o.warnings),
 		"searches in pairs":                              float64(o.searches),
 		"sound nodes drained as the training's suspects": float64(o.soundSuspected),
@@ -75,6 +78,13 @@ func (o outcome) figures() map[string]float64 {
 		figures["stops for "+string(cause)] = float64(count)
 	}
 	return figures
+}
+
+func meanUsefulPercent(outcomes []outcome) (mean float64) {
+	for _, o := range outcomes {
+		mean += 100 * o.useful / float64(len(outcomes))
+	}
+	return mean
 }
 
 // summarize gives the mean and the range of each figure.

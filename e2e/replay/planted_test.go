@@ -54,7 +54,7 @@ func TestBugsInTheDiagnosisFailTheReplay(t *testing.T) {
 		t.Fatalf("%v: %s", err, output)
 	}
 	for _, bug := range plantedBugs {
-		replay := exec.Command(program, "-test.run", bug.test, "-strict", "-nodes", "32", "-spares", "4", "-free", "64", "-rack", "8")
+		replay := exec.Command(program, "-test.run", bug.test, "-strict", "-shared=false", "-nodes", "32", "-spares", "4", "-free", "64", "-rack", "8")
 		replay.Env = append(os.Environ(), "PLANTED_BUG="+bug.name)
 		if output, err := replay.CombinedOutput(); err == nil || !strings.Contains(string(output), "stops because of "+string(bug.stop)) {
 			t.Errorf("with the bug %s the replay says (%v):\n%s", bug.name, err, output)

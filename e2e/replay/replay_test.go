@@ -31,24 +31,42 @@ func TestLlama3NeedsAPersonOnlyForItsLastingBugs(t *testing.T) {
 	for word := range strings.SplitSeq(*levels, ",") {
 		at, err := strconv.ParseUint(word, 10, 32)
 		fatal.On(t, err)
-		outcomes := make([]outcome, *seeds)
-		t.Run("level "+word, func(t *testing.T) {
-			for i := range outcomes {
-				t.Run(fmt.Sprint("seed ", *firstSeed+i), func(t *testing.T) {
-					t.Parallel()
-					if outcomes[i] = replay(t, uint64(*firstSeed+i), uint32(at)); *isStrict || len(givenFlags()) == 0 {
-						outcomes[i].check(t)
-					}
-				})
-			}
-		})
-		t.Logf("level %d, %d nodes, mean of %d seeds: %s", at, *jobNodes, *seeds, summarize(outcomes))
+		outcomes := replaySeeds(t, uint32(at), *isShared)
+		if !*compares {
+			continue
+		}
+		lost := meanUsefulPercent(replaySeeds(t, uint32(at), false)) - meanUsefulPercent(outcomes)
+		if t.Logf("sharing costs %.2f points of useful time", lost); lost > mostLostToSharing {
+			t.Errorf("that is over %v", mostLostToSharing)
+		}
 	}
 }
 
-func replay(t *testing.T, seed uint64, level uint32) outcome {
+func replaySeeds(t *testing.T, level uint32, isShared bool) []outcome {
+	outcomes, name := make([]outcome, *seeds), fmt.Sprintf("level %d, shared %t", level, isShared)
+	t.Run(name, func(t *testing.T) {
+		for i := range outcomes {
+			t.Run(fmt.Sprint("seed ", *firstSeed+i), func(t *testing.T) {
+				t.Parallel()
+				if outcomes[i] = replay(t, uint64(*firstSeed+i), level, isShared); *isStrict || len(givenFlags()) == 0 {
+					outcomes[i].check(t)
+				}
+			})
+		}
+	})
+	t.Logf("%s, %d nodes, mean of %d seeds: %s", name, *jobNodes, *seeds, summarize(outcomes))
+	if useful := meanUsefulPercent(outcomes); len(givenFlags()) == 0 && useful < usefulPercentAlone-mostLostToSharing {
+		t.Errorf("%.1f %% of the time is useful, against %.1f %% on a cluster of its own", useful, usefulPercentAlone)
+	}
+	return outcomes
+}
+
+func replay(t *testing.T, seed uint64, level uint32, isShared bool) outcome {
 	w := newWorld(t, seed, level)
 	w.runUntil(2 * time.Minute)
+	if isShared {
+		w.share(seed)
+	}
 	w.submit()
 	for hour := time.Hour; hour < runLength && w.repairsItself(); hour += 6 * time.Hour {
 		w.after(hour, w.letTimePass)
@@ -73,7 +91,7 @@ func replay(t *testing.T, seed uint64, level uint32) outcome {
 			w.outcome.faultyInService++
 		}
 	}
-	w.outcome.useful = float64(w.training.reached) / w.elapsed.Seconds()
+	w.outcome.useful = float64(w.training.reached) / (w.elapsed - w.sharing.maintained).Seconds()
 	return w.outcome
 }
 
@@ -148,7 +166,7 @@ func (w *world) watchForStop() {
 		w.outcome.warnings++
 	}
 	w.training.hasWarned = warns
-	isStuck := w.training.run == nil && w.elapsed-max(w.training.lastEnd, w.outage.end) >= time.Hour+*checkTime+*thoroughTime
+	isStuck := w.training.run == nil && w.elapsed-max(w.training.lastEnd, w.outage.end, w.sharing.maintenanceEnd) >= time.Hour+*checkTime+*thoroughTime
 	if status == nil || w.training.isStopped || status.Held == 0 && !fsm.Ended(status.State) && !isStuck {
 		return
 	}

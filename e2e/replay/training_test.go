@@ -68,8 +68,6 @@ func (w *world) submit() {
 
 // submitScript gives a job the best options of the feature level.
 func (w *world) submitScript(user *apiv1.Principal, nodes, spares int, then func(id uint32)) {
-	script := []byte("#!/bin/sh\nsrun -K train\n")
-	blob := &logv1.BlobContent{Sha256: fmt.Sprintf("%x", sha256.Sum256(script)), Data: script}
 	policy := &apiv1.RecoveryPolicy{Spares: uint32(spares), AutoResume: new(true)}
 	if w.searchesHangs() {
 		policy.Hang = &apiv1.HangDetection{TimeoutS: uint32(unreachedTimeout / time.Second)}
@@ -79,9 +77,19 @@ func (w *world) submitScript(user *apiv1.Principal, nodes, spares int, then func
 		policy.Rules = []*apiv1.RecoveryRule{{Failure: apiv1.FailureClass_FAILURE_CLASS_USER_CODE, Action: apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE}}
 	}
 	spec := &apiv1.JobSpec{
-		Name: "train", Kind: apiv1.JobKind_JOB_KIND_BATCH, WorkDir: "/", ScriptBlob: blob.Sha256, Requeue: true, AutomaticRecovery: true,
-		Recovery: policy, Resources: &apiv1.ResourceRequest{NodesMin: uint32(nodes), NodesMax: uint32(nodes), Exclusive: true},
+		Name: "train", Recovery: policy,
+		Resources: &apiv1.ResourceRequest{NodesMin: uint32(nodes), NodesMax: uint32(nodes), Exclusive: true},
 	}
+	if user == owner && w.sharing.isOn {
+		spec.Reservation, spec.TimeLimitS = reservationName, uint32(timeLimit/time.Second)
+	}
+	w.submitSpec(user, spec, then)
+}
+
+func (w *world) submitSpec(user *apiv1.Principal, spec *apiv1.JobSpec, then func(id uint32)) {
+	script := []byte("#!/bin/sh\nsrun -K train\n")
+	blob := &logv1.BlobContent{Sha256: fmt.Sprintf("%x", sha256.Sum256(script)), Data: script}
+	spec.Kind, spec.WorkDir, spec.ScriptBlob, spec.Requeue, spec.AutomaticRecovery = apiv1.JobKind_JOB_KIND_BATCH, "/", blob.Sha256, true, true
 	submit := &logv1.SubmitJobs{Specs: []*apiv1.JobSpec{spec}, Blobs: []*logv1.BlobContent{blob}}
 	w.propose(user, &logv1.Command{Op: &logv1.Command_SubmitJobs{SubmitJobs: submit}}, func(result *logv1.Result) {
 		if len(result.Submitted) != 1 || result.Submitted[0].JobId == 0 {

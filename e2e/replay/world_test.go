@@ -51,6 +51,7 @@ type world struct {
 	training  training
 	outage    sharedOutage
 	buggyJobs []*buggyJob
+	sharing   sharing
 	outcome   outcome
 }
 
@@ -189,6 +190,7 @@ func (w *world) commit() {
 			w.followNodes(before)
 			w.followJob()
 			w.followBuggyJobs()
+			w.followShortJobs()
 		}
 	}
 }
