@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/quota"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -36,6 +37,8 @@ type counts map[string]int
 type record struct {
 	// checkedAt is when the nodes were done with its last attempt.
 	checkedAt time.Time
+	// wasSentToQueue is set if that was ended on purpose.
+	wasSentToQueue bool
 	// ableSince is since when the model lets it train while it does not, and untoldSince since when it waits for something unplanned
 	// without asking for a person. vacantSince is ableSince for a replica group. Each is zero otherwise.
 	ableSince, untoldSince, vacantSince time.Time
@@ -149,11 +152,33 @@ func (w *world) judgeTraining(j *job, record *apiv1.Job) {
 	if w.hasLasted(&j.vacantSince, hasVacancy && len(w.findObstacles(j)) == 0, restartWithin) {
 		w.violate(restarts, j, "a replica group of job %d has no node, and one is free", j.id)
 	}
+	w.judgeHarm(j, w.attemptOf(record))
+}
+
+// judgeHarm checks that a run keeps to its budget, unless that was changed under it, and that it has left the nodes of other reservations.
+func (w *world) judgeHarm(j *job, a *apiv1.Attempt) {
+	account, qos := quota.AccountOf(w.view, j.team.account), quota.QosOf(w.view, j.team.qos)
+	for _, h := range holders {
+		limits, used := *h.limits(account, qos), w.view.Sums().Of(h.key(j.team))
+		if budget := limits.GetGpuMinutes(); budget > 0 && j.since.After(j.team.limitsChanged) && used.ChargedGPUSeconds > 60*budget {
+			w.violate(harmless, j, "%s has used %d of %d GPU-minutes", h.name(j.team), used.ChargedGPUSeconds/60, budget)
+		}
+	}
+	for _, r := range w.reservations() {
+		// Maintenance that comes at short notice waits for the end of the grace period.
+		isAtGrace := r.Maintenance && fsm.NoticeOf(a) != nil
+		if r.Name == a.Reservation || r.Lend || r.IgnoreJobs || isAtGrace {
+			continue
+		}
+		if slices.ContainsFunc(w.nodesOf(a), func(n *node) bool { return !n.isDead && w.reserves(r, n, w.now) }) {
+			w.violate(harmless, j, "job %d runs on the nodes of %s", j.id, r.Name)
+		}
+	}
 }
 
 func (w *world) judgeWait(j *job, record *apiv1.Job) {
 	obstacles := w.findObstacles(j)
-	if !slices.EqualFunc(obstacles, j.obstacles, func(a, b obstacle) bool { return a.kind == b.kind }) {
+	if !slices.EqualFunc(obstacles, j.obstacles, obstacle.isSame) {
 		j.obstaclesSince = w.now
 		w.tell("  job %d has the obstacles %v", j.id, obstacles)
 	}
@@ -164,7 +189,7 @@ func (w *world) judgeWait(j *job, record *apiv1.Job) {
 		w.violate(restarts, j, "job %d could have trained since %s", j.id, j.ableSince.Format(time.TimeOnly))
 	}
 	isTold := record.Status.Intervention != nil
-	if w.hasLasted(&j.untoldSince, !isTold && !isPausing && !w.isWaitPlanned(j, record), tellWithin) {
+	if w.hasLasted(&j.untoldSince, !isTold && !isPausing && !w.isWaitPlanned(j), tellWithin) {
 		w.violate(tells, j, "job %d has waited since %s, and asks for nobody", j.id, j.untoldSince.Format(time.TimeOnly))
 	}
 	if isTold {
@@ -172,10 +197,12 @@ func (w *world) judgeWait(j *job, record *apiv1.Job) {
 	}
 }
 
-// isWaitPlanned reports whether a person holds the job, or all its obstacles have a known end.
-func (w *world) isWaitPlanned(j *job, _ *apiv1.Job) bool {
+// isWaitPlanned reports whether a person holds the job, or all its obstacles are planned and have a known end. To wait for other jobs
+// is planned only for a run that was sent to the queue, and not for one that has failed.
+func (w *world) isWaitPlanned(j *job) bool {
 	isHeld := slices.ContainsFunc(j.obstacles, func(o obstacle) bool { return o.kind == "held by a person" })
-	return isHeld || len(j.obstacles) > 0 && !slices.ContainsFunc(j.obstacles, func(o obstacle) bool { return !o.isPlanned })
+	isUnplanned := func(o obstacle) bool { return !o.isPlanned && !(o.endsByItself && j.wasSentToQueue) }
+	return isHeld || len(j.obstacles) > 0 && !slices.ContainsFunc(j.obstacles, isUnplanned)
 }
 
 // judgeEnd checks the third clause for a job that has ended.
@@ -191,10 +218,19 @@ func (w *world) judgeEnd(j *job, record *apiv1.Job) {
 	if !j.mayEnd && !hasHadItsTime && !isPastDeadline {
 		w.violate(keepsTime, j, "job %d has ended as %v (%s), and its limit was shown as %s", j.id, s.State, s.Sentence, j.shownEnd)
 	}
+	isCutShort := hasHadItsTime && s.Cap != nil && record.Spec.Recovery.GetAutoResume()
+	if isCutShort && len(w.findObstacles(j)) == 0 {
+		w.violate(restarts, j, "job %d has ended because %s, and could have gone on", j.id, s.Cap.Message)
+	}
 }
 
 // judgeInterruption checks the third clause for an attempt of a run that has ended at a bound in time.
 func (w *world) judgeInterruption(j *job, a *apiv1.Attempt) {
+	if a.StartTime != nil {
+		j.wasSentToQueue = slices.Contains([]apiv1.FailureClass{
+			apiv1.FailureClass_FAILURE_CLASS_PREEMPTION, apiv1.FailureClass_FAILURE_CLASS_REQUEUED, apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT,
+		}, a.Failure)
+	}
 	if a.Failure == apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT && w.now.Add(grace).Before(j.shownEnd) {
 		w.violate(keepsTime, j, "job %d has reached a time limit, and its limit was shown as %s", j.id, j.shownEnd)
 	}

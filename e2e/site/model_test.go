@@ -19,9 +19,17 @@ type obstacle struct {
 	kind string
 	// names are words of which a message must have one, to have named this cause.
 	names []string
-	// isPlanned is set if a person has ordered the wait, or it has a known end.
+	// isPlanned is set if a person has ordered the wait, or has given it an end.
 	isPlanned bool
+	// endsByItself is set for a wait for other jobs and reservations, which all have their limits.
+	endsByItself bool
 }
+
+func (o obstacle) isSame(other obstacle) bool {
+	return o.kind == other.kind && slices.Equal(o.names, other.names)
+}
+
+func (o obstacle) String() string { return "(" + o.kind + ": " + o.names[0] + ")" }
 
 func (w *world) findObstacles(j *job) []obstacle {
 	record := w.view.Job(j.id)
@@ -144,11 +152,11 @@ func (w *world) obstaclesOfNodes(j *job, record *apiv1.Job) []obstacle {
 	case w.hasNodes(j, own, none) && !w.hasRival(j, record, own):
 		return nil
 	case w.hasNodes(j, own, none):
-		return []obstacle{{kind: "queue", names: append(names, "behind")}}
+		return []obstacle{{kind: "queue", names: append(names, "behind"), endsByItself: true}}
 	case w.hasNodes(j, own, reserved):
-		return []obstacle{{kind: "reserved nodes", names: append(names, "behind"), isPlanned: true}}
+		return []obstacle{{kind: "reserved nodes", names: append(names, "behind"), isPlanned: true, endsByItself: true}}
 	case w.hasNodes(j, own, busy):
-		return []obstacle{{kind: "busy nodes", names: append(names, "behind")}}
+		return []obstacle{{kind: "busy nodes", names: append(names, "behind"), endsByItself: true}}
 	}
 	return []obstacle{{kind: "too few nodes", names: append(names, feature)}}
 }
