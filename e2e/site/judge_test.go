@@ -26,8 +26,8 @@ const (
 )
 
 type violation struct {
-	clause clause
-	report string
+	// summary is the last line of the report.
+	summary, report string
 }
 
 // counts says how often each thing happened, which shows that a test was not empty.
@@ -70,7 +70,7 @@ func (w *world) violate(c clause, j *job, format string, args ...any) {
 			fmt.Sprintf("job %d shows %s", j.id, j.shown), fmt.Sprintf("the model has the obstacles %v", j.obstacles))
 	}
 	summary := fmt.Sprintf("violated on %s: %s: %s", w.now.Format("Jan 02 15:04:05"), c, fmt.Sprintf(format, args...))
-	w.violation = &violation{c, strings.Join(append(lines, summary), "\n")}
+	w.violation = &violation{summary, strings.Join(append(lines, summary), "\n")}
 }
 
 func isRunning(j *apiv1.Job) bool {
