@@ -199,6 +199,9 @@ func distinctSets(sets []bitset) []bitset {
 
 // union of the sets: all slots that may take part.
 func (a *constraints) union() bitset {
+	if len(a.sets) == 0 { // No replacement suits a running job whose other nodes have lost a feature.
+		return nil
+	}
 	all := slices.Clone(a.sets[0])
 	for _, set := range a.sets[1:] {
 		for w, word := range set {

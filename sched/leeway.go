@@ -77,7 +77,10 @@ func (st *starter) startBeforeBounds(q *query, s *classShape) (started bool, sho
 			upTo = upTo.endingBy(now, horizon)
 		}
 		// On nodes without the bound, the job would run on beyond the time for which they were found free.
-		if picks := st.fitter.fitPreferred(upTo, s); picks != nil && (horizon == Never || st.endsAt(q, picks, horizon)) {
+		picks := st.fitter.fitPreferred(upTo, s)
+		// A job that may cross only maintenance must stay clear of the reservations after it, because maintenance may be called off.
+		isClosed := func(p pick) bool { return st.fitter.calendar.closes(q, p.slot, now) }
+		if picks != nil && (horizon == Never || st.endsAt(q, picks, horizon) && !slices.ContainsFunc(picks, isClosed)) {
 			if started, _ = st.startOn(upTo, s, picks); started {
 				return true, nil
 			}

@@ -128,11 +128,15 @@ func (q *query) mustRespect(r *backfillReservation) bool {
 		return false
 	case q.preempting && q.couldPreempt(r):
 		return false
-	case q.own != nil && r.start != Never:
+	case q.own != nil && r.start != Never && !q.continuesAhead():
 		return true
 	}
 	return r.place.compare(q.place) < 0
 }
+
+// continuesAhead reports whether the job is a run that a failure has put at the front of the queue. It takes nodes that become free
+// sooner than expected, even if jobs behind it were planned there in the meantime.
+func (q *query) continuesAhead() bool { return q.job != nil && q.job.Ahead && q.job.Leeway.Others }
 
 // couldPreempt reports whether the job could preempt the job of a backfill reservation as soon as that one ran.
 func (q *query) couldPreempt(r *backfillReservation) bool {

@@ -86,7 +86,8 @@ func (r *replacer) breaksRule(shares []Group, gaps []int) bool {
 
 // mustRelocate reports whether a restarting job cannot go on with its surviving nodes now, and other nodes might do.
 func (r *replacer) mustRelocate(shares []Group, gaps []int, keep *Keep) bool {
-	if r.isSplit || r.shape.part.Network == nil {
+	// Segments confine a run on any network. Until its nodes are released, it would wait for one block beside other idle ones.
+	if mayBeConfined := r.shape.part.Network != nil || r.job.Leeway.Others; r.isSplit || !mayBeConfined {
 		return r.isSplit
 	}
 	isConfined := func(i int) bool {

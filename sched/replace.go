@@ -184,7 +184,12 @@ func (r *replacer) sortOutSurvivors(keep *Keep) (shares []Group, gaps []int, cle
 	kept, ending := setOf(keep.Kept), setOf(keep.Ending)
 	r.avoid[keep.Fault] = true
 	survives := func(g *Group) bool {
-		return g.Nodes[0] != keep.Fault && r.isUsable(g) && !r.isClosed(r.nodeOf(g).slot)
+		if g.Nodes[0] == keep.Fault || !r.isUsable(g) {
+			return false
+		}
+		slot := r.nodeOf(g).slot
+		hasItsFeatures := r.shape.of(g.Component).constraints.admits(slot)
+		return hasItsFeatures && !r.isClosed(slot)
 	}
 	shares = r.adopt(keep.Groups)
 	for i := range shares {

@@ -1,0 +1,76 @@
+package sched
+
+import (
+	"slices"
+	"testing"
+)
+
+var leewayOfARestart = Leeway{LeastS: 240, Maintenance: true, OwnEnd: true, Others: true}
+
+func TestARunMovesItsSegmentInsteadOfWaitingForItsBlock(t *testing.T) {
+	for _, leeway := range []Leeway{leewayOfARestart, {}} {
+		v, j := zoned(nil, 2, 2), gang(1, 2, 8, 3600)
+		j.Request.Segment, j.Leeway = 2, leeway
+		v.SetJob(restarting(v, j, runOn(v, 1, hour, 1, 2), nil, 2))
+		var want []NodeID // Other jobs keep their nodes, and wait.
+		if leeway.Others {
+			want = []NodeID{3, 4}
+		}
+		if got := nodesOfOnly(v.Plan(0, DefaultLimits())); !slices.Equal(got, want) {
+			t.Errorf("with %+v it restarts on %v, want %v", leeway, got, want)
+		}
+	}
+}
+
+func TestARestartReplacesANodeThatHasLostItsFeature(t *testing.T) {
+	v, j := cluster(3, 8), gang(1, 2, 8, 3600)
+	j.Request.Constraint = "fast"
+	setFeatures(v, "fast", "slow", "fast")
+	v.SetJob(restarting(v, j, runOn(v, 1, hour, 1, 2), nil))
+	if got := nodesOfOnly(v.Plan(0, DefaultLimits())); !slices.Equal(got, []NodeID{1, 3}) {
+		t.Errorf("it restarts on %v", got)
+	}
+}
+
+func TestANewRunCrossesMaintenanceButNotTheReservationAfterIt(t *testing.T) {
+	v, j := cluster(2, 8), gang(1, 1, 8, 10*3600)
+	j.Leeway = Leeway{LeastS: 240, Maintenance: true}
+	v.SetWindows([]Window{
+		{Name: "course", Spans: []Span{{5 * hour, 6 * hour}}, Nodes: []NodeID{1}},
+		{Name: "firmware", Spans: []Span{{hour, 2 * hour}}, Nodes: []NodeID{1, 2}, Maintenance: true},
+	})
+	v.SetJob(j)
+	if got := nodesOfOnly(v.Plan(0, DefaultLimits())); !slices.Equal(got, []NodeID{2}) {
+		t.Errorf("it starts on %v", got)
+	}
+}
+
+// Job 2 is planned on the idle node, before the run's expected start. Then the run's other node returns early.
+func TestAFailedRunDoesNotWaitForAJobThatWasPlannedBehindIt(t *testing.T) {
+	v, run := cluster(4, 8), gang(1, 2, 8, 100*3600)
+	run.Ahead, run.Leeway = true, leewayOfARestart
+	run.Request.Include = []string{v.nodes[1].Name, v.nodes[2].Name}
+	short := gang(2, 2, 8, 3600)
+	short.Request.Include = []string{v.nodes[1].Name, v.nodes[3].Name}
+	runOn(v, 10, 10*hour, 2)
+	runOn(v, 11, hour, 3, 4)
+	v.SetJob(run)
+	v.SetJob(short)
+	if d := v.Plan(0, DefaultLimits()); len(d.Placements) > 0 || len(d.Reservations) != 2 {
+		t.Fatalf("placed %+v, planned %+v", d.Placements, d.Reservations)
+	}
+	v.RemoveClaim(10)
+	changeNode(v, 2, func(n *Node) { n.UsedCPUs, n.UsedGPUs, n.Owners = nil, nil, 0 })
+	if got := nodesOfOnly(v.Plan(1000, DefaultLimits())); !slices.Equal(got, []NodeID{1, 2}) {
+		t.Errorf("it starts on %v", got)
+	}
+}
+
+func TestConstraintsWithoutASetAdmitNoNode(t *testing.T) {
+	v := cluster(2, 8)
+	v.Plan(0, DefaultLimits())
+	s := &classShape{shape: shape{nodesMin: 1, nodesMax: 1}, constraints: &constraints{}}
+	if picks := v.idx.arrange(s, v.idx.takes, func(*classShape, int) uint32 { return 1 }, func(int) uint64 { return 0 }, 0); picks != nil {
+		t.Errorf("it picks %v", picks)
+	}
+}
