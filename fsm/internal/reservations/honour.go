@@ -57,7 +57,7 @@ func (h *honour) look(node uint32) bool {
 		return true
 	}
 	free := true
-	for a := range h.v.NodeAttempts(node) {
+	for _, a := range h.attemptsOn(node) {
 		end := endOfRun(a)
 		if !records.IsLive(a) || end <= h.begin || a.Reservation == h.r.Name {
 			continue
@@ -72,6 +72,17 @@ func (h *honour) look(node uint32) bool {
 		h.hindered, h.used = h.hindered+1, h.used+1
 	}
 	return free
+}
+
+// attemptsOn returns the attempts that have a node. Below the feature level, a reservation overlooked those that have it as a spare.
+func (h *honour) attemptsOn(node uint32) (attempts []*apiv1.Attempt) {
+	if h.v.Level() < level.ReplacedReservedNodes {
+		return slices.Collect(h.v.NodeAttempts(node))
+	}
+	for _, owner := range h.v.Node(node).GetOwners() {
+		attempts = append(attempts, h.v.Attempt(state.UnpackAttempt(owner)))
+	}
+	return attempts
 }
 
 // had reports whether the reservation had a node before, from the same time on or an earlier one: who is there was looked at then.
