@@ -18,8 +18,9 @@ const (
 	// reviewRunsEvery is how soon a cap follows its cause.
 	reviewRunsEvery = time.Second
 	// stalledAfter is how long an interrupted job may wait unplanned before a person is told. A restart takes seconds,
-	// and the replacement of a reserved node a minute or two.
-	stalledAfter = 5 * time.Minute
+	// and the replacement of a reserved node a minute or two. It is a minute more than the default of keep_nodes_s,
+	// after which a job tries other nodes, and has another reason if it still waits.
+	stalledAfter = 6 * time.Minute
 	// planWithin is how long a new leader may take to find the expected starts again.
 	planWithin = time.Minute
 	// imminent is how soon maintenance must begin for the wait before it to count as planned.
