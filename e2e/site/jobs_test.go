@@ -96,7 +96,7 @@ func (w *world) nodesOf(a *apiv1.Attempt) (nodes []*node) {
 
 // followState lets the nodes do what the state has asked of them since they last looked.
 func (w *world) followState() {
-	for w.followed != w.view {
+	for w.publish(); w.followed != w.view; w.publish() {
 		before := w.followed
 		w.followed = w.view
 		changes, ok := w.view.ChangedSince(before.Revision())
@@ -201,7 +201,14 @@ func (w *world) startScript(j *job, a *apiv1.Attempt) {
 	}
 	progress := &logv1.Progressed{Step: j.firstStep + 2, HasTrained: true, FirstSteps: []uint64{j.firstStep + 1, j.firstStep + 2}}
 	w.reportTask(w.nodesOf(a)[0], &logv1.TaskReport{JobId: j.id, Fence: a.Fence, Event: &logv1.TaskReport_Progressed{Progressed: progress}})
-	w.during(j, firstSave, func() { w.save(j, false) })
+	w.keepSaving(j, firstSave)
+}
+
+func (w *world) keepSaving(j *job, next time.Duration) {
+	w.during(j, next, func() {
+		w.save(j, false)
+		w.keepSaving(j, hangTimeout/2)
+	})
 }
 
 // watchTimeLimit ends the script as its supervisor does.
@@ -246,6 +253,15 @@ func (w *world) save(j *job, isFinal bool) {
 		SaveMs: 10_000, ModifyTime: timestamppb.New(w.now),
 	}
 	w.try(j.owner, &logv1.Command{Op: &logv1.Command_CommitCheckpoint{CommitCheckpoint: &logv1.CommitCheckpoint{Checkpoint: saved, Final: isFinal}}})
+}
+
+// saveForReviews catches up on the saves of the runs whose progress Muster waits for.
+func (w *world) saveForReviews() {
+	for _, t := range w.teams {
+		if t.run != nil && w.view.Job(t.run.id).Status.ReviewTime != nil {
+			w.save(t.run, false)
+		}
+	}
 }
 
 func (w *world) crash(j *job) {

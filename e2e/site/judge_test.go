@@ -66,6 +66,7 @@ func (w *world) violate(c clause, j *job, format string, args ...any) {
 	}
 	if j != nil {
 		spec := w.view.Job(j.id).Spec
+		lines = append(lines, fmt.Sprintf("job %d is ahead of the queue: %t", j.id, w.view.Job(j.id).Status.Ahead))
 		lines = append(lines, fmt.Sprintf("job %d asks for %v in %q: %v, %v", j.id, duration(spec.TimeLimitS), spec.Reservation, spec.Resources, spec.Recovery),
 			fmt.Sprintf("job %d shows %s", j.id, j.shown), fmt.Sprintf("the model has the obstacles %v", j.obstacles))
 	}
@@ -170,7 +171,9 @@ func (w *world) judgeHarm(j *job, a *apiv1.Attempt) {
 		if r.Name == a.Reservation || r.Lend || r.IgnoreJobs || isAtGrace {
 			continue
 		}
-		if slices.ContainsFunc(w.nodesOf(a), func(n *node) bool { return !n.isDead && w.reserves(r, n, w.now) }) {
+		isReserved := func(n *node) bool { return !n.isDead && w.reserves(r, n, w.now) }
+		isSpareReserved := func(spare *apiv1.Leftover) bool { return !r.Maintenance && isReserved(w.nodes[spare.Node]) }
+		if slices.ContainsFunc(w.nodesOf(a), isReserved) || slices.ContainsFunc(a.Kept, isSpareReserved) {
 			w.violate(harmless, j, "job %d runs on the nodes of %s", j.id, r.Name)
 		}
 	}
@@ -184,7 +187,7 @@ func (w *world) judgeWait(j *job, record *apiv1.Job) {
 	}
 	j.obstacles, j.vacantSince = obstacles, time.Time{}
 	isPausing := w.now.Before(latest(j.checkedAt, record.Status.NotBefore.AsTime()))
-	mustRestart := len(obstacles) == 0 && !isPausing && record.Spec.Recovery.GetAutoResume()
+	mustRestart := len(obstacles) == 0 && !isPausing
 	if w.hasLasted(&j.ableSince, mustRestart, restartWithin) {
 		w.violate(restarts, j, "job %d could have trained since %s", j.id, j.ableSince.Format(time.TimeOnly))
 	}
@@ -201,8 +204,9 @@ func (w *world) judgeWait(j *job, record *apiv1.Job) {
 // is planned only for a run that was sent to the queue, and not for one that has failed.
 func (w *world) isWaitPlanned(j *job) bool {
 	isHeld := slices.ContainsFunc(j.obstacles, func(o obstacle) bool { return o.kind == "held by a person" })
-	isUnplanned := func(o obstacle) bool { return !o.isPlanned && !(o.endsByItself && j.wasSentToQueue) }
-	return isHeld || len(j.obstacles) > 0 && !slices.ContainsFunc(j.obstacles, isUnplanned)
+	isPlanned := func(o obstacle) bool { return o.isPlanned || o.endsByItself && j.wasSentToQueue }
+	isUnplanned := func(o obstacle) bool { return !isPlanned(o) && !o.mayNotBind }
+	return isHeld || slices.ContainsFunc(j.obstacles, isPlanned) && !slices.ContainsFunc(j.obstacles, isUnplanned)
 }
 
 // judgeEnd checks the third clause for a job that has ended.
@@ -214,7 +218,12 @@ func (w *world) judgeEnd(j *job, record *apiv1.Job) {
 	}
 	const slack = time.Minute // squeue shows whole minutes.
 	hasHadItsTime := s.State == apiv1.JobState_JOB_STATE_TIMEOUT && !w.now.Add(slack).Before(j.shownEnd)
-	isPastDeadline := record.Spec.Deadline != nil && (j.started == 0 || record.Spec.Deadline.AsTime().Before(w.now.Add(time.Hour)))
+	// Only a run with auto-resume makes do with less than its whole limit before its deadline.
+	needs := duration(record.Spec.TimeLimitS)
+	if j.started > 0 && record.Spec.Recovery.GetAutoResume() {
+		needs = time.Hour
+	}
+	isPastDeadline := record.Spec.Deadline != nil && record.Spec.Deadline.AsTime().Before(w.now.Add(needs+slack))
 	if !j.mayEnd && !hasHadItsTime && !isPastDeadline {
 		w.violate(keepsTime, j, "job %d has ended as %v (%s), and its limit was shown as %s", j.id, s.State, s.Sentence, j.shownEnd)
 	}

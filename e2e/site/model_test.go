@@ -23,6 +23,9 @@ type obstacle struct {
 	isPlanned bool
 	// endsByItself is set for a wait for other jobs and reservations, which all have their limits.
 	endsByItself bool
+	// mayNotBind is set for a rule that Muster may apply only at submission, and for the last hour of a budget. The run may then start
+	// or not, and need not ask for a person while it has another reason to wait.
+	mayNotBind bool
 }
 
 func (o obstacle) isSame(other obstacle) bool {
@@ -50,6 +53,9 @@ func (w *world) obstaclesOfJob(j *apiv1.Job) (found []obstacle) {
 	if j.Status.Dependency != "" {
 		found = append(found, obstacle{kind: "dependency", names: []string{"depend", "afterok"}})
 	}
+	if !j.Spec.Recovery.GetAutoResume() { // Its whole time limit must fit, which this model does not work out.
+		found = append(found, obstacle{kind: "whole limit", names: []string{"-hours", "reserv", "node", "behind"}, endsByItself: true})
+	}
 	if j.Spec.Deadline != nil && j.Spec.Deadline.AsTime().Before(w.now.Add(time.Hour)) {
 		found = append(found, obstacle{kind: "deadline", names: []string{"deadline"}})
 	}
@@ -63,13 +69,19 @@ func admits(allowed, denied []string, name string) bool {
 
 func (w *world) obstaclesOfAccess(t *team, spec *apiv1.JobSpec) (found []obstacle) {
 	p, nodes := w.view.Partition(mainPartition), spec.Resources.NodesMin
-	hasSize := nodes >= p.MinNodes && (p.MaxNodes == 0 || nodes <= p.MaxNodes) && p.MaxCpusPerNode == 0
-	hasTime := p.MaxTimeS == 0 || spec.TimeLimitS <= p.MaxTimeS
-	if p.Down || !hasSize || !hasTime || !admits(p.AllowAccounts, p.DenyAccounts, t.account) || !admits(p.AllowQos, p.DenyQos, t.qos) {
-		found = append(found, obstacle{kind: "partition", names: []string{"partition " + mainPartition}})
+	isAdmitted := nodes >= p.MinNodes && admits(p.AllowAccounts, p.DenyAccounts, t.account) && admits(p.AllowQos, p.DenyQos, t.qos)
+	check := func(kind string, holds, mayNotBind bool) {
+		if !holds {
+			found = append(found, obstacle{kind: kind, names: []string{"partition " + mainPartition}, mayNotBind: mayNotBind})
+		}
 	}
+	check("state", !p.Down, false)
+	check("most nodes", p.MaxNodes == 0 || nodes <= p.MaxNodes, false)
+	check("most CPUs", p.MaxCpusPerNode == 0, false)
+	check("most time", p.MaxTimeS == 0 || spec.TimeLimitS <= p.MaxTimeS, false)
+	check("admission", isAdmitted, true)
 	if a := quota.AccountOf(w.view, t.account); len(a.Users) == 0 || !slices.Contains(a.Qos, t.qos) {
-		found = append(found, obstacle{kind: "access", names: []string{t.account, t.qos}})
+		found = append(found, obstacle{kind: "access", names: []string{t.account, t.qos}, mayNotBind: true})
 	}
 	if w.view.Settings().Licenses[slices.Index(w.teams, t)].Count < licenses {
 		found = append(found, obstacle{kind: "licence", names: []string{t.license}})
@@ -95,7 +107,7 @@ func (w *world) boundFor(limit protoreflect.Name, spec *apiv1.JobSpec, used tall
 		"nodes": {least: nodes}, "cpus": {least: cpus}, "gpus": {least: gpus}, "memory_mb": {least: nodes * nodeMemoryMB},
 		"job_nodes": {least: nodes}, "job_cpus": {least: cpus}, "job_gpus": {least: gpus}, "job_time_s": {least: minutes * 60},
 		"node_cpus": {least: nodeCPUs}, "node_gpus": {least: nodeGPUs}, "node_memory_mb": {least: nodeMemoryMB},
-		"job_cpu_minutes": {least: cpus * minutes}, "job_gpu_minutes": {least: gpus * minutes},
+		"job_cpu_minutes": budget(0, 60*cpus), "job_gpu_minutes": budget(0, 60*gpus),
 		"job_min_nodes": {least: nodes, isFloor: true}, "job_min_cpus": {least: cpus, isFloor: true}, "job_min_gpus": {least: gpus, isFloor: true},
 		"cpu_minutes": budget(used.ChargedCPUSeconds/60+1, 60*cpus), "gpu_minutes": budget(used.ChargedGPUSeconds/60+1, 60*gpus),
 		"running_cpu_minutes": budget(0, 60*cpus), "running_gpu_minutes": budget(0, 60*gpus),
@@ -111,14 +123,16 @@ func (w *world) boundFor(limit protoreflect.Name, spec *apiv1.JobSpec, used tall
 func (w *world) obstaclesOfLimits(t *team, spec *apiv1.JobSpec) (found []obstacle) {
 	account, qos := quota.AccountOf(w.view, t.account), quota.QosOf(w.view, t.qos)
 	for _, h := range holders {
-		isExceeded := false
+		isExceeded, binds := false, false
 		(*h.limits(account, qos)).ProtoReflect().Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
 			b := w.boundFor(field.Name(), spec, w.view.Sums().Of(h.key(t)))
-			isExceeded = b.isFloor && value.Uint() > b.least || !b.isFloor && value.Uint() < b.least
-			return !isExceeded
+			isAtSubmission := b.isFloor || field.Name() == "submitted" || field.Name() == "job_time_s"
+			isExceeded = isExceeded || b.isFloor && value.Uint() > b.least || !b.isFloor && value.Uint() < b.least
+			binds = binds || !isAtSubmission && value.Uint()+b.perHour < b.least
+			return true
 		})
 		if isExceeded {
-			found = append(found, obstacle{kind: "limit", names: []string{h.name(t)}})
+			found = append(found, obstacle{kind: "limit", names: []string{h.name(t)}, mayNotBind: !binds})
 		}
 	}
 	return found
@@ -203,11 +217,20 @@ func (w *world) hindranceOf(n *node, j *job, own *apiv1.Reservation) hindrance {
 		}
 	}
 	for _, r := range w.reservations() {
-		if r.Name != own.GetName() && w.reserves(r, n, w.now.Add(time.Hour)) {
+		if r.Name != own.GetName() && w.reserves(r, n, w.neededUntil(j, r)) {
 			return reserved
 		}
 	}
 	return none
+}
+
+// neededUntil returns until when a node must be free of a reservation. One that joins a running attempt must be so until the end that
+// squeue shows: for the sake of one replica group, the others get no shorter limit.
+func (w *world) neededUntil(j *job, r *apiv1.Reservation) time.Time {
+	if j.attempt != nil && len(w.view.Attempt(j.id, j.attempt.Number).Membership.GetVacant()) > 0 && !r.Maintenance {
+		return latest(j.shownEnd, w.now.Add(time.Hour))
+	}
+	return w.now.Add(time.Hour)
 }
 
 // reserves reports whether a reservation has a node at some time from now until another.

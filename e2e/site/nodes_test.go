@@ -144,9 +144,10 @@ func (w *world) answerAsWitness(name string, _ *nodev1.InspectRequest, answer fu
 	answer(nil, w.now)
 }
 
+// report commits a node's command. It is published later, together with those of other nodes, which saves time.
 func (w *world) report(n *node, command *logv1.Command) {
 	if !n.isDead {
-		w.try(&apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_NODE, Name: n.spec.Name}, command)
+		w.apply(&apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_NODE, Name: n.spec.Name}, command)
 	}
 }
 

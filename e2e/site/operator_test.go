@@ -121,10 +121,12 @@ func (w *world) attend(j *job) {
 	isGone := func(o obstacle) bool { return !slices.ContainsFunc(after, o.isSame) }
 	// The operator here takes no nodes from other users' jobs.
 	waitsForOthers := func(o obstacle) bool { return o.endsByItself && isNamed(o) }
+	// A rule that applies at submission also refuses changes of the job, with a message of its own.
+	refusesChanges := func(o obstacle) bool { return o.mayNotBind && !isNamed(o) }
 	switch {
 	case slices.ContainsFunc(before, isGone):
 		w.counts["remedies that worked"]++
-	case len(before) > 0 && !slices.ContainsFunc(before, waitsForOthers):
+	case len(before) > 0 && !slices.ContainsFunc(before, waitsForOthers) && !slices.ContainsFunc(before, refusesChanges):
 		w.violate(tells, j, "the remedy for job %d has not helped", j.id)
 	}
 }

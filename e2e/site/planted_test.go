@@ -7,7 +7,7 @@ package site
 import "testing"
 
 func TestAPlantedBugBreaksEachClauseOfTheGuarantee(t *testing.T) {
-	for bug, broken := range map[string]clause{"restart like a new job": restarts, "every wait is planned": tells, "hidden cap": keepsTime} {
+	for bug, broken := range map[string]clause{"restart like a new job": restarts, "nobody is told": tells, "hidden cap": keepsTime} {
 		t.Run(bug, func(t *testing.T) {
 			t.Setenv("PLANTED_RUNS", bug)
 			defer func(before string) { *onlyClause = before }(*onlyClause)

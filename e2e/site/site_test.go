@@ -60,7 +60,7 @@ func liveTwoMonths(t *testing.T, seed uint64) *world {
 	w := newWorld(t, seed, blockSize*(3+int(seed%2)))
 	isBusy := true
 	w.repeat(10*day, func() { isBusy = w.chance(75) })
-	w.repeat(4*time.Hour, func() {
+	w.repeat(8*time.Hour, func() {
 		if isBusy {
 			w.fillQueue()
 		}
@@ -73,7 +73,7 @@ func liveTwoMonths(t *testing.T, seed uint64) *world {
 	w.repeat(10*day, w.elect)
 	w.repeat(4*day, func() { w.kill(w.anyNode()) })
 	for _, team := range w.teams {
-		w.repeat(6*time.Hour, func() {
+		w.repeat(12*time.Hour, func() {
 			if team.run == nil {
 				w.tidyReservations()
 				w.beginTraining(team)
@@ -106,7 +106,10 @@ func (w *world) interrupt(t *team) {
 		w.after(w.between(0, 10*time.Minute), func() { w.kill(oneOf(w, nodes...)) })
 	case draw < 95:
 		w.tell("an outage begins for job %d", j.id)
-		j.failsUntil = w.now.Add(oneOf(w, 20*time.Minute, 20*time.Minute, 7*time.Hour))
+		j.failsUntil = w.now.Add(20 * time.Minute)
+		if w.chance(15) {
+			j.failsUntil = w.now.Add(7 * time.Hour)
+		}
 		w.crash(j)
 	default:
 		w.tell("job %d is restarted on request", j.id)
@@ -156,6 +159,20 @@ func TestEachChangeOfARuleKeepsTheGuarantee(t *testing.T) {
 				t.Errorf("the run waits for %v, and not for %s", reasons, c.reason)
 			}
 		})
+	}
+}
+
+func TestAReservationDoesNotTakeTheSpareOfARun(t *testing.T) {
+	w := newWorld(t, 1, blockSize)
+	spec := w.teams[0].trainingSpec(2, 20*day)
+	spec.Recovery.Spares = 1
+	w.submitTraining(w.teams[0], spec, 19*day)
+	w.runFor(time.Hour)
+	reserves := func(nodes uint32) bool {
+		return w.reserve("course", &apiv1.Reservation{Users: []string{student.Name}, NodeCount: nodes}, time.Hour, day) != ""
+	}
+	if reserves(2) || !reserves(1) {
+		t.Errorf("one node of four is free, and the reservations are %v", w.reservations())
 	}
 }
 

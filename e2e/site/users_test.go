@@ -16,6 +16,8 @@ const (
 	// Trainings run in mainPartition. Its jobs can preempt those of lowPartition, and those of urgentPartition can preempt both.
 	lowPartition, mainPartition, urgentPartition = "low", "main", "urgent"
 	licenses                                     = 2
+	// hangTimeout never runs out. The default detection of hangs would need a report of progress every minute.
+	hangTimeout = 7 * day
 	// longestShortJob is the longest time limit in the queue.
 	longestShortJob = day
 )
@@ -98,7 +100,7 @@ func (w *world) submitShortJob(partition string, nodes uint32, longest time.Dura
 func (t *team) trainingSpec(nodes uint32, limit time.Duration) *apiv1.JobSpec {
 	return &apiv1.JobSpec{
 		Name: "train", Account: t.account, Qos: t.qos, TimeLimitS: seconds(limit),
-		Recovery:   &apiv1.RecoveryPolicy{AutoResume: new(true)},
+		Recovery:   &apiv1.RecoveryPolicy{AutoResume: new(true), Hang: &apiv1.HangDetection{TimeoutS: seconds(hangTimeout)}},
 		Checkpoint: &apiv1.CheckpointOptions{Directories: []string{"/ckpt/%j"}},
 		Resources: &apiv1.ResourceRequest{
 			NodesMin: nodes, NodesMax: nodes, MemoryPerNodeMb: nodeMemoryMB, Constraint: feature,

@@ -23,7 +23,9 @@ import (
 const (
 	day = 24 * time.Hour
 	// The leader takes a turn after each event, every busyTick while something is unsettled, and otherwise every idleTick.
-	busyTick, idleTick = 30 * time.Second, time.Hour
+	busyTick, idleTick = 30 * time.Second, 6 * time.Hour
+	// chargeEvery is how often a charge of the running jobs is committed. The others are dropped, which saves much time.
+	chargeEvery = 6 * time.Hour
 	// maxRounds bounds the leader's decisions in one turn.
 	maxRounds = 100
 	// grace is the site's preempt_grace_s.
@@ -44,10 +46,12 @@ type world struct {
 	// agenda is in the order of time. Until busyUntil, the leader takes a turn every busyTick.
 	agenda    []event
 	busyUntil time.Time
+	charged   time.Time
 
-	machine     *fsm.Machine
-	leader      *control.Manual
-	index, term uint64
+	machine *fsm.Machine
+	leader  *control.Manual
+	// index is that of the last entry, and published that of the view.
+	index, published, term uint64
 	// view is the newest state, and followed the last one that the nodes have acted on.
 	view, followed *fsm.View
 
@@ -130,10 +134,12 @@ func (w *world) runFor(d time.Duration) {
 	for end := w.now.Add(d); w.now.Before(end) && w.violation == nil; {
 		w.now = w.nextTurn(end)
 		w.syncNodes()
+		w.saveForReviews()
 		for len(w.agenda) > 0 && !w.agenda[0].at.After(w.now) {
 			e := w.agenda[0]
 			w.agenda = w.agenda[1:]
 			e.do()
+			w.publish()
 		}
 		w.lead()
 		w.judge()
@@ -199,12 +205,22 @@ func (w *world) lead() {
 
 func (w *world) decide(commands []*logv1.Command) {
 	for _, command := range commands {
+		if command.GetTick().GetCharge() {
+			if w.now.Sub(w.charged) < chargeEvery {
+				continue
+			}
+			w.charged = w.now
+		}
+		if command.GetReleaseNodes() != nil {
+			w.after(3*time.Second, func() {}) // The planner leaves the job alone for a moment.
+		}
 		refusal := w.try(controller, command)
 		if place := command.GetPlace(); place != nil {
 			w.leader.Placed(place.JobId, refusal != nil, false, w.now)
 		}
-		if refusal != nil {
-			w.stayBusy(time.Minute) // The leader tries again after a pause.
+		// The leader tries again after a pause. A limit may refuse spares for weeks, and nothing waits for them.
+		if refusal != nil && command.GetChangeSpares() == nil {
+			w.stayBusy(time.Minute)
 		}
 	}
 }
@@ -229,12 +245,22 @@ func (w *world) must(who *apiv1.Principal, command *logv1.Command) {
 }
 
 func (w *world) commit(who *apiv1.Principal, command *logv1.Command) *logv1.Result {
+	defer w.publish()
+	return w.apply(who, command)
+}
+
+func (w *world) publish() {
+	if w.published != w.index {
+		w.view, w.published = w.machine.Publish(), w.index
+	}
+}
+
+func (w *world) apply(who *apiv1.Principal, command *logv1.Command) *logv1.Result {
 	command.Principal, command.Level, command.ProposedAt = who, level.Max, timestamppb.New(w.now)
 	encoded, err := proto.Marshal(&logv1.Batch{Commands: []*logv1.Command{command}})
 	fatal.On(w.t, err)
 	w.index++
 	results, err := w.machine.Apply(w.index, w.term, encoded)
 	fatal.On(w.t, err)
-	w.view = w.machine.Publish()
 	return results[0]
 }

@@ -26,6 +26,12 @@ var switches = []replacement{
 		if bug == "no rhythm" { toleratedS = 0 }
 		if bug == "longest pause" { toleratedS = 5 * usualQuietS }`},
 
+	// Each clause of G11 is broken. e2e/site/planted_test.go selects these bugs by name.
+	{"fsm/internal/runs/doc.go", "package runs", `OLD; import "os"; func has(bug string) bool { return os.Getenv("PLANTED_RUNS") == bug }`},
+	{"fsm/internal/runs/leeway.go", "job *apiv1.Job) reservations.Leeway {", `OLD if has("restart like a new job") { return reservations.Leeway{} }`},
+	{"fsm/internal/runs/stall.go", "isStalled bool) bool {", `OLD if has("nobody is told") { return false }`},
+	{"fsm/internal/runs/cap.go", "Show(s *apiv1.JobStatus) {", `OLD if has("hidden cap") && l.Cap != nil { l = Limit{Seconds: l.Cap.WholeLimitS} };`},
+
 	// A repeated request is executed again (G1).
 	{"fsm/gate.go", `if cmd.RequestId != "" {`, `if cmd.RequestId != "" && !m.faults.SkipRequestIDs {`},
 	{"fsm/gate.go", `cmd.RequestId != "" && m.s.Bootstrapped()`, "OLD && !m.faults.SkipRequestIDs"},
