@@ -147,3 +147,20 @@ func TestAReservationOfGPUsTakesReplacementsOneByOne(t *testing.T) {
 	change.Nodes = []uint32{2, 3}
 	r.must(root, change)
 }
+
+func TestAReservationIsChosenWithinOneFabric(t *testing.T) {
+	r := reservedRig(t, 0)
+	r.joinTrainer("n1", func(n *apiv1.NodeSpec) { n.Switches = "west.leaf9" })
+	r.joinTrainer("n2", nil)
+	r.joinTrainer("n3", nil)
+	configuration := proto.CloneOf(r.check().Configuration())
+	configuration.Settings = &apiv1.Settings{OneFabric: apiv1.FabricRule_FABRIC_RULE_ALWAYS}
+	r.must(root, &logv1.Configure{Configuration: configuration})
+	for count, want := range map[uint32][]uint32{2: {2, 3}, 3: {1, 2, 3}} {
+		run := r.reservation("run", 0, 100, "", "alice")
+		run.NodeCount = count
+		if nodes, refusal := ChooseNodes(r.check(), run); !slices.Equal(nodes, want) {
+			t.Errorf("%d nodes: %v, %v", count, nodes, refusal)
+		}
+	}
+}
