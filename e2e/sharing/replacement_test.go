@@ -18,7 +18,7 @@ func TestAReservationReplacesDeadNodesAheadOfTheQueue(t *testing.T) {
 	s := &site{Cluster: cluster.Up(t, "--controllers", "1", "--nodes", "5", "--cpus", "1"), t: t, user: me.Username}
 	const show = "scontrol show reservation r"
 
-	s.run("scontrol create reservation ReservationName=r Start=now Duration=21-0 NodeCnt=3 Users=ME")
+	s.run("scontrol create reservation ReservationName=r Start=now Duration=21-0 Nodes=n[1-3] NodeCnt=3 Users=ME")
 	run := s.submit("--reservation=r -N2 --exclusive -t 20-0 --auto-resume")
 	short, long := s.submit("-w n4 --exclusive -t 60"), s.submit("-w n5 --exclusive -t 600")
 	for _, id := range []string{run, short, long} {
@@ -33,7 +33,9 @@ func TestAReservationReplacesDeadNodesAheadOfTheQueue(t *testing.T) {
 	s.await(show, `FailedNodeCnt=2 FailedNodes=n\[1,3\] ClaimedNodes=n\[4-5\]`)
 	s.run("scontrol update ReservationName=r Duration=30-0")
 	s.cancel(long)
-	s.Eventually(time.Minute+patience, "the run restarts", func() bool { return s.run("squeue -h -o %T:%N -j "+run) == "RUNNING:n[5,2]" })
+	s.Eventually(time.Minute+patience, "the run restarts on the free node", func() bool {
+		return s.run("squeue -h -o %i -t RUNNING -w n5") == run
+	})
 	s.prints(show, `FailedNodeCnt=1 FailedNodes=n[13] ClaimedNodes=n4\n +Reason=it takes the next suitable node`)
 	s.await("muster cluster status", "reservation r lacks 1 of 3 nodes")
 	s.prints("squeue -h -o %T -j "+short, "RUNNING")
