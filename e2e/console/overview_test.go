@@ -76,6 +76,7 @@ exit 1
 
 func TestTheOverviewTheStatusTheMetricsAndChatAgreeThatAJobNeedsAPerson(t *testing.T) {
 	c := startCluster(t, "--controllers", "1", "--nodes", "1", "--metrics")
+	c.Must(c.Dir, "muster", "apply", "-f", c.Script("quick.yaml", "settings: {progress_after_s: 60}\n")) // Retries pause for 6 s.
 	var posted atomic.Value
 	posted.Store("")
 	chat := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, request *http.Request) {

@@ -42,7 +42,7 @@ func (o *overview) renderItem(item *apiv1.AttentionItem) g.Node {
 }
 
 func (o *overview) renderExample(example *apiv1.AttentionExample) g.Node {
-	since := g.If(example.Since != nil, h.Span(h.Class("muted"), o.clock.Ago(example.Since)))
+	since := g.If(example.Since != nil, h.Span(h.Class("muted"), g.Text("("), o.clock.Ago(example.Since), g.Text(")")))
 	if example.JobId == 0 {
 		return h.Li(h.ID("problem-"+example.Name), ui.NodeLink(example.Name), g.Text(" "+example.Message+" "), since)
 	}
