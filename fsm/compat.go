@@ -418,6 +418,11 @@ func CheckReservation(v *View, request *apiv1.ChangeReservationRequest, chosen [
 	return reservations.Check(v, request, chosen)
 }
 
+// PreviewReservation returns the view that creating, updating or removing a reservation would lead to, or the refusal of Apply.
+func PreviewReservation(v *View, request *apiv1.ChangeReservationRequest, chosen []uint32) (*View, *apiv1.ErrorDetail) {
+	return reservations.Preview(v, request, chosen)
+}
+
 // ReservationShortages returns what reservations lack at a time in seconds since 1970, and the nodes that they claim as replacements.
 func ReservationShortages(v *View, now int64) []reservations.Shortage {
 	return reservations.Shortages(v, now)

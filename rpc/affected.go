@@ -13,9 +13,10 @@ var effectTexts = map[apiv1.JobEffect]string{
 	apiv1.JobEffect_JOB_EFFECT_ADMITTED_EARLIER: "pending, outside the new rules but still able to start",
 	apiv1.JobEffect_JOB_EFFECT_OUTSIDE_RULES:    "running, outside the new rules but not stopped",
 	apiv1.JobEffect_JOB_EFFECT_PREEMPTIBLE:      "running, MAY BE PREEMPTED",
+	apiv1.JobEffect_JOB_EFFECT_CANNOT_RESTART:   "running, MAY NOT RESTART after a failure",
 }
 
-// DescribeAffected writes one line about jobs that a change of the configuration affects.
+// DescribeAffected writes one line about jobs that an operator's change affects.
 func DescribeAffected(jobs *apiv1.AffectedJobs) string {
 	ids := make([]int, len(jobs.JobIds))
 	for i, id := range jobs.JobIds {
@@ -25,7 +26,9 @@ func DescribeAffected(jobs *apiv1.AffectedJobs) string {
 	if jobs.Count == 1 {
 		subject = "job " + notation.FoldIndexes(ids)
 	}
-	if more := int(jobs.Count) - len(ids); more > 0 {
+	if more := int(jobs.Count) - len(ids); len(ids) == 0 {
+		subject = fmt.Sprintf("%d of other users' jobs", more)
+	} else if more > 0 {
 		subject += fmt.Sprintf(" and %d more", more)
 	}
 	return fmt.Sprintf("%s (%s): %s", subject, effectTexts[jobs.Effect], jobs.Message)

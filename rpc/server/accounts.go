@@ -74,6 +74,7 @@ func (s accountService) ChangeAccounts(ctx context.Context, request *apiv1.Chang
 	for _, warning := range warnings[:min(len(warnings), maxConfigurationWarnings)] {
 		response.Warnings = append(response.Warnings, warning.Sentence)
 	}
+	response.Warnings = append(response.Warnings, s.warnOfStrandedAt(ctx, view, result.Revision)...)
 	return response, nil
 }
 

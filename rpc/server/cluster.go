@@ -90,11 +90,17 @@ func (s clusterService) UpdateNodes(ctx context.Context, request *apiv1.UpdateNo
 		return nil, err
 	}
 	command.Op = &logv1.Command_UpdateNodes{UpdateNodes: &logv1.UpdateNodes{Request: intake.WithoutRequestID(request)}}
+	before := s.core.Replica.View()
 	result, err := s.core.Commit(ctx, command, false)
 	if err != nil {
 		return nil, err
 	}
-	return &apiv1.UpdateNodesResponse{Refusals: result.Refusals, Revision: result.Revision}, nil
+	response := &apiv1.UpdateNodesResponse{Refusals: result.Refusals, Revision: result.Revision}
+	mayStrand := request.GetDrain() || request.GetDown() || request.GetFenced() || request.GetFeatures() != nil
+	if mayStrand && untrusted == nil { // A host that takes itself out of service reads no warning.
+		response.Warnings = s.warnOfStrandedAt(ctx, before, result.Revision)
+	}
+	return response, nil
 }
 
 // Configure replaces the configuration.

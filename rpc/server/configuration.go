@@ -113,7 +113,12 @@ func (s *Server) changeConfiguration(ctx context.Context, command *logv1.Command
 			response.Warnings = append(response.Warnings, &apiv1.ErrorDetail{Subject: "cluster", Sentence: warning})
 		}
 		if previewer, ok := s.control.(Previewer); ok {
-			response.Affected = previewer.AffectedJobs(view, after)
+			response.Affected = hideJobs(ctx, view, previewer.AffectedJobs(view, after))
+		}
+		stranded, warnings := s.findStranded(ctx, view, after)
+		response.Affected = append(response.Affected, stranded...)
+		for _, warning := range warnings {
+			response.Warnings = append(response.Warnings, &apiv1.ErrorDetail{Subject: "cluster", Sentence: warning})
 		}
 	} else {
 		after = view

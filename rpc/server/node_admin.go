@@ -23,6 +23,7 @@ type nodeAdminService struct{ *Server }
 // RemoveNodes retires nodes, and says what still names them.
 func (s nodeAdminService) RemoveNodes(ctx context.Context, request *apiv1.RemoveNodesRequest) (*apiv1.RemoveNodesResponse, error) {
 	inner := intake.WithoutRequestID(request)
+	before := s.core.Replica.View()
 	result, err := s.administer(ctx, request, false, &logv1.AdministerNodes{Request: &logv1.AdministerNodes_Remove{Remove: inner}})
 	if err != nil {
 		return nil, err
@@ -31,6 +32,7 @@ func (s nodeAdminService) RemoveNodes(ctx context.Context, request *apiv1.Remove
 	if view, err := s.core.ViewAt(ctx, result.Revision); err == nil { // The nodes are removed even if this controller lags.
 		response.References = findReferences(view, request.Names)
 	}
+	response.Warnings = s.warnOfStrandedAt(ctx, before, result.Revision)
 	return response, nil
 }
 

@@ -20,6 +20,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
+	"github.com/muster-hpc/muster/rpc/server/internal/jobview"
 )
 
 // warnedJobs is how many jobs a warning names.
@@ -88,47 +89,54 @@ func (s reservationService) ChangeReservation(ctx context.Context, request *apiv
 		return nil, err
 	}
 	change := &logv1.ChangeReservation{Request: intake.WithoutRequestID(request)}
+	before, err := s.core.View(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
 	asked := cmp.Or(request.GetCreate(), request.GetUpdate())
+	name := asked.GetName() + request.GetRemove() + request.GetSkip()
 	var warnings []string
-	if asked != nil {
-		view, err := s.core.View(ctx, nil)
-		if err != nil {
-			return nil, err
-		}
-		var refusal *apiv1.ErrorDetail
-		isOperator := fsm.IsOperator(view, rpc.PrincipalOf(ctx))
-		if isOperator { // The refusals name other users' jobs. Apply refuses everybody else, and audits that.
-			change.Nodes, warnings, refusal = reviewReservation(view, asked)
-		}
-		switch {
-		case request.ValidateOnly && !isOperator:
-			return nil, rpc.Refuse(connect.CodePermissionDenied, "PERMISSION_DENIED", "reservation "+asked.Name, "only operators can validate a reservation")
-		case request.ValidateOnly:
-			if refusal = cmp.Or(refusal, fsm.CheckReservation(view, request, change.Nodes)); refusal != nil {
-				return nil, rpc.FromDetail(refusal)
-			}
-			return &apiv1.ChangeReservationResponse{Warnings: warnings}, nil
-		case refusal != nil && view.Request(intake.RequestKey(request.RequestId)) == nil: // A repeated request is answered as before.
+	var refusal *apiv1.ErrorDetail
+	isOperator := fsm.IsOperator(before, rpc.PrincipalOf(ctx))
+	if asked != nil && isOperator { // The refusals name other users' jobs. Apply refuses everybody else, and audits that.
+		change.Nodes, warnings, refusal = reviewReservation(before, asked)
+	}
+	switch {
+	case request.ValidateOnly && asked == nil && request.GetRemove() == "":
+		return nil, intake.Malformed("validate_only", "only a creation, an update or a removal can be validated")
+	case request.ValidateOnly && !isOperator:
+		return nil, rpc.Refuse(connect.CodePermissionDenied, "PERMISSION_DENIED", "reservation "+name, "only operators can validate a reservation")
+	case request.ValidateOnly:
+		after, impossible := fsm.PreviewReservation(before, request, change.Nodes)
+		if refusal = cmp.Or(refusal, impossible); refusal != nil {
 			return nil, rpc.FromDetail(refusal)
 		}
-	} else if request.ValidateOnly {
-		return nil, intake.Malformed("validate_only", "only a creation or an update can be validated")
+		return &apiv1.ChangeReservationResponse{Warnings: slices.Concat(s.warnOfEffects(ctx, before, after, name), warnings)}, nil
+	case refusal != nil && before.Request(intake.RequestKey(request.RequestId)) == nil: // A repeated request is answered as before.
+		return nil, rpc.FromDetail(refusal)
 	}
 	command.Op = &logv1.Command_ChangeReservation{ChangeReservation: change}
 	result, err := s.core.Commit(ctx, command, false)
 	if err != nil {
 		return nil, err
 	}
-	response := &apiv1.ChangeReservationResponse{Revision: result.Revision}
-	if view, err := s.core.ViewAt(ctx, result.Revision); err == nil && request.GetRemove() == "" {
-		response.Reservation = reservationOf(view, cmp.Or(asked.GetName(), request.GetSkip()))
-		response.Warnings = slices.Concat(overrun(view, response.Reservation), outlasting(view, response.Reservation), warnings)
+	after, err := s.core.ViewAt(ctx, result.Revision)
+	if err != nil { // The change stands even if this controller lags.
+		return &apiv1.ChangeReservationResponse{Revision: result.Revision, Warnings: []string{strandedUnknown}}, nil
 	}
-	return response, nil
+	return &apiv1.ChangeReservationResponse{
+		Revision: result.Revision, Reservation: reservationOf(after, name), Warnings: slices.Concat(s.warnOfEffects(ctx, before, after, name), warnings),
+	}, nil
+}
+
+// warnOfEffects says what the change of a reservation means for running jobs.
+func (s reservationService) warnOfEffects(ctx context.Context, before, after *fsm.View, name string) []string {
+	r := reservationOf(after, name)
+	return slices.Concat(overrun(ctx, after, r), outlasting(ctx, after, r), s.warnOfStranded(ctx, before, after))
 }
 
 // overrun says which jobs may still run when a reservation begins.
-func overrun(view *fsm.View, r *apiv1.Reservation) []string {
+func overrun(ctx context.Context, view *fsm.View, r *apiv1.Reservation) []string {
 	if r == nil {
 		return nil
 	}
@@ -136,19 +144,29 @@ func overrun(view *fsm.View, r *apiv1.Reservation) []string {
 	if len(there) == 0 {
 		return nil
 	}
-	var ids []string
-	for _, a := range there[:min(warnedJobs, len(there))] {
-		ids = append(ids, fmt.Sprint(a.JobId))
-	}
-	named := strings.Join(ids, ", ")
-	if more := len(there) - len(ids); more > 0 {
-		named += fmt.Sprintf(" and %d more", more)
-	}
+	named := nameJobs(ctx, view, there)
 	if r.Maintenance && slices.ContainsFunc(there, func(a *apiv1.Attempt) bool { return !fsm.LeavesRunning(view, r, a) }) {
 		return []string{fmt.Sprintf("%d jobs may still be running on its nodes when it starts; they are notified in time to save, then requeued, "+
 			"or terminated if they cannot be requeued: %s", len(there), named)}
 	}
 	return []string{fmt.Sprintf("%d jobs may still be running on its nodes when it starts, and will continue: %s", len(there), named)}
+}
+
+// nameJobs lists the first jobs of some attempts that the caller may see, and counts the others.
+func nameJobs(ctx context.Context, view *fsm.View, attempts []*apiv1.Attempt) string {
+	var ids []string
+	for _, a := range attempts {
+		if len(ids) < warnedJobs && jobview.VisibleJob(ctx, view, a.JobId) != nil {
+			ids = append(ids, fmt.Sprint(a.JobId))
+		}
+	}
+	switch more := len(attempts) - len(ids); {
+	case len(ids) == 0:
+		return "other users' jobs"
+	case more > 0:
+		return fmt.Sprintf("%s and %d more", strings.Join(ids, ", "), more)
+	}
+	return strings.Join(ids, ", ")
 }
 
 // reviewReservation chooses a reservation's nodes, and checks the names in its lists.
@@ -176,18 +194,18 @@ func keepsItsNodes(view *fsm.View, r *apiv1.Reservation) bool {
 }
 
 // outlasting warns of a reservation's own jobs that may run beyond its end. r may be nil.
-func outlasting(view *fsm.View, r *apiv1.Reservation) []string {
-	count := 0
+func outlasting(ctx context.Context, view *fsm.View, r *apiv1.Reservation) []string {
+	var beyond []*apiv1.Attempt
 	for a := range view.LiveAttempts() {
 		end := cmp.Or(a.StartTime, a.PlaceTime).GetSeconds() + int64(a.TimeLimitS)
 		if r != nil && !r.Flex && a.Reservation == r.Name && a.EndTime == nil && end > r.EndTime.Seconds+startSlackS {
-			count++
+			beyond = append(beyond, a)
 		}
 	}
-	if count == 0 {
+	if len(beyond) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("%d of its jobs may run beyond its end, and will continue; see `squeue --reservation=%s`", count, r.Name)}
+	return []string{fmt.Sprintf("%d of its jobs may run beyond its end, and cannot restart in it after that: %s", len(beyond), nameJobs(ctx, view, beyond))}
 }
 
 // startSlackS is how much later than its placement a job that fitted may have started.

@@ -19,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/proto/suspension"
 	"github.com/muster-hpc/muster/sched"
 	"github.com/muster-hpc/muster/sched/control/internal/mirror"
+	"github.com/muster-hpc/muster/sched/control/internal/prospect"
 )
 
 const (
@@ -69,6 +70,9 @@ func (c *Control) answerQuestion(ctx context.Context, q *peerv1.AskPlanRequest) 
 	switch question := q.Question.(type) {
 	case *peerv1.AskPlanRequest_Explain:
 		answer, err := a.explain(question.Explain)
+		if err == nil {
+			answer.Restart = prospect.CheckRestart(a.v, a.v.Job(question.Explain.JobId), a.now)
+		}
 		return &peerv1.AskPlanResponse{Answer: &peerv1.AskPlanResponse_Explain{Explain: answer}}, err
 	case *peerv1.AskPlanRequest_Try:
 		return &peerv1.AskPlanResponse{Answer: &peerv1.AskPlanResponse_Try{Try: a.try(question.Try, q.Principal)}}, nil

@@ -26,6 +26,7 @@ import (
 	"github.com/muster-hpc/muster/sched"
 	"github.com/muster-hpc/muster/sched/control/internal/fit"
 	"github.com/muster-hpc/muster/sched/control/internal/liveness"
+	"github.com/muster-hpc/muster/sched/control/internal/prospect"
 )
 
 // ErrNotLeading is returned where this controller does not lead (any more). Ask the leader; nothing was granted or decided.
@@ -109,14 +110,16 @@ type Config struct {
 
 // Control leads when told to. Its methods may be called at any time from any goroutine.
 type Control struct {
-	cfg     Config
-	limits  sched.Limits // of a pass; only tests change them
-	mu      sync.Mutex
-	term    *leaderTerm
-	status  apiv1.SchedulerStatus // of the last term; guarded by mu
-	fit     fit.Checker
-	standby standby
-	panics  panics
+	cfg    Config
+	limits sched.Limits // of a pass; only tests change them
+	mu     sync.Mutex
+	term   *leaderTerm
+	status apiv1.SchedulerStatus // of the last term; guarded by mu
+	fit    fit.Checker
+	// maintenance is asked by the server, like fit.
+	maintenance prospect.MaintenanceAdvisor
+	standby     standby
+	panics      panics
 
 	timeVotes timeVotes
 }

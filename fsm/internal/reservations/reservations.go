@@ -116,6 +116,30 @@ func Check(v *state.View, request *apiv1.ChangeReservationRequest, chosen []uint
 	return cmp.Or(checkName(request, r.Name, book.Named(r.Name)), refusal)
 }
 
+// Preview returns the view that a creation, an update or a removal would lead to, or says why Change would refuse it.
+func Preview(v *state.View, request *apiv1.ChangeReservationRequest, chosen []uint32) (*state.View, *apiv1.ErrorDetail) {
+	asked, book := cmp.Or(request.GetCreate(), request.GetUpdate()), BookOf(v)
+	name := asked.GetName() + request.GetRemove()
+	if refusal := checkName(request, name, book.Named(name)); refusal != nil {
+		return nil, refusal
+	}
+	key := state.EntryReservation.Key(name)
+	var put []*logv1.Entry
+	removed := []string{key}
+	if asked != nil {
+		r, refusal := complete(v, book, asked, chosen)
+		if refusal != nil {
+			return nil, refusal
+		}
+		put, removed = []*logv1.Entry{{Key: key, Item: &logv1.Entry_Reservation{Reservation: r}}}, nil
+	}
+	after, err := v.Preview(v.Configuration(), put, removed)
+	if err != nil {
+		panic("fsm: stored configuration: " + err.Error()) // Apply has expanded the same lists.
+	}
+	return after, nil
+}
+
 // during is a reservation at another time.
 func during(r *apiv1.Reservation, s reserve.Span) *apiv1.Reservation {
 	next := copyReservation(r)

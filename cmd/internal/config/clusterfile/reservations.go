@@ -23,6 +23,8 @@ type ReservationPlan struct {
 	Changes []Change
 	// Kept names the reservations that the file omits and that pruning would remove.
 	Kept []string
+	// FollowsOtherChanges is set by the caller if the file also changes the accounts or the configuration.
+	FollowsOtherChanges bool
 
 	file     *File
 	service  apiv1connect.ReservationServiceClient
@@ -129,12 +131,16 @@ func sameHosts(a, b string) bool {
 
 // Send makes the changes in turn, or with dryRun only checks each against the cluster as it is. It returns the warnings.
 func (p *ReservationPlan) Send(ctx context.Context, dryRun bool) (warnings []string, err error) {
+	mayDependOnOthers := p.FollowsOtherChanges
 	for i, request := range p.requests {
-		if dryRun && request.GetRemove() != "" {
-			return warnings, nil // The others may depend on it.
-		}
 		request.RequestId, request.ValidateOnly = client.NewRequestID(), dryRun
 		response, err := p.service.ChangeReservation(ctx, request)
+		// A refusal says nothing if a change that the dry run has left out would free the nodes or add the account. Controllers
+		// before 0.12.0 refuse to check a removal.
+		mayDependOnOthers = mayDependOnOthers || request.GetRemove() != ""
+		if dryRun && mayDependOnOthers && rpc.Detail(err) != nil {
+			continue
+		}
 		if detail := rpc.Detail(err); detail != nil {
 			name := request.GetCreate().GetName() + request.GetUpdate().GetName()
 			line := p.file.document.Line(findNamed(p.file.content.Reservations, name), "")

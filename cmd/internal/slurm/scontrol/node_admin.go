@@ -128,5 +128,6 @@ func deleteObject(ctx context.Context, c *call) error {
 	for _, reference := range answer.GetReferences() {
 		c.warn([]string{record.ReferenceWarning(reference)})
 	}
+	c.warn(answer.GetWarnings())
 	return c.refusals(answer.GetRefusals())
 }

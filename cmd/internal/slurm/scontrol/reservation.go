@@ -392,10 +392,12 @@ func deleteReservation(ctx context.Context, c *call) error {
 	if err != nil {
 		return err
 	}
-	if _, err := cluster.Reservations().ChangeReservation(ctx, &apiv1.ChangeReservationRequest{
-		RequestId: c.s.RequestID(), Change: &apiv1.ChangeReservationRequest_Remove{Remove: list[0].text}}); err != nil {
+	answer, err := cluster.Reservations().ChangeReservation(ctx, &apiv1.ChangeReservationRequest{
+		RequestId: c.s.RequestID(), Change: &apiv1.ChangeReservationRequest_Remove{Remove: list[0].text}})
+	if err != nil {
 		return c.explainAs("slurm_delete_reservation error", err)
 	}
+	c.warn(answer.GetWarnings())
 	return nil
 }
 

@@ -55,6 +55,7 @@ func (c *call) updateNode(ctx context.Context, hosts string, list []assignment) 
 		if err != nil {
 			return c.explain(err)
 		}
+		c.warn(answer.GetWarnings())
 		if err := c.refusals(answer.GetRefusals()); err != nil {
 			return err
 		}

@@ -35,7 +35,9 @@ type applyReport struct {
 	Kept     []string             `json:"kept"`
 	Affected []affectedJobs       `json:"affected"`
 	Warnings []string             `json:"warnings"`
-	Applied  bool                 `json:"applied"`
+	// hasReservationWarnings is set if the warnings may name jobs that Affected does not.
+	hasReservationWarnings bool
+	Applied                bool `json:"applied"`
 	// Version is the cluster's when the command ends.
 	Version string `json:"version"`
 }
@@ -131,8 +133,8 @@ func applyToCluster(ctx context.Context, a *cli.App, api *client.Client, file *c
 		}
 		report.addResponse(file, response)
 	}
-	// In a dry run the accounts, licences and partitions that a reservation names may not exist yet.
-	if len(reservations.Changes) > 0 && (!o.dryRun || len(plan.Changes) == 0) {
+	if len(reservations.Changes) > 0 {
+		reservations.FollowsOtherChanges = len(plan.Changes) > 0
 		warnings, err := reservations.Send(ctx, o.dryRun)
 		if err != nil && report.Applied {
 			return fmt.Errorf("%w\nThe other sections were applied", err)
@@ -141,6 +143,7 @@ func applyToCluster(ctx context.Context, a *cli.App, api *client.Client, file *c
 			return err
 		}
 		report.Warnings, report.Applied = append(report.Warnings, warnings...), !o.dryRun
+		report.hasReservationWarnings = len(warnings) > 0
 	}
 	if a.JSON {
 		err = a.PrintValue(report)
@@ -182,15 +185,15 @@ func printPlan(a *cli.App, plan applyReport) {
 }
 
 func printApplyReport(a *cli.App, r applyReport) {
-	printWarnings(a, r.Warnings)
+	a.PrintWarnings(r.Warnings)
 	if len(r.Changes) == 0 {
 		fmt.Fprintln(a.Out, "No changes.")
 		return
 	}
-	if len(r.Affected) == 0 {
-		fmt.Fprintln(a.Out, "\nNo job is affected.")
-	} else {
+	if len(r.Affected) > 0 {
 		fmt.Fprintln(a.Out, "\nAffected jobs:")
+	} else if !r.hasReservationWarnings {
+		fmt.Fprintln(a.Out, "\nNo job is affected.")
 	}
 	for _, jobs := range r.Affected {
 		fmt.Fprintln(a.Out, "  "+notation.Printable(jobs.line))

@@ -15,7 +15,6 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/fsm"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -216,15 +215,9 @@ func changeMember(ctx context.Context, a *cli.App, decide func([]*apiv1.Member) 
 			return a.PrintJSON(answer)
 		}
 		printMembers(a, answer.Members)
-		printWarnings(a, answer.Warnings)
+		a.PrintWarnings(answer.Warnings)
 		return nil
 	})
-}
-
-func printWarnings(a *cli.App, warnings []string) {
-	for _, warning := range warnings {
-		fmt.Fprintf(a.ErrOut, "muster: warning: %s\n", notation.Printable(warning))
-	}
 }
 
 func levelCommand(a *cli.App) *cobra.Command {

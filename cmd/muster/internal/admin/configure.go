@@ -111,6 +111,6 @@ func sendConfiguration(ctx context.Context, a *cli.App, api *client.Client, file
 		return a.PrintJSON(answer)
 	}
 	fmt.Fprintf(a.Out, "Configuration applied at revision %s\n", fsm.FormatRevision(answer.Revision))
-	printWarnings(a, answer.Warnings)
+	a.PrintWarnings(answer.Warnings)
 	return nil
 }

@@ -287,6 +287,6 @@ func finalizeUpgrade(ctx context.Context, a *cli.App, api apiv1connect.ClusterSe
 		return a.PrintJSON(answer)
 	}
 	fmt.Fprintln(a.Out, outcome)
-	printWarnings(a, answer.Warnings)
+	a.PrintWarnings(answer.Warnings)
 	return nil
 }

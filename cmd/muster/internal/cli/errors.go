@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/job/noanswer"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc"
 )
 
@@ -109,6 +110,13 @@ func (a *App) ReportRefusals(refusals []*apiv1.ErrorDetail) error {
 		fmt.Fprintf(a.ErrOut, "muster: %s [%s]\n", r.Sentence, r.Reason)
 	}
 	return &ExitError{Code: ExitFailed}
+}
+
+// PrintWarnings writes the cluster's warnings to standard error.
+func (a *App) PrintWarnings(warnings []string) {
+	for _, warning := range warnings {
+		fmt.Fprintf(a.ErrOut, "muster: warning: %s\n", notation.Printable(warning))
+	}
 }
 
 // ReportChange prints the answer to a change with --json, and otherwise calls describe. Then it reports the refusals.

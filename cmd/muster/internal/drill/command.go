@@ -30,7 +30,7 @@ a notice. Print what is protected, and what each failure has cost. The exit code
 drill could not be finished.
 
 A drill blames no node and counts towards no limit on restarts. A program that starts over is killed at its first step
-and its job is held, even if this command has ended.`,
+and its job is held, even if this command has ended. A job that would not start again is left running, unless you give --force.`,
 		Example: "  muster drill 4711",
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) != 1 {
@@ -43,6 +43,7 @@ and its job is held, even if this command has ended.`,
 		},
 	}
 	c.Flags().BoolVarP(&d.isConfirmed, "yes", "y", false, "do not ask first")
+	c.Flags().BoolVar(&d.isForced, "force", false, "interrupt the job even if it would not start again")
 	c.Flags().DurationVar(&d.patience, "wait", 3*time.Hour, "longest `time` to wait for each checkpoint and each resume")
 	return c
 }
@@ -54,6 +55,12 @@ func (d *drill) run(ctx context.Context, api *client.Client, id uint32) error {
 	}
 	if err := d.checkJob(ctx); err != nil {
 		return err
+	}
+	// Each round asks again. This spares the owner the wait for a checkpoint.
+	if d.job.Job.Status.State == apiv1.JobState_JOB_STATE_RUNNING && !d.isForced {
+		if err := jobselect.CheckRestart(ctx, d.app, api.Plan(), id, false); err != nil {
+			return err
+		}
 	}
 	fmt.Fprintf(d.app.ErrOut, warning, id)
 	if saves := jobreport.FindCheck(d.job.Protection, apiv1.ProtectionCheck_QUESTION_SAVES); saves.GetRemedy() != "" {

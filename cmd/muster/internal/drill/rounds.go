@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
 	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -29,6 +30,7 @@ const (
 type drill struct {
 	app         *cli.App
 	isConfirmed bool
+	isForced    bool
 	patience    time.Duration
 
 	api *client.Client
@@ -67,6 +69,9 @@ func (d *drill) runRound(ctx context.Context, kind apiv1.Drill_Kind) error {
 		return d.hasSavedSince(began.Add(-recentSave)), nil
 	})
 	if err != nil {
+		return err
+	}
+	if err := jobselect.CheckRestart(ctx, d.app, d.api.Plan(), d.id, d.isForced); err != nil {
 		return err
 	}
 	number := d.job.Job.Status.Attempt

@@ -32,7 +32,7 @@ type restart struct {
 	script, grace string
 	set, unset    []string
 	fromStep      uint64
-	now           bool
+	now, isForced bool
 }
 
 // RestartCommand is `muster restart`.
@@ -42,7 +42,7 @@ func RestartCommand(a *cli.App) *cobra.Command {
 		Use: "restart [flags] [JOB] [-- ARGUMENT…]", Short: "Restart a job on its nodes, with a new script or from an earlier checkpoint",
 		Long: `Give a batch job notice, let it save, and restart it on the nodes that it has. It keeps its id, its history and its remaining
 time. A held job is released. What you do not change stays as it is. Words after -- replace the script's arguments.
-Inside a job, JOB defaults to the current job.
+Inside a job, JOB defaults to the current job. A job that would not start again is left running, unless you give --force.
 
 --from-step resumes from an earlier checkpoint, at once unless you give --grace. Later checkpoints are abandoned, and none is deleted.
 Of a new script's #SBATCH lines, the recovery options that differ from the old script's take effect.`,
@@ -68,6 +68,7 @@ Of a new script's #SBATCH lines, the recovery options that differ from the old s
 	f.Uint64Var(&r.fromStep, "from-step", 0, "roll back to the checkpoint of this `step`")
 	f.StringVar(&r.grace, "grace", "", "`time` that the job gets to save (default: the cluster's preempt_grace_s)")
 	f.BoolVar(&r.now, "now", false, "give the job no time to save")
+	f.BoolVar(&r.isForced, "force", false, "stop the job even if it would not start again")
 	f.StringVar(&r.request.Reason, "reason", "", "`text` for the job's history")
 	f.StringVar(&r.request.IdempotencyKey, "idempotency-key", "", "restart at most once: a later request with this `key` changes nothing")
 	for _, flag := range submit.MusterSubmit.Flags(&r.options) {
@@ -132,6 +133,12 @@ func (r *restart) send(ctx context.Context, api *client.Client, id uint32) error
 	if err := r.changeOptions(ctx, api, id, spec); err != nil {
 		return err
 	}
+	isRunning := before.Job.Status.State == apiv1.JobState_JOB_STATE_RUNNING && !before.Job.Status.Completing
+	if isRunning && spec.Kind == apiv1.JobKind_JOB_KIND_BATCH && !r.isRepeated(before) {
+		if err := jobselect.CheckRestart(ctx, r.app, api.Plan(), id, r.isForced); err != nil {
+			return err
+		}
+	}
 	attempt := recovery.Find(os.Getenv).AttemptOf(id)
 	if attempt != 0 {
 		ctx = recovery.OutlastOwnEnd(ctx)
@@ -146,6 +153,13 @@ func (r *restart) send(ctx context.Context, api *client.Client, id uint32) error
 		if len(answer.Refusals) == 0 {
 			r.describeResult(ctx, api, before, spec)
 		}
+	})
+}
+
+// isRepeated reports whether the job has had a request with this idempotency key, so that this one changes nothing.
+func (r *restart) isRepeated(job *apiv1.GetJobResponse) bool {
+	return slices.ContainsFunc(job.Attempts, func(at *apiv1.Attempt) bool {
+		return slices.Contains(at.Restart.GetIdempotencyKeys(), r.request.IdempotencyKey)
 	})
 }
 
@@ -238,9 +252,7 @@ func describeWait(protection *apiv1.Protection, left time.Duration) string {
 
 func (r *restart) describeResult(ctx context.Context, api *client.Client, before *apiv1.GetJobResponse, spec *apiv1.JobSpec) {
 	id, out := before.Job.Id, r.app.Out
-	if slices.ContainsFunc(before.Attempts, func(at *apiv1.Attempt) bool {
-		return slices.Contains(at.Restart.GetIdempotencyKeys(), r.request.IdempotencyKey)
-	}) {
+	if r.isRepeated(before) {
 		fmt.Fprintf(out, "Job %d has had this request already\n", id)
 		return
 	}

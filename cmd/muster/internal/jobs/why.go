@@ -24,7 +24,8 @@ func WhyCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "why JOB", Short: "Explain why a job is pending, when it should start, and what would start it sooner",
 		Long: `Explain why a job is pending: what each group of eligible nodes lacks, which jobs must finish there, and the expected
-start time. Then list changes that would start the job sooner. Each change is tested separately against the current schedule.`,
+start time. Then list changes that would start the job sooner. Each change is tested separately against the current schedule.
+For a running batch job, say whether it would start again after a restart.`,
 		RunE: jobselect.OnJob(a, func(ctx context.Context, api *client.Client, job uint32) error {
 			answer, err := api.Plan().ExplainJob(ctx, &apiv1.ExplainJobRequest{JobId: job})
 			if err != nil {
@@ -43,6 +44,11 @@ func writeWhy(w io.Writer, job uint32, answer *apiv1.ExplainJobResponse, now tim
 	reason := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(answer.Reason.String(), "WAIT_REASON_"), "_", " "))
 	sentence := cmp.Or(value.Safe(answer.Sentence), reason)
 	fmt.Fprintf(w, "Job %d: %s.\n", job, strings.TrimSuffix(sentence, "."))
+	if check := answer.Restart; check.GetCauseMessage() != "" {
+		fmt.Fprintf(w, "After a restart it would not start again: %s.\nRemedy: %s.\n", value.Safe(check.CauseMessage), value.Safe(check.RemedyMessage))
+	} else if check != nil {
+		fmt.Fprintln(w, "After a restart it could start again.")
+	}
 	if answer.Ahead > 0 {
 		fmt.Fprintf(w, "%s ahead of it in the queue.\n", jobsWait(answer.Ahead))
 	}

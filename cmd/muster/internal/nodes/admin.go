@@ -29,6 +29,7 @@ func removeNodesCommand(a *cli.App) *cobra.Command {
 			err := administerNodes(ctx, a, "Removed", names, func(s apiv1connect.NodeAdminServiceClient) (nodesAnswer, error) {
 				answer, err := s.RemoveNodes(ctx, &apiv1.RemoveNodesRequest{RequestId: client.NewRequestID(), Names: names})
 				references = answer.GetReferences()
+				a.PrintWarnings(answer.GetWarnings())
 				return answer, err
 			})
 			for _, reference := range references {

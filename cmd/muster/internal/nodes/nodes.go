@@ -153,6 +153,7 @@ func updateNodes(ctx context.Context, a *cli.App, c *client.Client, in *apiv1.Up
 		}
 		fmt.Fprintf(a.Out, "%s %s%s\n", verb, notation.Fold(in.Names), last)
 	}
+	a.PrintWarnings(answer.Warnings)
 	if in.EndWorkAfterS > 0 && len(answer.Refusals) == 0 {
 		warnOfShortLead(ctx, a, c, in)
 	}

@@ -105,12 +105,16 @@ func updateNodes(r *page.Request, request *apiv1.UpdateNodesRequest) (page.Respo
 	if err != nil {
 		return page.Response{}, err
 	}
-	if len(answer.Refusals) == 0 {
+	if len(answer.Refusals) == 0 && len(answer.Warnings) == 0 {
 		return page.Redirect(linkNodes(list)), nil
 	}
 	title := fmt.Sprintf("Refused for %s of %s", ui.Number(len(answer.Refusals)), ui.Count(len(names), "node"))
+	if len(answer.Refusals) == 0 {
+		title = "Drained " + ui.Count(len(names), "node")
+	}
 	return page.Response{Title: title, Static: true, Body: g.Group{
 		ui.Heading(title, ui.Actions(ui.ButtonLink(linkNodes(list), "Show the nodes"))),
 		g.Map(answer.Refusals, func(refusal *apiv1.ErrorDetail) g.Node { return ui.Notice(ui.Bad, g.Text(refusal.Sentence)) }),
+		g.Map(answer.Warnings, func(warning string) g.Node { return ui.Notice(ui.Bad, g.Text(warning)) }),
 	}}, nil
 }

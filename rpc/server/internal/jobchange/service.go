@@ -26,11 +26,18 @@ const (
 	maxHookOutput = 1 << 20
 	// entriesPerCommand bounds the lists of array elements in one command, so that it fits into a log entry.
 	entriesPerCommand = 8
+	// maxMaintenanceChecks bounds the jobs of one request that are warned of maintenance, because each costs a plan.
+	maxMaintenanceChecks = 10
 )
 
 // FitChecker is the part of server.Control that refuses jobs which can never run.
 type FitChecker interface {
 	CheckFit(*fsm.View, *apiv1.JobSpec, *apiv1.Principal) *apiv1.ErrorDetail
+}
+
+// maintenanceWarner is a FitChecker that also tells a new job which maintenance it waits for.
+type maintenanceWarner interface {
+	WarnOfMaintenance(*fsm.View, *apiv1.JobSpec, *apiv1.Principal) string
 }
 
 // Directives is server.Directives.

@@ -195,7 +195,12 @@ func (s *Service) prepare(ctx context.Context, view *fsm.View, newest func() (*f
 		if err != nil {
 			return nil, err
 		}
-		sub.refusal = s.checkSpec(ctx, newer, spec)
+		sub.refusal, view = s.checkSpec(ctx, newer, spec), newer
+	}
+	if warner, canWarn := s.control.(maintenanceWarner); canWarn && sub.refusal == nil && index < maxMaintenanceChecks {
+		if warning := warner.WarnOfMaintenance(view, spec, rpc.PrincipalOf(ctx)); warning != "" {
+			sub.warnings = append(sub.warnings, warning)
+		}
 	}
 	return sub, nil
 }

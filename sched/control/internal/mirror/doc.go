@@ -6,6 +6,7 @@
 //   - One call translates at most SliceOfJobs of the jobs that did not change. Jobs that have nodes are always translated at once.
 //   - While the view lacks pending jobs, Plan places only jobs that keep nodes from their last attempt.
 //
-// sched/control has one Mirror each for the planner, the standby, the launch barrier and every question; package fit uses the functions.
+// sched/control has one Mirror each for the planner, the standby, the launch barrier and every question; package fit uses the functions,
+// and package prospect has idle mirrors.
 // A Mirror belongs to one goroutine at a time. The package reads no clock and proposes nothing.
 package mirror

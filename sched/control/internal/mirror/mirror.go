@@ -20,6 +20,9 @@ type Mirror struct {
 	// LeavesOut, if set, names jobs to treat as absent, besides those of IsSetAside. The devices that they have stay in use.
 	LeavesOut func(*apiv1.Job) bool
 
+	// isIdle translates every node as empty.
+	isIdle bool
+
 	view *sched.View
 	at   *apiv1.Revision
 	// configured is the revision of the configuration that partitions were taken from; members the number of nodes then.

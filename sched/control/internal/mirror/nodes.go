@@ -35,8 +35,10 @@ func (m *Mirror) followNode(v *fsm.View, number uint32) bool {
 	}
 	node := idleNode(v, id, h)
 	node.Epoch, node.Reason, node.Suspect = n.Epoch, n.Reason, n.Suspect
-	node.UsedCPUs, node.UsedGPUs, node.UsedGres = n.CpusAllocatedMask, n.GpusAllocatedMask, shares(n.GresAllocated)
-	node.UsedMemoryMB, node.LentCPUs, node.Owners = n.MemoryAllocatedMb, n.CpusLentMask, len(n.Owners)
+	if !m.isIdle {
+		node.UsedCPUs, node.UsedGPUs, node.UsedGres = n.CpusAllocatedMask, n.GpusAllocatedMask, shares(n.GresAllocated)
+		node.UsedMemoryMB, node.LentCPUs, node.Owners = n.MemoryAllocatedMb, n.CpusLentMask, len(n.Owners)
+	}
 	node.UnusableCPUs, node.UnusableGPUs = n.CpusUnusableMask, n.GpusUnusableMask
 	ailments(n, &node)
 	node.Degraded = node.Degraded || n.LaunchFailures > 0 || hasShownError // Else a job spends all its tries on the node that stays free.

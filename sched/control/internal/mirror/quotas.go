@@ -123,12 +123,13 @@ func (m *Mirror) removeDraws(id sched.JobID) {
 // followQuotaUse tells the planner how much of each quota is in use.
 func (m *Mirror) followQuotaUse(v *fsm.View) {
 	for _, q := range m.quotas.known {
-		m.view.SetQuota(quotaOf(v, &q.Quota))
+		m.view.SetQuota(quotaWith(&q.Quota, v.Sums().Of(q.Key)))
 	}
 }
 
-func quotaOf(v *fsm.View, q *quota.Quota) sched.Quota {
-	limits, sum := perJobLimits(q), v.Sums().Of(q.Key)
+// quotaWith translates a quota of which the given sum is in use.
+func quotaWith(q *quota.Quota, sum tally.Use) sched.Quota {
+	limits := perJobLimits(q)
 	limits.Most, limits.Used, limits.Exhausted = useOf(q.Most()), useOf(q.Used(sum)), q.Exhausted(sum)
 	return limits
 }

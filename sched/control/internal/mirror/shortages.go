@@ -64,6 +64,11 @@ func (m *Mirror) followShortages(v *fsm.View) {
 			s.claimed[c.Node] = state.RevOf(v.NodeTouched(c.Node))
 		}
 		slices.Sort(claim.Nodes)
+		if m.isIdle { // Without jobs the claimed nodes are free, so the leader would add them to the reservation at once.
+			own.Nodes = slices.Sorted(slices.Values(slices.Concat(own.Nodes, claim.Nodes)))
+			windows = slices.DeleteFunc(slices.Clone(windows), func(w sched.Window) bool { return w.Name == own.Name })
+			claim = own
+		}
 		windows = append(windows, claim)
 	}
 	m.view.SetWindows(windows)

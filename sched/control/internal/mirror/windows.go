@@ -135,12 +135,13 @@ func (m *Mirror) yieldOf(v *fsm.View, a *apiv1.Attempt) *sched.Yield {
 func fitToReservation(v *fsm.View, book *reserve.Book, j *apiv1.Job, job *sched.Job) {
 	last := v.Attempt(j.Id, j.Status.Attempt)
 	r := book.Named(last.GetReservation())
-	if job.Leeway.OwnEnd || r == nil || r.Flex || last.EndTime == nil {
+	if job.Leeway.OwnEnd || r == nil || r.Flex {
 		return
 	}
+	endS := cmp.Or(last.EndTime, v.Now()).Seconds // The attempt of a trial restart still runs.
 	job.Leeway.OwnEnd, job.Leeway.LeastS = true, noticesPerStart*fsm.NoticeS(v, j.Id)
-	if s, more := reserve.At(r, last.EndTime.Seconds); more {
-		longestS := s.End - max(s.Begin, last.EndTime.Seconds)
+	if s, more := reserve.At(r, endS); more {
+		longestS := s.End - max(s.Begin, endS)
 		if reserve.Period(r) > 0 {
 			longestS = s.End - s.Begin
 		}
