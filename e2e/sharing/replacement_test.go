@@ -29,14 +29,14 @@ func TestAReservationReplacesDeadNodesAheadOfTheQueue(t *testing.T) {
 	s.Dev("kill", "n3")
 	s.run("scontrol update NodeName=n3 State=DOWN Reason=dead") // An idle node would be marked down only after a minute.
 	s.await(show, `FailedNodeCnt=1 FailedNodes=n3 ClaimedNodes=n4`)
-	s.Dev("kill", "n1")
-	s.await(show, `FailedNodeCnt=2 FailedNodes=n\[1,3\] ClaimedNodes=n\[4-5\]`)
+	s.Dev("kill", "n2") // The commands use the agent of n1.
+	s.await(show, `FailedNodeCnt=2 FailedNodes=n\[2-3\] ClaimedNodes=n\[4-5\]`)
 	s.run("scontrol update ReservationName=r Duration=30-0")
 	s.cancel(long)
 	s.Eventually(time.Minute+patience, "the run restarts on the free node", func() bool {
 		return s.run("squeue -h -o %i -t RUNNING -w n5") == run
 	})
-	s.prints(show, `FailedNodeCnt=1 FailedNodes=n[13] ClaimedNodes=n4\n +Reason=it takes the next suitable node`)
+	s.prints(show, `FailedNodeCnt=1 FailedNodes=n[23] ClaimedNodes=n4\n +Reason=it takes the next suitable node`)
 	s.await("muster cluster status", "reservation r lacks 1 of 3 nodes")
 	s.prints("squeue -h -o %T -j "+short, "RUNNING")
 	s.prints("squeue -h -o %T -j "+queued, "PENDING")
