@@ -3,6 +3,7 @@ package pytorch
 import (
 	"fmt"
 	"os"
+	"os/user"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -41,10 +42,12 @@ srun -K %s %s --dir $1 --save-on-term --steps %d --pace $(cat pace)
 			return strings.Count(own, " loss ") > 6
 		})
 	}
+	me, err := user.Current()
+	fatal.On(t, err)
 	setPace("0.2")
 	c.Must(c.Dir, "scontrol", "create", "reservation", "ReservationName=run", "StartTime=now", "Duration=21-0", "NodeCnt=2",
-		"Users="+c.Must(c.Dir, "id", "-un"))
-	id := c.Must(c.Dir, "sbatch", "--parsable", "--auto-resume", "--checkpoint-dir=disturbed", "-N2", "--exclusive", "-t", "20-0",
+		"Users="+me.Username)
+	id := c.Must(c.Dir, "sbatch", "--parsable", "--auto-resume", "--checkpoint-dir=disturbed", "-N2", "-t", "20-0",
 		"--reservation=run", "-o", "disturbed.out", script, "disturbed")
 	queue := c.Must(c.Dir, "sbatch", "--parsable", "-a", "1-500", "--exclusive", "-t", "4:00:00", "-o", "/dev/null", "--wrap", "sleep 20")
 	field := func(format string) string { return c.Must(c.Dir, "squeue", "-h", "-j", id, "-o", format) }
@@ -81,5 +84,5 @@ srun -K %s %s --dir $1 --save-on-term --steps %d --pace $(cat pace)
 
 	c.WaitState(patience, c.Must(c.Dir, "sbatch", "--parsable", "-N2", "-o", "undisturbed.out", script, "undisturbed"), "COMPLETED")
 	last := fmt.Sprintf("step-%08d.pt", steps)
-	c.Must(c.Dir, python, "-c", sameWeights, filepath.Join("disturbed", last), filepath.Join("undisturbed", last))
+	c.Must(c.Dir, "srun", python, "-c", sameWeights, filepath.Join("disturbed", last), filepath.Join("undisturbed", last))
 }

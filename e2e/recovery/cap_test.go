@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"os"
+	"os/user"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -23,12 +24,13 @@ func TestARestartTakesTheTimeThatThereIsAndItsNodesFollowTheCap(t *testing.T) {
 	t.Parallel()
 	patience := cluster.Slack(time.Minute)
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
-	user := c.Must(c.Dir, "id", "-un")
+	me, err := user.Current()
+	fatal.On(t, err)
 	c.Must(c.Dir, "sacctmgr", "-i", "add", "account", "lab")
-	c.Must(c.Dir, "sacctmgr", "-i", "add", "user", user, "Account=lab")
+	c.Must(c.Dir, "sacctmgr", "-i", "add", "user", me.Username, "Account=lab")
 	c.Must(c.Dir, "sacctmgr", "-i", "modify", "account", "lab", "set", "GrpTRESMins=cpu=28800") // One CPU for 20 days.
 	c.Must(c.Dir, "muster", "apply", "-f", c.Script("site.yaml", "settings: {preempt_grace_s: 5, enforce_accounts: true}\n"))
-	c.Must(c.Dir, "scontrol", "create", "reservation", "ReservationName=z", "StartTime=now", "Duration=21-0", "Nodes=n1", "Users="+user)
+	c.Must(c.Dir, "scontrol", "create", "reservation", "ReservationName=z", "StartTime=now", "Duration=21-0", "Nodes=n1", "Users="+me.Username)
 	id := c.Must(c.Dir, "sbatch", "--parsable", "--auto-resume", "-A", "lab", "-t", "20-0", "--reservation=z", "-o", "run.out",
 		"--wrap", "srun "+c.Script("train.sh", crashesOnRequest))
 	awaitOutput := func(text string) {
