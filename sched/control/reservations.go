@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -18,9 +17,6 @@ const (
 	reserveEvery = time.Second
 	// replaceNodeAfter is how long a node of a reservation must have failed before another takes its place: one that is started anew comes back.
 	replaceNodeAfter = time.Minute
-	// saves is how many times the measured time to save a job is told before maintenance begins, and longestLead the most.
-	// One save may have just started.
-	saves, longestLead = 2, 24 * time.Hour
 )
 
 // upkeep is what a leader remembers of reservations.
@@ -73,7 +69,7 @@ func (u *upkeep) forewarn(v *fsm.View, at time.Time) []*logv1.Command {
 				}
 			}
 			near[a.JobId] = true
-			lead := leadOf(v, a)
+			lead := seconds(fsm.NoticeS(v, a.JobId))
 			if n := fsm.NoticeOf(a); at.Add(lead).Before(begin) || n != nil && !n.Time.AsTime().Add(time.Duration(n.LeadS)*time.Second).After(begin.Add(lead)) {
 				continue
 			}
@@ -92,10 +88,4 @@ func (u *upkeep) forewarn(v *fsm.View, at time.Time) []*logv1.Command {
 		}
 	}
 	return commands
-}
-
-// leadOf is how long before its end a job is told: twice as long as its saves take, and at least as long as one that makes way for another.
-func leadOf(v *fsm.View, a *apiv1.Attempt) time.Duration {
-	save := checkpoint.SaveTime(slices.Collect(v.Attempts(a.JobId)), v.Ledger(a.JobId))
-	return min(max(saves*save, time.Duration(v.Settings().GetPreemptGraceS())*time.Second), longestLead)
 }

@@ -296,6 +296,16 @@ func TestARunEndsWithItsReservationUnlessThatIsExtendedDuringTheNotice(t *testin
 	}
 }
 
+func TestARunDoesNotRestartWithinTheLeadOfItsOwnSignal(t *testing.T) {
+	onSite(t, 2, func(s *site) {
+		run := longRun()
+		run.WarnSignal = &apiv1.WarnSignal{Signal: 10, LeadS: 900}
+		s.startReserved(run, 14*time.Minute)
+		s.crash()
+		s.wantStall("reservation own ends", "more nodes or time")
+	})
+}
+
 func TestARunLeavesBeforeTheReservationOfOthersAndGoesOnAfterIt(t *testing.T) {
 	onSite(t, 2, func(s *site) {
 		s.start(longRun())

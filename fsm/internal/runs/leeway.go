@@ -41,13 +41,13 @@ func LeewayOf(v *state.View, job *apiv1.Job) reservations.Leeway {
 	hasOwnLimit := spec.TimeLimitS != 0 && spec.TimeLimitS != state.Unlimited
 	lastsForReservation := spec.Reservation != "" && !hasOwnLimit
 	hasDeclaredResume := !spec.Recovery.IsPartitionDefault && len(spec.Checkpoint.GetDirectories()) > 0
-	switch {
-	case LastStarted(v, job) != nil, lastsForReservation:
-		return reservations.Leeway{CrossesMaintenance: true, MayBeCapped: true, NoticeS: NoticeS(v, job.Id)}
-	case hasDeclaredResume:
-		return reservations.Leeway{CrossesMaintenance: true, NoticeS: NoticeS(v, job.Id)}
+	mayBeCapped := lastsForReservation || LastStarted(v, job) != nil
+	if !mayBeCapped && !hasDeclaredResume {
+		return reservations.Leeway{}
 	}
-	return reservations.Leeway{}
+	// A job that started within the lead of its own --signal would save and exit at once, again and again.
+	noticeS := max(NoticeS(v, job.Id), spec.WarnSignal.GetLeadS())
+	return reservations.Leeway{CrossesMaintenance: true, MayBeCapped: mayBeCapped, NoticeS: noticeS}
 }
 
 // NoticeS returns how many seconds a job gets to save before maintenance or a cap: at least as many as a preempted job.
