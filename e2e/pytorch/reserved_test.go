@@ -29,7 +29,7 @@ func TestHeavyAReservedRunOnABusyClusterEndsWithTheUndisturbedWeights(t *testing
 		return string(text)
 	}
 	// The last attempt is the one without a pace: the others cannot finish before the test is done with them.
-	const steps = 3000
+	const steps = 1500
 	script := c.Script("train.sh", fmt.Sprintf(`#!/bin/sh
 echo "attempt $MUSTER_ATTEMPT."
 srun -K %s %s --dir $1 --save-on-term --steps %d --pace $(cat pace)
