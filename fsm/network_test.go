@@ -109,6 +109,56 @@ func TestApplyKeepsNodesThatJoinARunningJobWithinTheRules(t *testing.T) {
 	}
 }
 
+func TestAReservationOfANumberOfNodesObeysTheRules(t *testing.T) {
+	for name, c := range map[string]struct {
+		rule    apiv1.FabricRule
+		sizes   []uint32
+		count   uint32
+		want    string
+		refused []uint32
+	}{
+		"no rule":           {count: 5, want: "[2 3 4 5 6]"},
+		"one fabric":        {rule: fabricAlways, count: 4, want: "[5 6 7 8]", refused: []uint32{3, 4, 5, 6}},
+		"no fabric has all": {rule: fabricAlways, count: 5, want: "within one fabric (one_fabric); 4 of 8 can be had"},
+		"optional":          {rule: fabricWithSwitches, count: 5, want: "[2 3 4 5 6]"},
+		"one group":         {sizes: []uint32{2, 4}, count: 4, want: "[5 6 7 8]", refused: []uint32{3, 4, 5, 6}},
+		"few blocks":        {sizes: []uint32{2}, count: 4, want: "[3 4 5 6]", refused: []uint32{2, 3, 4, 5}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newNetworkRig(t, c.rule, c.sizes...)
+			r.drainForRepair("n1")
+			asked := r.reservation("run", 0, 10, "", "alice")
+			asked.NodeCount = c.count
+			nodes, refusal := ChooseNodes(r.check(), asked)
+			if got := fmt.Sprint(nodes, refusal.GetSentence()); !strings.Contains(got, c.want) {
+				t.Errorf("got %s, want %s", got, c.want)
+			}
+			create := creating(asked)
+			if create.Nodes = c.refused; c.refused != nil && r.do(root, create).Refusal.GetReason() != "RESERVATION_IMPOSSIBLE" {
+				t.Errorf("Apply accepts %v", c.refused)
+			}
+			if create.Nodes = nodes; nodes != nil {
+				r.must(root, create)
+			}
+		})
+	}
+}
+
+func TestAReservationMaySpanFabricsIfItNamesItsNodesOrIsOlderThanTheRule(t *testing.T) {
+	r := newNetworkRig(t, 0)
+	older := r.reservation("older", 0, 10, "", "alice")
+	r.reserveCounted(older, 1, 5)
+	r.setNetworkRules(fabricAlways)
+	r.must(root, creating(r.reservation("named", 0, 10, "n[2,6]", "alice")))
+	r.drainForRepair("n5")
+	if claims := fmt.Sprint(r.claims()); claims != "[older:n7]" {
+		t.Errorf("claims %s", claims)
+	}
+	refill := changing(older)
+	refill.Nodes = []uint32{1, 7}
+	r.must(root, refill)
+}
+
 func TestInvalidNetworkRulesAreRefusedWithARemedy(t *testing.T) {
 	for want, settings := range map[string]*apiv1.Settings{
 		"give numbers of nodes":         {BlockSizes: []uint32{0}},

@@ -52,7 +52,9 @@ func (u *upkeep) replace(v *fsm.View, at time.Time) (commands []*logv1.Command) 
 			continue
 		}
 		if slices.Equal(nodes, r.Nodes) {
-			nodes = u.chooseAnew(v, r, at)
+			if nodes = s.Relocation(v, at.Unix()); nodes == nil {
+				nodes = u.chooseAnew(v, r, at)
+			}
 		}
 		if entry := v.Entry(state.EntryReservation.Key(r.Name)); len(nodes) > 0 && u.mayPropose(entry, at) {
 			commands = append(commands, givingNodes(entry, nodes))

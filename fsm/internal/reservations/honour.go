@@ -14,7 +14,6 @@ import (
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/constraint"
-	"github.com/muster-hpc/muster/proto/fabric"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
 )
@@ -234,7 +233,8 @@ func ChooseNodes(v *state.View, r *apiv1.Reservation) ([]uint32, *apiv1.ErrorDet
 			h.aboveMaximum++
 			continue
 		}
-		blocks[n.Spec.Block] = append(blocks[n.Spec.Block], n)
+		block := v.Place(n.Spec).Block
+		blocks[block] = append(blocks[block], n)
 	}
 	if isPartial(r) {
 		return h.chooseShares(blocks, total)
@@ -243,20 +243,24 @@ func ChooseNodes(v *state.View, r *apiv1.Reservation) ([]uint32, *apiv1.ErrorDet
 	if r.OneBlock {
 		delete(blocks, "")
 	}
-	chosen := h.pick(h.narrowToOneDomain(blocks, count), count)
+	where := h.confineBlocks(blocks)
+	chosen := h.pick(blocks, count)
 	if len(chosen) == count && count > 0 {
 		return chosen, nil
 	}
-	where := ""
+	remedy := ""
+	if where != "" {
+		remedy = "; ask for fewer, or name the nodes with Nodes="
+	}
 	if r.OneBlock {
-		where = " in one block"
+		where = " in one block" + where
 	}
 	why := h.why()
 	if why != "" {
 		why = ": of the others " + why
 	}
-	return nil, txn.Refuse("RESERVATION_IMPOSSIBLE", "reservation "+r.Name, "reservation %s asks for %d nodes%s; %d of %d can be had from %s on%s", r.Name, count, where,
-		len(chosen), total, txn.FormatTime(h.begin), why)
+	return nil, txn.Refuse("RESERVATION_IMPOSSIBLE", "reservation "+r.Name, "reservation %s asks for %d nodes%s; %d of %d can be had from %s on%s%s",
+		r.Name, count, where, len(chosen), total, txn.FormatTime(h.begin), why, remedy)
 }
 
 // chooseShares is the end of ChooseNodes for a partial reservation. complete finds out whether the nodes offer enough.
@@ -271,38 +275,6 @@ func (h *honour) chooseShares(blocks map[string][]*apiv1.Node, total int) ([]uin
 			"%d of %d have some; choose another time, or set IGNORE_JOBS", h.r.Name, wanted, txn.FormatTime(h.begin), len(chosen), total)
 	}
 	return chosen, nil
-}
-
-// narrowToOneDomain returns the blocks of the smallest domain of the network's hard rules that has enough nodes, and all of the
-// reservation's own. One job can then use the whole reservation. It returns all blocks if there is no such domain.
-func (h *honour) narrowToOneDomain(blocks map[string][]*apiv1.Node, count int) map[string][]*apiv1.Node {
-	type domain struct {
-		blocks    map[string][]*apiv1.Node
-		size, own int
-	}
-	rule := h.networkRule(uint32(count), nil)
-	byZone := map[fabric.Zone]*domain{}
-	var domains []*domain
-	own := 0
-	for _, name := range slices.Sorted(maps.Keys(blocks)) {
-		for _, n := range blocks[name] {
-			zone := rule.Domain(h.v.Place(n.Spec))
-			if byZone[zone] == nil {
-				byZone[zone] = &domain{blocks: map[string][]*apiv1.Node{}}
-				domains = append(domains, byZone[zone])
-			}
-			d := byZone[zone]
-			d.blocks[name], d.size = append(d.blocks[name], n), d.size+1
-			if h.old != nil && h.book.Has(h.old, n.Number) {
-				d.own, own = d.own+1, own+1
-			}
-		}
-	}
-	domains = slices.DeleteFunc(domains, func(d *domain) bool { return d.size < count || d.own < own })
-	if len(domains) == 0 || h.r.OneBlock {
-		return blocks
-	}
-	return slices.MinFunc(domains, func(a, b *domain) int { return cmp.Compare(a.size, b.size) }).blocks
 }
 
 // pick takes nodes from blocks: first those that the reservation has already, then from the smallest block with room for the rest, else from the

@@ -93,7 +93,8 @@ func (n *needs) hasProfile(profile []string) bool {
 // canReplace reports whether the reservation may have a node, and its jobs could use it as they did the failed one.
 func (n *needs) canReplace(failed, node *apiv1.Node) bool {
 	h := n.h
-	if h.r.OneBlock && node.Spec.Block != failed.Spec.Block || h.isReservedOtherwise(failed, node) {
+	leavesBlock := h.r.OneBlock && h.v.Place(node.Spec).Block != h.v.Place(failed.Spec).Block
+	if leavesBlock || h.isReservedOtherwise(failed, node) {
 		return false
 	}
 	if isPartial(h.r) {

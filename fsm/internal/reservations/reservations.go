@@ -190,6 +190,9 @@ func complete(v *state.View, book *reserve.Book, asked *apiv1.Reservation, chose
 	if refusal := setNodes(v, r, chosen); refusal != nil {
 		return nil, refusal
 	}
+	if refusal := checkNetwork(v, r, old, chosen); refusal != nil {
+		return nil, refusal
+	}
 	h := newHonour(v, book, r, old)
 	for _, n := range r.Nodes {
 		h.look(n)
