@@ -66,6 +66,8 @@ func refusalOf(err error) *apiv1.ErrorDetail {
 // fake is a control plane of several controllers that share one state: what is desired, and what was reported.
 type fake struct {
 	t *testing.T
+	// witnesses, unless nil, come with every response, at a feature level that has them.
+	witnesses *nodev1.WitnessList
 
 	mu       sync.Mutex
 	changed  chan struct{}
@@ -202,6 +204,9 @@ func (f *fake) Sync(ctx context.Context, address string, req *nodev1.SyncRequest
 		res := &nodev1.SyncResponse{Revision: f.rev(), Settings: f.settings(), Rejoin: f.rejoin, TestWanted: f.test, ControllerTime: timestamppb.Now()}
 		if !f.noAcks {
 			res.Acknowledged = last
+		}
+		if f.witnesses != nil {
+			res.Witnesses, res.FeatureLevel = f.witnesses, fenceDelayLevel
 		}
 		if !f.noGrants {
 			res.Grant = &nodev1.Grant{Sequence: req.GetSequence(), LeaseMs: f.leaseMS, FenceWindowMs: 2000}

@@ -13,19 +13,29 @@ func TestMaintenanceWithIgnoreJobsLeavesRunningJobsAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil, Faults{})
 		defer r.end()
-		r.cluster(2)
-		var jobs []uint32
-		for _, recovers := range []bool{false, true} {
+		r.cluster(3)
+		start := func(resumes bool) uint32 {
 			long := spec(1)
-			long.TimeLimitS, long.AutomaticRecovery = 10*3600, recovers
-			jobs = append(jobs, r.submit(long))
-			r.eventually(time.Second, "started", r.running(jobs[len(jobs)-1]))
+			long.TimeLimitS = 10 * 3600
+			if resumes {
+				long.AutomaticRecovery, long.Recovery = true, &apiv1.RecoveryPolicy{AutoResume: new(true)}
+				long.Checkpoint = &apiv1.CheckpointOptions{Directories: []string{"/scratch"}}
+			}
+			id := r.submit(long)
+			r.eventually(time.Minute, "started", r.running(id))
+			return id
 		}
-		at := time.Now().Add(5 * time.Minute)
+		jobs := []uint32{start(false), start(true)}
+		at := time.Now().Add(15 * time.Minute)
 		r.reserve(making(&apiv1.Reservation{
 			Name: "fans", StartTime: stamp(at), EndTime: stamp(at.Add(time.Hour)), NodeList: "ALL", Maintenance: true, IgnoreJobs: true,
 		}))
-		time.Sleep(10 * time.Minute)
+		time.Sleep(time.Second)
+		later := start(true)
+		r.eventually(15*time.Minute, "the later job gets its notice", func() bool {
+			return fsm.NoticeOf(r.log.View().Attempt(later, 1)).GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_MAINTENANCE
+		})
+		time.Sleep(time.Until(at) + time.Minute)
 		for _, id := range jobs {
 			if a := r.log.View().Attempt(id, 1); a.State != apiv1.AttemptState_ATTEMPT_STATE_RUNNING || fsm.NoticeOf(a) != nil {
 				t.Errorf("job %d was not left alone: %v", id, a)

@@ -23,7 +23,7 @@ func announceTimeOf(v *state.View, r, old *apiv1.Reservation) *timestamppb.Times
 // LeavesRunning reports whether a reservation lets an attempt run on beyond its start because of IGNORE_JOBS. The exception is an
 // attempt that was placed across maintenance after its announcement, on the condition that it gets a notice.
 func LeavesRunning(v *state.View, r *apiv1.Reservation, a *apiv1.Attempt) bool {
-	mayCross := v.Level() >= level.IgnoredJobs && r.Maintenance && v.Job(a.JobId).GetSpec().GetAutomaticRecovery()
+	mayCross := v.Level() >= level.IgnoredJobs && r.Maintenance && v.Job(a.JobId).GetSpec().GetRecovery().GetAutoResume()
 	isLater := r.AnnounceTime == nil || records.Later(a.PlaceTime, r.AnnounceTime)
 	return r.IgnoreJobs && !(mayCross && isLater)
 }
