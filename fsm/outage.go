@@ -58,14 +58,15 @@ func lastSelfFenceNs(outage *logv1.Outage, settings *apiv1.Settings) int64 {
 func (m *Machine) endIfSelfFencedInOutage(a *apiv1.Attempt, step *apiv1.Step, node uint32, e *logv1.StepEnded) bool {
 	outage := m.s.Outage()
 	isScriptFailure := step.Id == BatchStep && e.FirstFailure != nil // An agent reports a partition within the job so.
-	selfFences := m.s.Job(a.JobId).Spec.AutomaticRecovery || a.FenceDelayMs > 0
+	delay := FenceDelayOn(a, m.s.Node(node))
+	selfFences := m.s.Job(a.JobId).Spec.AutomaticRecovery || delay > 0
 	hasSelfFenced := selfFences && !isScriptFailure && step.StartTime != nil
 	if outage == nil || !hasSelfFenced || a.State != attemptRunning || m.goesOnWithout(a, node) || isStartedLeftover(a, node) {
 		return false
 	}
 	ranMs := min(e.ElapsedMs, uint64(max(0, m.nowNs()-records.Nanos(step.StartTime))/nsPerMs))
 	fencedAt := records.Nanos(step.StartTime) + int64(ranMs)*nsPerMs
-	deadline := fencedAt - int64(a.FenceDelayMs)*nsPerMs
+	deadline := fencedAt - delay.Nanoseconds()
 	if deadline < records.Nanos(outage.StartTime) || deadline > lastSelfFenceNs(outage, m.s.Settings()) {
 		return false
 	}

@@ -260,7 +260,7 @@ func (m *Machine) endIfSelfFenced(a *apiv1.Attempt, step *apiv1.Step, node uint3
 	if m.s.Level() < level.Recovery || !has || a.State != attemptRunning || m.goesOnWithout(a, node) || isStartedLeftover(a, node) {
 		return
 	}
-	if step.Id == first && a.FenceDelayMs == 0 {
+	if step.Id == first && FenceDelayOn(a, m.s.Node(node)) == 0 {
 		if m.s.Level() >= level.DelayedFencing {
 			m.changeJob(m.s.Job(a.JobId), func(s *apiv1.JobStatus) { s.FailedNode = m.s.Node(node).Spec.Name })
 		}

@@ -132,7 +132,9 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 		NoRendezvousEnvironment: job.Spec.GetTaskOptions().GetNoRendezvousEnvironment() ||
 			view.Settings().GetNoRendezvousEnvironment(),
 	}
-	d.FenceDelayMs = uint32(fsm.FenceDelayOn(attempt, view.Node(number)).Milliseconds())
+	if attempt.FenceDelayMs > 0 {
+		d.FenceDelayMs = uint32(fsm.FenceDelayOn(attempt, view.Node(number)).Milliseconds())
+	}
 	d.LimitNotice = suspension.LimitNotice(attempt)
 	if d.LimitNotice != nil && job.Spec.GetWarnSignal() == nil { // Otherwise the job has chosen its signal, and gets no SIGTERM before the limit.
 		d.LimitNotice.GraceS = min(d.LimitNotice.LeadS, view.Settings().GetPreemptGraceS())

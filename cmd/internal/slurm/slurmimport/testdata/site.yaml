@@ -42,6 +42,7 @@ settings:
   preempt_exempt: 5m
   enforce_accounts: true
   one_fabric: always
+  node_fail_after: 5s
 
 licenses:
   - name: a
