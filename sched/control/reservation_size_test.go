@@ -133,6 +133,20 @@ func TestAReservationTakesOneIdleNodeForTwoDeadOnes(t *testing.T) {
 	})
 }
 
+// A job whose restart has failed at its launch comes from the queue as a new one does.
+func TestAFailedNodeUsesUpASpare(t *testing.T) {
+	withReservedNodes(t, 3, 3, func(r *apiv1.Reservation) { r.Spares = 1 }, func(t *testing.T, s reservedSite) {
+		s.setDrained("n1", true)
+		s.expectTraining(s.train(2), 2, 3)
+		s.setDrained("n1", false)
+		further := spec(1)
+		further.Reservation = "run"
+		id := s.submit(further)
+		time.Sleep(5 * time.Second)
+		s.expectRunning([]uint32{id})
+	})
+}
+
 func TestAReservationGetsTheNodeThatIsFreeFirst(t *testing.T) {
 	for name, wait := range map[string]time.Duration{"at once": 30 * time.Second, "in place": 3 * time.Minute, "without kept nodes": 7 * time.Minute} {
 		t.Run(name, func(t *testing.T) {

@@ -17,7 +17,7 @@ const reclaimEveryS = 10
 type shortages struct {
 	// windows are those of the reservations themselves.
 	windows []sched.Window
-	// failed has the failed nodes of the reservations that replace them, and claimed the revision at which each claimed node was last touched.
+	// failed has the failed nodes of the reservations that replace them or have spares, and claimed the revision at which each claimed node was last touched.
 	failed  map[uint32]bool
 	claimed map[uint32]state.Rev
 	foundAt int64
@@ -44,12 +44,15 @@ func (m *Mirror) followShortages(v *fsm.View) {
 		return
 	}
 	*s = shortages{windows: s.windows, failed: map[uint32]bool{}, claimed: map[uint32]state.Rev{}, foundAt: now}
-	windows := slices.Clip(s.windows)
+	windows := slices.Clone(s.windows)
 	for _, shortage := range fsm.ReservationShortages(v, now) {
 		r := shortage.Reservation
-		if !fsm.ReplacesNodes(r) {
+		if !fsm.ReplacesNodes(r) && r.Spares == 0 {
 			continue
 		}
+		// Each failed node uses up a spare. Otherwise a job that has given up its nodes could find too few beside the spares.
+		i := slices.IndexFunc(windows, func(w sched.Window) bool { return w.Name == r.Name })
+		windows[i].Spares -= min(r.Spares, uint32(len(shortage.Failed)))
 		for _, number := range shortage.Failed {
 			s.failed[number] = true
 		}
