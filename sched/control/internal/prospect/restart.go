@@ -115,7 +115,7 @@ func describeRemedy(job *apiv1.Job, f sched.Forecast) string {
 	case sched.PoolUnavailable:
 		return ask + "check the pool's provider (`muster pools`)"
 	case sched.PartitionDown, sched.PartitionNodeLimit, sched.PartitionTimeLimit, sched.BadConstraints:
-		return ask + "undo the change of the partition or its nodes (`muster cluster history`)"
+		return ask + "undo the change of the partition or its nodes"
 	default:
 		return ask + "resume nodes (`sinfo -R`), or to move the reservation that has them (`scontrol show reservation`)"
 	}
