@@ -156,7 +156,7 @@ func TestAReservationIsChosenWithinOneFabric(t *testing.T) {
 	configuration := proto.CloneOf(r.check().Configuration())
 	configuration.Settings = &apiv1.Settings{OneFabric: apiv1.FabricRule_FABRIC_RULE_ALWAYS}
 	r.must(root, &logv1.Configure{Configuration: configuration})
-	for count, want := range map[uint32][]uint32{2: {2, 3}, 3: {1, 2, 3}} {
+	for count, want := range map[uint32][]uint32{2: {2, 3}, 3: nil} { // No fabric has three.
 		run := r.reservation("run", 0, 100, "", "alice")
 		run.NodeCount = count
 		if nodes, refusal := ChooseNodes(r.check(), run); !slices.Equal(nodes, want) {
