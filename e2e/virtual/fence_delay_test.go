@@ -121,19 +121,21 @@ func (s *sim) onDelayedWork(at time.Duration, do func(*machine)) {
 	})
 }
 
-// dayWithLongFaults adds to the usual faults nodes that reach nothing, or only other nodes, for longer than a fence delay.
+// dayWithLongFaults has nodes that reach nothing, or only other nodes, for longer than a fence delay. Only even seeds have the usual
+// faults too, because among those a leader seldom lasts for a whole delay.
 func dayWithLongFaults(seed uint64, b bugs) *sim {
 	s := fenceDelayDay(seed, b)
+	s.faulty, s.prepareTimeoutMs = seed%2 == 0, 2*leaseMs
 	for i, u := range s.users {
 		s.after(time.Hour, func() { u.submitOrdinaryJob(i) })
 	}
 	for at := 90 * time.Minute; at < s.dusk-longFault/2; at += 90 * time.Minute {
 		s.onDelayedWork(at, func(m *machine) {
-			m.cut = true
+			m.cut, s.everFaulty = true, true
 			s.after(longFault, func() { m.cut = false })
 		})
 		s.onDelayedWork(at, func(m *machine) {
-			m.dark = true
+			m.dark, s.everFaulty = true, true
 			s.after(longFault, func() { m.dark = false })
 		})
 	}
