@@ -81,7 +81,9 @@ func (p *supervisor) askAfterDeadline() {
 }
 
 // hasWitnessKeeper reports whether a lease keeper answers other nodes while the agent of an idle machine is away.
-func (m *machine) hasWitnessKeeper() bool { return m.spec.DelaysFencing && m.powered && m.register != nil }
+func (m *machine) hasWitnessKeeper() bool {
+	return m.spec.DelaysFencing && m.powered && m.register != nil
+}
 
 // fenceDelayDay is a day on which every agent but the older ones enforces fence delays.
 func fenceDelayDay(seed uint64, b bugs) *sim {
