@@ -57,7 +57,7 @@ func (q *query) leavesWithinS() uint32 {
 	return q.job.Request.LeavesWithinS
 }
 
-func (q *query) isDisplaced() bool { return q.job != nil && q.job.Displaced }
+func (q *query) isDisplaced() bool { return q.job != nil && q.job.Displaced || q.continuesRun() }
 
 // withOpen returns the query that may take these slots.
 func (q query) withOpen(slots bitset) *query {
@@ -128,15 +128,15 @@ func (q *query) mustRespect(r *backfillReservation) bool {
 		return false
 	case q.preempting && q.couldPreempt(r):
 		return false
-	case q.own != nil && r.start != Never && !q.continuesAhead():
+	case q.own != nil && r.start != Never && !q.continuesRun():
 		return true
 	}
 	return r.place.compare(q.place) < 0
 }
 
-// continuesAhead reports whether the job is a run that a failure has put at the front of the queue. It takes nodes that become free
-// sooner than expected, even if jobs behind it were planned there in the meantime.
-func (q *query) continuesAhead() bool { return q.job != nil && q.job.Ahead && q.job.Leeway.Others }
+// continuesRun reports whether the job is a run that was interrupted. Such a job takes nodes that become free sooner than expected, even
+// if jobs behind it were planned there in the meantime, and it may use the spares of its advance reservation.
+func (q *query) continuesRun() bool { return q.job != nil && q.job.Leeway.Others && q.job.Attempt > 1 }
 
 // couldPreempt reports whether the job could preempt the job of a backfill reservation as soon as that one ran.
 func (q *query) couldPreempt(r *backfillReservation) bool {

@@ -46,9 +46,9 @@ func TestANewRunCrossesMaintenanceButNotTheReservationAfterIt(t *testing.T) {
 }
 
 // Job 2 is planned on the idle node, before the run's expected start. Then the run's other node returns early.
-func TestAFailedRunDoesNotWaitForAJobThatWasPlannedBehindIt(t *testing.T) {
+func TestAnInterruptedRunDoesNotWaitForAJobThatWasPlannedBehindIt(t *testing.T) {
 	v, run := cluster(4, 8), gang(1, 2, 8, 100*3600)
-	run.Ahead, run.Leeway = true, leewayOfARestart
+	run.Attempt, run.Leeway = 2, leewayOfARestart
 	run.Request.Include = []string{v.nodes[1].Name, v.nodes[2].Name}
 	short := gang(2, 2, 8, 3600)
 	short.Request.Include = []string{v.nodes[1].Name, v.nodes[3].Name}
@@ -63,6 +63,18 @@ func TestAFailedRunDoesNotWaitForAJobThatWasPlannedBehindIt(t *testing.T) {
 	changeNode(v, 2, func(n *Node) { n.UsedCPUs, n.UsedGPUs, n.Owners = nil, nil, 0 })
 	if got := nodesOfOnly(v.Plan(1000, DefaultLimits())); !slices.Equal(got, []NodeID{1, 2}) {
 		t.Errorf("it starts on %v", got)
+	}
+}
+
+func TestOnlyAnInterruptedRunTakesTheSpareOfItsReservation(t *testing.T) {
+	for attempt, want := range map[uint32][]NodeID{1: nil, 2: {1, 2}} {
+		v, j := cluster(2, 8), windowed(1, 2, 3600, "pretrain")
+		j.Attempt, j.Leeway = attempt, leewayOfARestart
+		v.SetWindows([]Window{{Name: "pretrain", Spans: []Span{{0, 2 * hour}}, Nodes: []NodeID{1, 2}, Spares: 1}})
+		v.SetJob(j)
+		if got := nodesOfOnly(v.Plan(0, DefaultLimits())); !slices.Equal(got, want) {
+			t.Errorf("attempt %d starts on %v, want %v", attempt, got, want)
+		}
 	}
 }
 

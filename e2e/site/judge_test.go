@@ -256,10 +256,22 @@ func (w *world) judgePlacement(j *job, a *apiv1.Attempt) {
 		}
 		for _, t := range w.teams {
 			if j.team == nil && t.run != nil && w.awaitsReplacement(t.run, n) {
-				w.violate(restarts, t.run, "job %d takes %s, which the reservation of job %d lacks", j.id, n.spec.Name, t.run.id)
+				w.expectReplacement(t.run, n)
 			}
 		}
 	}
+}
+
+// expectReplacement checks that a run's reservation, which has let a node go to the queue, gets one that became free with it.
+func (w *world) expectReplacement(j *job, taken *node) {
+	before := w.reservation(w.view.Job(j.id).Spec.Reservation)
+	w.stayBusy(2 * time.Minute)
+	w.after(2*time.Minute, func() {
+		now := w.reservation(before.Name)
+		if w.jobs[j.id] != nil && w.countReplaceable(now) > 0 && slices.Equal(now.Nodes, before.Nodes) {
+			w.violate(restarts, j, "the queue has taken %s, which the reservation of job %d lacks", taken.spec.Name, j.id)
+		}
+	})
 }
 
 // awaitsReplacement reports whether a run has waited for some time only for its reservation to take a node such as this one.

@@ -2,6 +2,7 @@ package site
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -54,7 +55,7 @@ func (w *world) obstaclesOfJob(j *apiv1.Job) (found []obstacle) {
 		found = append(found, obstacle{kind: "dependency", names: []string{"depend", "afterok"}})
 	}
 	if !j.Spec.Recovery.GetAutoResume() { // Its whole time limit must fit, which this model does not work out.
-		found = append(found, obstacle{kind: "whole limit", names: []string{"-hours", "reserv", "node", "behind"}, endsByItself: true})
+		found = append(found, obstacle{kind: "whole limit", names: []string{"-hours", "reserv", "node", "behind"}, endsByItself: true, mayNotBind: true})
 	}
 	if j.Spec.Deadline != nil && j.Spec.Deadline.AsTime().Before(w.now.Add(time.Hour)) {
 		found = append(found, obstacle{kind: "deadline", names: []string{"deadline"}})
@@ -172,7 +173,17 @@ func (w *world) obstaclesOfNodes(j *job, record *apiv1.Job) []obstacle {
 	case w.hasNodes(j, own, busy):
 		return []obstacle{{kind: "busy nodes", names: append(names, "behind"), endsByItself: true}}
 	}
-	return []obstacle{{kind: "too few nodes", names: append(names, feature)}}
+	// The kind changes with each node that returns or becomes suitable, so that a remedy for one of two causes counts.
+	usable, suitable := 0, 0
+	for _, n := range w.nodes[1:] {
+		if w.isSuitable(n) {
+			suitable++
+		}
+		if w.works(n) {
+			usable++
+		}
+	}
+	return []obstacle{{kind: fmt.Sprintf("too few nodes, %d work and %d suit", usable, suitable), names: append(names, feature)}}
 }
 
 // hasNodes reports whether a run finds its nodes among those that have no worse hindrance than the given one.
@@ -205,13 +216,15 @@ func (w *world) works(n *node) bool {
 	return !n.isDead && !record.Drain && record.State == apiv1.NodeState_NODE_STATE_UP
 }
 
+func (w *world) isSuitable(n *node) bool {
+	return slices.Contains(w.view.Node(n.number).Spec.Features, feature) && w.view.PartitionNodes(mainPartition).Has(n.number)
+}
+
 func (w *world) hindranceOf(n *node, j *job, own *apiv1.Reservation) hindrance {
-	record := w.view.Node(n.number)
-	isSuitable := slices.Contains(record.Spec.Features, feature) && w.view.PartitionNodes(mainPartition).Has(n.number)
-	if !w.works(n) || !isSuitable {
+	if !w.works(n) || !w.isSuitable(n) {
 		return unusable
 	}
-	for _, owner := range record.Owners {
+	for _, owner := range w.view.Node(n.number).Owners {
 		if isOwn := uint32(owner>>32) == j.id; !isOwn {
 			return busy
 		}

@@ -89,15 +89,17 @@ func (w *world) callOperator(j *job) {
 	j.isAttended = true
 	w.after(w.between(20*time.Minute, 4*time.Hour), func() {
 		j.isAttended = false
-		if w.jobs[j.id] != nil {
-			w.attend(j)
-		}
+		w.attend(j)
 	})
 }
 
 // attend checks that a job's message names one of its obstacles, and that its remedy removes one. The first clause then has the job
 // restart, if there is no other.
 func (w *world) attend(j *job) {
+	w.lead() // The leader has had no turn in skipped time.
+	if w.jobs[j.id] == nil {
+		return
+	}
 	message := w.view.Job(j.id).Status.Intervention.GetMessage()
 	isSettled := len(j.obstacles) > 0 && w.now.Sub(j.obstaclesSince) > tellWithin
 	if message == "" || !isSettled {

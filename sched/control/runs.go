@@ -127,7 +127,8 @@ func (w *runWatch) isPlanned(v *fsm.View, job *apiv1.Job, last *apiv1.Attempt, a
 		return true
 	}
 	start, isKnown := w.expectedStart(job.Id)
-	return isKnown && (wasSentToQueue(last) || waitsForCalendar(v, job, start, at))
+	missesDeadline := job.Spec.Deadline != nil && !start.Before(job.Spec.Deadline.AsTime())
+	return isKnown && !missesDeadline && (wasSentToQueue(last) || waitsForCalendar(v, job, start, at))
 }
 
 func (w *runWatch) expectedStart(id uint32) (start time.Time, isKnown bool) {
