@@ -1,7 +1,6 @@
 package runs
 
 import (
-	"slices"
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
@@ -17,6 +16,8 @@ const (
 	savesPerNotice = 2
 	// maxNoticeS bounds the effect of a save whose time was measured wrongly.
 	maxNoticeS = 24 * 3600
+	// measuredAttempts bounds the work of NoticeS, which the planner calls in every pass. A long run has hundreds of attempts.
+	measuredAttempts = 16
 )
 
 // Continues reports whether a job goes on after it has been stopped for a bound in time.
@@ -52,7 +53,14 @@ func LeewayOf(v *state.View, job *apiv1.Job) reservations.Leeway {
 
 // NoticeS returns how many seconds a job gets to save before maintenance or a cap: at least as many as a preempted job.
 func NoticeS(v *state.View, id uint32) uint32 {
-	save := checkpoint.SaveTime(slices.Collect(v.Attempts(id)), v.Ledger(id))
+	var attempts []*apiv1.Attempt
+	last := v.Job(id).GetStatus().GetAttempt()
+	for number := last - min(last, measuredAttempts) + 1; number <= last; number++ {
+		if a := v.Attempt(id, number); a != nil {
+			attempts = append(attempts, a)
+		}
+	}
+	save := checkpoint.SaveTime(attempts, v.Ledger(id))
 	savesS := uint32(min(int64(savesPerNotice*save/time.Second), maxNoticeS))
 	return min(max(savesS, v.Settings().GetPreemptGraceS(), 1), maxNoticeS)
 }
