@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/repair"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/preempt"
@@ -152,7 +153,22 @@ func (h *honour) findCandidates() (candidates []candidate) {
 			candidates = append(candidates, c)
 		}
 	}
+	candidates = h.withoutFormerSuspects(candidates)
 	slices.SortStableFunc(candidates, func(a, b candidate) int { return compareReadiness(&a, &b) })
+	return candidates
+}
+
+// withoutFormerSuspects drops the nodes that were repaired as suspects lately, if there are others and the reservation's jobs can wait
+// for those. A repair may not have cured such a node. On a busy cluster it is the only idle one, so all of them would end up here.
+func (h *honour) withoutFormerSuspects(candidates []candidate) []candidate {
+	canWait := false
+	for a := range h.v.LiveAttempts() {
+		canWait = canWait || a.Reservation == h.r.Name
+	}
+	others := slices.DeleteFunc(slices.Clone(candidates), func(c candidate) bool { return repair.WasSuspect(h.v, c.node) })
+	if canWait && len(others) > 0 {
+		return others
+	}
 	return candidates
 }
 
