@@ -23,7 +23,7 @@ func (st *starter) tryToStart(q *query, s *classShape) (started bool, short *sho
 	for _, w := range q.allowedReservations(st.ledger.idx) {
 		attempt := q.in(w)
 		attempt.preempting = q.class.preempts && st.couldPreemptAReservedJob(attempt)
-		if attempt.hasLeeway() && st.ledger.idx.windows != nil {
+		if st.ledger.idx.windows != nil && attempt.hasLeeway() {
 			started, short = st.startBeforeBounds(attempt, s)
 		} else {
 			started, short = st.startOn(attempt, s, st.fitter.fitPreferred(attempt, s))

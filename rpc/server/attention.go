@@ -10,7 +10,7 @@ import (
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
-	"github.com/muster-hpc/muster/rpc/internal/attention"
+	"github.com/muster-hpc/muster/rpc/server/internal/attention"
 )
 
 // attentionPoll is how old the list behind the metrics may be: less than the usual interval between scrapes.
