@@ -200,10 +200,10 @@ func (w *world) judgeWait(j *job, record *apiv1.Job) {
 	}
 }
 
-// isWaitPlanned reports whether a person holds the job, or all its obstacles are planned and have a known end. To wait for other jobs
-// is planned only for a run that was sent to the queue, and not for one that has failed.
+// isWaitPlanned reports whether a person holds the job or has put it off, or all its obstacles are planned and have a known end. To wait
+// for other jobs is planned only for a run that was sent to the queue, and not for one that has failed.
 func (w *world) isWaitPlanned(j *job) bool {
-	isHeld := slices.ContainsFunc(j.obstacles, func(o obstacle) bool { return o.kind == "held by a person" })
+	isHeld := slices.ContainsFunc(j.obstacles, func(o obstacle) bool { return o.kind == "held by a person" || o.kind == "begin time" })
 	isPlanned := func(o obstacle) bool { return o.isPlanned || o.endsByItself && j.wasSentToQueue }
 	isUnplanned := func(o obstacle) bool { return !isPlanned(o) && !o.mayNotBind }
 	return isHeld || slices.ContainsFunc(j.obstacles, isPlanned) && !slices.ContainsFunc(j.obstacles, isUnplanned)
@@ -278,5 +278,6 @@ func (w *world) expectReplacement(j *job, taken *node) {
 func (w *world) awaitsReplacement(j *job, n *node) bool {
 	own := w.reservation(w.view.Job(j.id).Spec.Reservation)
 	waitsForNodes := len(j.obstacles) == 1 && j.obstacles[0].kind == "busy nodes" && w.now.Sub(j.obstaclesSince) > restartWithin
-	return waitsForNodes && w.countReplaceable(own) > 0 && !slices.Contains(own.Nodes, n.number) && w.canJoin(n, own)
+	canUseAnyBlock := w.view.Job(j.id).Spec.Resources.Segment == 0
+	return waitsForNodes && canUseAnyBlock && w.countReplaceable(own) > 0 && !slices.Contains(own.Nodes, n.number) && w.canJoin(n, own)
 }

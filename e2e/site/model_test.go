@@ -224,6 +224,11 @@ func (w *world) hindranceOf(n *node, j *job, own *apiv1.Reservation) hindrance {
 	if !w.works(n) || !w.isSuitable(n) {
 		return unusable
 	}
+	for _, r := range w.reservations() { // Maintenance ends the jobs that have the node.
+		if r.Maintenance && w.reserves(r, n, w.now.Add(time.Hour)) {
+			return reserved
+		}
+	}
 	for _, owner := range w.view.Node(n.number).Owners {
 		if isOwn := uint32(owner>>32) == j.id; !isOwn {
 			return busy
