@@ -46,7 +46,16 @@ func logsOfADiagnosis(logs []fuzzedLog) []fuzzedLog {
 			review.Op = &logv1.Command_ReviewAttempt{ReviewAttempt: &logv1.ReviewAttempt{JobId: end.JobId, Attempt: end.Fence.GetAttempt(), Unfenced: []uint32{1}}}
 			repair := proto.CloneOf(log[i])
 			repair.Op = &logv1.Command_ReviewRepair{ReviewRepair: &logv1.ReviewRepair{Node: 1, Result: &apiv1.RepairResult{}}}
-			return []fuzzedLog{append(slices.Clone(log[:i+1]), review), append(slices.Clone(log[:i+1]), repair)}
+			run := proto.CloneOf(log[i])
+			run.Op = &logv1.Command_ReviewRun{ReviewRun: &logv1.ReviewRun{JobId: end.JobId, Attempt: end.Fence.GetAttempt()}}
+			attention := proto.CloneOf(log[i])
+			matters := []*logv1.AnnounceAttention_Matter{{Key: "job 1", Item: &apiv1.AttentionItem{}}}
+			attention.Op = &logv1.Command_AnnounceAttention{AnnounceAttention: &logv1.AnnounceAttention{Matters: matters}}
+			var longer []fuzzedLog
+			for _, last := range []*logv1.Command{review, repair, run, attention} {
+				longer = append(longer, append(slices.Clone(log[:i+1]), last))
+			}
+			return longer
 		}
 	}
 	return nil

@@ -99,7 +99,7 @@ func TestEveryTransitionOfAJobIsAnEvent(t *testing.T) {
 		t.Errorf("the last event is about %v", last)
 	}
 	r.expectEvents("all", "job.placed 1 PENDING>CONFIGURING", "job.started 1 CONFIGURING>RUNNING",
-		"job.completing 1 RUNNING>COMPLETING", "job.ended 1 COMPLETING>FAILED")
+		"job.completing 1 RUNNING>COMPLETING", "job.ended 1 COMPLETING>FAILED", "job.ended_early 1 COMPLETING>FAILED")
 	if n := r.storedEvents(); n != 0 {
 		t.Errorf("%d events are left after their delivery", n)
 	}

@@ -29,7 +29,7 @@ func TestEveryOperationThatAHandlerProposesCanBeForwarded(t *testing.T) {
 		for _, match := range operation.FindAllSubmatch(source, -1) {
 			found++
 			name := string(match[1])
-			isLeadersOwn := name == "AcknowledgeWebhook" || name == "ReportMail"
+			isLeadersOwn := name == "AcknowledgeWebhook" || name == "ReportMail" || name == "AnnounceAttention"
 			if !isLeadersOwn && !canBeForwarded(name) {
 				t.Errorf("%s proposes %s, which forwardable refuses for every caller", file, name)
 			}
