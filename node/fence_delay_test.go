@@ -55,3 +55,17 @@ func TestTasksAndSessionsOutliveTheDeadlineByTheirFenceDelay(t *testing.T) {
 		f.endAndReap(job)
 	}
 }
+
+// A node that returns to a busy cluster gets a job before it gets its first lease.
+func TestAStepWithAFenceDelayWaitsForTheFirstLease(t *testing.T) {
+	f, work := newFake(t), t.TempDir()
+	f.noGrants = true
+	f.begin(filepath.Join(t.TempDir(), "agent"), nil)
+	f.batch(1, work, "#!/bin/sh\ntouch ran\n", func(d *nodev1.DesiredAttempt) { d.FenceDelayMs = 1000 })
+	f.eventually("prepared", func() bool { return f.state(1, environ.BatchStep) == prepared })
+	f.update(func() { f.noGrants = false })
+	f.finish(1)
+	if _, err := os.Stat(filepath.Join(work, "ran")); err != nil {
+		t.Error(err)
+	}
+}

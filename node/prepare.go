@@ -439,7 +439,9 @@ func (a *Agent) plan(s *step, src source, who account, l *binding.Layout, in env
 	}
 	s.toldLimit = limit
 	if order.GetStopsItself() {
-		plan.DeadlineBootNs = int64(a.lease.Deadline() + s.fenceDelay())
+		if deadline := a.lease.Deadline(); deadline != 0 { // Before the agent's first lease, the step waits without a deadline.
+			plan.DeadlineBootNs = int64(deadline + s.fenceDelay())
+		}
 		plan.Witness = planWitness(a.cfg.Witness, a.cfg.Dir, a.peerBook.FenceWindow(), s.fenceDelay())
 	}
 	plan.AnswersAlive = len(order.GetSteps()[0].GetTasksPerNode()) > 1
