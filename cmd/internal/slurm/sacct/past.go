@@ -74,6 +74,7 @@ func past(job *apiv1.Job, at *apiv1.Attempt, names map[uint32]string) *apiv1.Job
 	}
 	status.Attempt, status.StartTime, status.EndTime = at.GetNumber(), at.GetStartTime(), at.GetEndTime()
 	status.Suspension = at.GetSuspension()
+	status.TimeLimitS = cmp.Or(at.GetTimeLimitS(), status.TimeLimitS) // A cap holds for one attempt.
 	if groups := at.GetPlacement().GetGroups(); len(groups) > 0 {
 		var hosts []string
 		status.NumNodes, status.NumCpus, status.NumGpus, status.NumTasks, status.MemoryMb = 0, 0, 0, 0, 0

@@ -106,6 +106,20 @@ func TestDuplicatesShowEarlierAttempts(t *testing.T) {
 	}
 }
 
+func TestAnEarlierAttemptShowsItsOwnTimeLimit(t *testing.T) {
+	c := accounted(t)
+	for _, job := range c.JobList {
+		if job.GetId() == 6 {
+			job.Status.Attempt, job.Status.Restarts, job.Status.TimeLimitS = 2, 1, 3600
+		}
+	}
+	start, end := timestamppb.New(slurmtest.Day("14:09:52")), timestamppb.New(slurmtest.Day("14:09:53"))
+	c.Attempts[6] = []*apiv1.Attempt{{Number: 1, TimeLimitS: 7200, StartTime: start, EndTime: end}, {Number: 2, TimeLimitS: 3600}}
+	if got := c.Run(t, Run, "sacct", "-D", "-X", "-n", "-P", "-o", "timelimit", "-j", "6"); got.Stdout != "02:00:00\n01:00:00\n" {
+		t.Errorf("got %q", got.Stdout)
+	}
+}
+
 func TestTheWindowWithoutTimes(t *testing.T) {
 	c := accounted(t)
 	c.Run(t, Run, "sacct", "-X")
