@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/repair"
 	"github.com/muster-hpc/muster/fsm/internal/silence"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -64,7 +65,16 @@ func startWatch(v *View, a *apiv1.Attempt) *apiv1.ProgressWatch {
 		earlier = proto.CloneOf(earlier)
 		earlier.Memory.StartupS = uint32(max(1, ranS(before, before.EndTime)))
 	}
+	// A start that was ended as a hang gets more time the next time, in case it was only slow. A relapse explains it better.
+	if v.Level() >= level.RelapsedStarts && earlier.GetMemory().GetHungStart() != nil && blamesFormerSuspect(v, before) {
+		earlier = proto.CloneOf(earlier)
+		earlier.Memory.HungStart = nil
+	}
 	return silence.Start(earlier, silence.RulesOf(job.Spec, v.Settings()), v.Now().Seconds).Watch
+}
+
+func blamesFormerSuspect(v *View, a *apiv1.Attempt) bool {
+	return slices.ContainsFunc(a.Diagnosis.GetBlamedNodes(), func(name string) bool { return repair.WasSuspect(v, v.NodeByName(name)) })
 }
 
 // closeWatch is for an attempt that is about to be stored as ended. A warning and its stacks stay if they may explain the

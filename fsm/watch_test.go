@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/internal/repair"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -240,6 +241,21 @@ func TestAWrongVerdictIsOutgrownBeforeTheJobIsHeld(t *testing.T) {
 			}
 			w.survive(c.doing, c.quietS)
 		})
+	}
+}
+
+func TestAStartThatAFormerSuspectHasStalledEarnsNoLongerLimit(t *testing.T) {
+	for _, formerSuspect := range []string{"n1", "n2"} {
+		w := startWatchedRun(t)
+		w.train(100)
+		w.restart()
+		w.expectHang(idling, 2*minuteS, 9*minuteS)
+		w.m.s.NodeByName(formerSuspect).Repairs = []*apiv1.RepairRecord{{Time: w.m.now(), Fault: repair.FaultSuspect}}
+		w.current().Diagnosis = &apiv1.Diagnosis{BlamedNodes: []string{"n2"}}
+		next := startWatch(&w.m.s.View, &apiv1.Attempt{JobId: w.job, Number: w.fence.Attempt + 1})
+		if isLonger := next.Memory.HungStart != nil; isLonger != (formerSuspect == "n1") {
+			t.Errorf("n2 is blamed, and %s was a suspect: the next start has %s", formerSuspect, text(next.Memory))
+		}
 	}
 }
 

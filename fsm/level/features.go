@@ -349,4 +349,6 @@ const (
 	Attention = 12
 	// NetworkRules keeps a job within one fabric, and within the enforced block sizes.
 	NetworkRules = 12
+	// RelapsedStarts gives a start no longer limit for hangs after a hang that a former suspect explains.
+	RelapsedStarts = 12
 )
