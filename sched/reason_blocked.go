@@ -135,11 +135,10 @@ func (e *explainer) describeShares(q *query, s *classShape) string {
 func (e *explainer) waitsInReservation(q *query, shapes []classShape) (first, rest Reason) {
 	allowed := e.ledger.idx.reservationsFor(q.class)
 	if len(allowed) == 0 {
-		name := "it named"
+		why := Reason{ReservationDeleted, "its reservation has ended or was deleted, or it may not use it"}
 		if len(q.class.windows) > 0 {
-			name = q.class.windows[0]
+			why.Sentence = fmt.Sprintf("there is no reservation %s any more, or it may not use it", q.class.windows[0])
 		}
-		why := Reason{ReservationDeleted, fmt.Sprintf("there is no reservation %s any more, or it may not use it", name)}
 		return why, why
 	}
 	w := allowed[0]

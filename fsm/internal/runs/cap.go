@@ -147,7 +147,7 @@ func (b *boundSearch) boundByBudgets() {
 		if b.isBudgetAwaited(q.Key) {
 			limitS = min(limitS, b.ownShareS())
 		}
-		b.bound(limitS, apiv1.TimeCap_CAUSE_BUDGET, q.Name, "the budget of "+q.Name+" is used up")
+		b.bound(limitS, apiv1.TimeCap_CAUSE_BUDGET, q.Name, "the budget of "+q.Name+" runs out")
 	}
 }
 
