@@ -164,3 +164,33 @@ func TestAReservationIsChosenWithinOneFabric(t *testing.T) {
 		}
 	}
 }
+
+func TestANodeThatTheRunAvoidsIsExchangedOnlyForABetterOne(t *testing.T) {
+	for name, c := range map[string]struct{ avoided, want []string }{
+		"no suspect":             {},
+		"a spare":                {avoided: []string{"n2"}, want: []string{"n3"}},
+		"the job's own node":     {avoided: []string{"n1"}},
+		"and the nearest node":   {avoided: []string{"n2", "n3"}, want: []string{"n4"}},
+		"and all others as well": {avoided: []string{"n2", "n3", "n4"}},
+	} {
+		r := reservedRig(t, 0)
+		for _, node := range []string{"n1", "n2", "n3", "n4"} {
+			r.joinTrainer(node, nil)
+		}
+		r.reserveCounted(r.reservation("run", 0, 100, "", "alice"), 1, 2)
+		job := r.submit(alice, timed(10, "run"))
+		if refusal := r.put(job, "run", 1); refusal != nil {
+			t.Fatal(refusal)
+		}
+		for _, node := range c.avoided {
+			r.status(job).AvoidedNodes = append(r.status(job).AvoidedNodes, &apiv1.AvoidedNode{Node: node})
+		}
+		var got []string
+		for _, s := range ReservationShortages(&r.m.s.View, r.ms/1000) {
+			got = append(got, s.Describe(&r.m.s.View).ClaimedNodeList)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: the claims are %q, want %q", name, got, c.want)
+		}
+	}
+}

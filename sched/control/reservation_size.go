@@ -19,7 +19,11 @@ import (
 // The planner keeps jobs off the claimed nodes from the moment of a failure. This loop acts once the failure has lasted.
 func (u *upkeep) replace(v *fsm.View, at time.Time) (commands []*logv1.Command) {
 	failedSince := map[uint32]time.Time{}
-	hasLasted := func(node uint32) bool { return at.Sub(failedSince[node]) >= replaceNodeAfter }
+	hasLasted := func(node uint32) bool {
+		n := v.Node(node)
+		isOnlySilent := fsm.IsInService(n) && n.Suspect // Its jobs may still run, as they do in a large outage of the network.
+		return !isOnlySilent && at.Sub(failedSince[node]) >= replaceNodeAfter
+	}
 	victims := map[uint32]bool{}
 	var lacking []string
 	for _, s := range fsm.ReservationShortages(v, at.Unix()) {

@@ -119,8 +119,8 @@ func TestAReservationTakesOneIdleNodeForTwoDeadOnes(t *testing.T) {
 	withReservedNodes(t, 4, 5, nil, func(t *testing.T, s reservedSite) {
 		run := s.train(3)
 		s.nodes[3].stop()
-		time.Sleep(70 * time.Second) // An idle node is marked down after a minute.
-		s.expect(0, "n[1-4] lacks n4 claims n5")
+		s.expect(30*time.Second, "n[1-4] lacks n4 claims n5") // It is marked down only after a minute.
+		time.Sleep(40 * time.Second)
 		s.nodes[0].stop()
 		time.Sleep(2 * time.Minute)
 		if alarms := s.alarms(); !strings.Contains(alarms, "run lacks 1 of 4 nodes") || !strings.Contains(alarms, "no suitable node") {
@@ -130,6 +130,29 @@ func TestAReservationTakesOneIdleNodeForTwoDeadOnes(t *testing.T) {
 		if ranks := flat(s.log.View().Attempt(run, 2).Placement); !slices.Equal(ranks, []uint32{5, 2, 3}) {
 			t.Errorf("it did not restart in place: %v", ranks)
 		}
+	})
+}
+
+func TestANodeThatIsOnlySilentIsNotReplaced(t *testing.T) {
+	withReservedNodes(t, 4, 5, nil, func(t *testing.T, s reservedSite) {
+		configuration := proto.CloneOf(s.log.View().Configuration())
+		configuration.Settings.LostAfterMs = 300_000
+		s.must(&logv1.Command{Op: &logv1.Command_Configure{Configure: &logv1.Configure{Configuration: configuration}}})
+		s.nodes[3].stop()
+		s.expect(4*time.Minute, "n[1-4] lacks n4 claims n5")
+		s.expect(70*time.Second, "n[1-3,5]")
+	})
+}
+
+func TestASpareIsKeptForTheJobThatStillRunsOnAFailedNode(t *testing.T) {
+	withReservedNodes(t, 3, 3, func(r *apiv1.Reservation) { r.Spares = 1 }, func(t *testing.T, s reservedSite) {
+		s.train(2)
+		other := spec(1)
+		other.Reservation = "run"
+		id := s.submit(other)
+		s.setDrained("n1", true)
+		time.Sleep(30 * time.Second)
+		s.expectRunning([]uint32{id})
 	})
 }
 

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/fsm/internal/records"
-	"github.com/muster-hpc/muster/fsm/internal/repair"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/preempt"
@@ -25,6 +24,8 @@ type Shortage struct {
 	Failed []uint32
 	// Claims has at most one entry for each failed node. It is empty unless the reservation replaces its nodes.
 	Claims []Claim
+	// avoided nodes work, and count as failed only while a better one is claimed for them.
+	avoided []uint32
 }
 
 // Claim is a node outside a reservation that is to replace a failed one. No job that would be in the reservation's way starts there.
@@ -58,8 +59,9 @@ func Shortages(v *state.View, now int64) []Shortage {
 		if _, isAhead := reserve.At(r, now); !isAhead || r.Maintenance {
 			continue
 		}
-		if failed := failedNodes(v, r); len(failed) > 0 {
-			shortages = append(shortages, Shortage{Reservation: r, Failed: failed})
+		failed := failedNodes(v, r)
+		if avoided := findAvoidedNodes(v, r, failed); len(failed)+len(avoided) > 0 {
+			shortages = append(shortages, Shortage{Reservation: r, Failed: append(failed, avoided...), avoided: avoided})
 		}
 	}
 	slices.SortStableFunc(shortages, func(a, b Shortage) int {
@@ -72,15 +74,16 @@ func Shortages(v *state.View, now int64) []Shortage {
 				book = BookOf(v)
 			}
 			s.claimNodes(v, book, now, shortages[:i])
+			s.keepUnclaimedAvoided(v)
 		}
 	}
-	return shortages
+	return slices.DeleteFunc(shortages, func(s Shortage) bool { return len(s.Failed) == 0 })
 }
 
 func failedNodes(v *state.View, r *apiv1.Reservation) (failed []uint32) {
 	isAskedFor := selectorOf(v, r)
 	for _, number := range r.Nodes {
-		if n := v.Node(number); !IsInService(n) || !isAskedFor(n) {
+		if n := v.Node(number); !IsInService(n) || n.Suspect || !isAskedFor(n) {
 			failed = append(failed, number)
 		}
 	}
@@ -153,22 +156,8 @@ func (h *honour) findCandidates() (candidates []candidate) {
 			candidates = append(candidates, c)
 		}
 	}
-	candidates = h.withoutFormerSuspects(candidates)
+	candidates = h.withoutAvoided(candidates)
 	slices.SortStableFunc(candidates, func(a, b candidate) int { return compareReadiness(&a, &b) })
-	return candidates
-}
-
-// withoutFormerSuspects drops the nodes that were repaired as suspects lately, if there are others and the reservation's jobs can wait
-// for those. A repair may not have cured such a node. On a busy cluster it is the only idle one, so all of them would end up here.
-func (h *honour) withoutFormerSuspects(candidates []candidate) []candidate {
-	canWait := false
-	for a := range h.v.LiveAttempts() {
-		canWait = canWait || a.Reservation == h.r.Name
-	}
-	others := slices.DeleteFunc(slices.Clone(candidates), func(c candidate) bool { return repair.WasSuspect(h.v, c.node) })
-	if canWait && len(others) > 0 {
-		return others
-	}
 	return candidates
 }
 

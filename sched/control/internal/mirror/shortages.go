@@ -28,9 +28,11 @@ type shortages struct {
 func (m *Mirror) noteNodeForShortages(v *fsm.View, number uint32) {
 	s, n := &m.shortages, v.Node(number)
 	isReserved := len(m.customs.book.On(number)) > 0
-	hasFailedOrReturned := isReserved && fsm.IsInService(n) == s.failed[number]
+	isSound := fsm.IsInService(n) && !n.Suspect
+	hasFailedOrReturned := isReserved && isSound == s.failed[number]
 	mayBeFree := len(s.failed) > 0 && len(n.GetOwners()) == 0
-	s.isStale = s.isStale || hasFailedOrReturned || mayBeFree
+	mayBeAvoided := isReserved && len(n.GetOwners()) == 0
+	s.isStale = s.isStale || hasFailedOrReturned || mayBeFree || mayBeAvoided
 }
 
 // followShortages gives the planner the reservations and their claims.
@@ -50,9 +52,8 @@ func (m *Mirror) followShortages(v *fsm.View) {
 		if !fsm.ReplacesNodes(r) && r.Spares == 0 {
 			continue
 		}
-		// Each failed node uses up a spare. Otherwise a job that has given up its nodes could find too few beside the spares.
 		i := slices.IndexFunc(windows, func(w sched.Window) bool { return w.Name == r.Name })
-		windows[i].Spares -= min(r.Spares, uint32(len(shortage.Failed)))
+		windows[i].Spares -= min(r.Spares, usedSpares(v, r.Name, shortage.Failed))
 		for _, number := range shortage.Failed {
 			s.failed[number] = true
 		}
@@ -75,4 +76,25 @@ func (m *Mirror) followShortages(v *fsm.View) {
 		windows = append(windows, claim)
 	}
 	m.view.SetWindows(windows)
+}
+
+// usedSpares returns how many spares a reservation's failed nodes have used up. Without that, a job that has given up its
+// nodes could find too few beside the spares. A spare is kept for as long as a job may still take it in a restart in place.
+func usedSpares(v *fsm.View, reservation string, failed []uint32) (used uint32) {
+	for a := range v.LiveAttempts() {
+		isAboutToRestart := a.EndTime != nil && (a.KeepUntil != nil || a.Diagnosis.GetDeadline() != nil)
+		if isAboutToRestart && a.Reservation == reservation {
+			return 0
+		}
+	}
+	for _, number := range failed {
+		hasRunningJob := false
+		for a := range v.NodeAttempts(number) {
+			hasRunningJob = hasRunningJob || a.EndTime == nil
+		}
+		if !hasRunningJob {
+			used++
+		}
+	}
+	return used
 }
