@@ -29,6 +29,7 @@ func TestAReservationReplacesDeadNodesAheadOfTheQueue(t *testing.T) {
 	s.Dev("kill", "n3")
 	s.run("scontrol update NodeName=n3 State=DOWN Reason=dead") // An idle node would be marked down only after a minute.
 	s.await(show, `FailedNodeCnt=1 FailedNodes=n3 ClaimedNodes=n4`)
+	s.AwaitWitnesses()  // In so small a cluster, a dead witness would leave the fencing of n2 to a person.
 	s.Dev("kill", "n2") // The commands use the agent of n1.
 	s.await(show, `FailedNodeCnt=2 FailedNodes=n\[2-3\] ClaimedNodes=n\[4-5\]`)
 	s.run("scontrol update ReservationName=r Duration=30-0")
