@@ -158,7 +158,11 @@ func (w *world) obstaclesOfNodes(j *job, record *apiv1.Job) []obstacle {
 	switch {
 	case name == "":
 	case own == nil || !slices.Contains(own.Users, j.owner.Name) || own.EndTime.AsTime().Before(w.now.Add(time.Hour)):
-		return []obstacle{{kind: "own reservation", names: []string{name}}}
+		causes := []string{name}
+		if !w.hasNodes(j, nil, busy) { // No reservation would help, so the lack of nodes is as true a cause.
+			causes = append(causes, feature)
+		}
+		return []obstacle{{kind: "own reservation", names: causes}}
 	case own.StartTime.AsTime().After(w.now):
 		return []obstacle{{kind: "start of the reservation", names: []string{name}, isPlanned: true}}
 	}
