@@ -63,6 +63,7 @@ func TestAStepWithAFenceDelayWaitsForTheFirstLease(t *testing.T) {
 	f.begin(filepath.Join(t.TempDir(), "agent"), nil)
 	f.batch(1, work, "#!/bin/sh\ntouch ran\n", func(d *nodev1.DesiredAttempt) { d.FenceDelayMs = 1000 })
 	f.eventually("prepared", func() bool { return f.state(1, environ.BatchStep) == prepared })
+	f.want(1, running)
 	f.update(func() { f.noGrants = false })
 	f.finish(1)
 	if _, err := os.Stat(filepath.Join(work, "ran")); err != nil {
