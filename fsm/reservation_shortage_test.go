@@ -182,8 +182,9 @@ func TestANodeThatTheRunAvoidsIsExchangedOnlyForABetterOne(t *testing.T) {
 		if refusal := r.put(job, "run", 1); refusal != nil {
 			t.Fatal(refusal)
 		}
+		status := r.status(job)
 		for _, node := range c.avoided {
-			r.status(job).AvoidedNodes = append(r.status(job).AvoidedNodes, &apiv1.AvoidedNode{Node: node})
+			status.AvoidedNodes = append(status.AvoidedNodes, &apiv1.AvoidedNode{Node: node})
 		}
 		var got []string
 		for _, s := range ReservationShortages(&r.m.s.View, r.ms/1000) {
