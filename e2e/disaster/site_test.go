@@ -123,8 +123,10 @@ func listFiles(paths ...string) string {
 }
 
 // records is what must come back: reservations, accounts, and the checkpoints of job 1.
+// The lines on a reservation's failed nodes are left out, because they show the nodes' present state.
 func (s *site) records(host string) string {
-	return s.Host(host).Must("scontrol show reservation; sacctmgr -nP show account; muster checkpoint list 1 | grep -o 'step-[0-9]*'")
+	return s.Host(host).Must("scontrol show reservation | grep -Ev '^ +(FailedNodeCnt|Reason)='; sacctmgr -nP show account; " +
+		"muster checkpoint list 1 | grep -o 'step-[0-9]*'")
 }
 
 // startPageJobs submits the four jobs that the page shows. Job 1 runs throughout, with a step that begins at the file "go".

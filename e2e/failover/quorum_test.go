@@ -47,7 +47,7 @@ func TestWithoutAQuorumPicturesAreOldAndSaySoAndWritesWait(t *testing.T) {
 			}
 		}
 		out := c.Run(c.Dir, "muster", "cluster")
-		if strings.Count(out.Stdout, "does not answer") != 2 {
+		if strings.Count(out.Stdout, "does not answer") != 4 { // Each has a line of attention, and a row of the table.
 			t.Errorf("muster cluster shows the troubles of others than %s and %s:\n%s", gone, stopped, out.Stdout)
 		}
 		// The one that was stopped has the request before it, and may take it up when it goes on.
