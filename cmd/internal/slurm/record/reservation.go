@@ -15,7 +15,8 @@ var recurrences = map[apiv1.Recurrence]string{
 	apiv1.Recurrence_RECURRENCE_WEEKEND: "WEEKEND", apiv1.Recurrence_RECURRENCE_WEEKLY: "WEEKLY",
 }
 
-// SetReservationFlag sets or clears what a flag of Slurm's, or of Muster's own (LEND, ONE_BLOCK, PREEMPT), says; false if there is no such flag here.
+// SetReservationFlag sets or clears what a flag of Slurm's, or of Muster's own (LEND, ONE_BLOCK, PREEMPT), says; false
+// if there is no such flag here.
 func SetReservationFlag(r *apiv1.Reservation, name string, on bool) bool {
 	for again, word := range recurrences {
 		if word == name {

@@ -7,8 +7,9 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// flattenFatTree converts a network in which a switch has several parents, which Muster's trees cannot express. Each connected fabric
-// keeps its leaf switches below one top switch, so that the site keeps its rule that no job spans fabrics.
+// flattenFatTree converts a network in which a switch has several parents, which Muster's trees cannot express. Each
+// connected fabric keeps its leaf switches below one top switch, so that the site keeps its rule that no job spans
+// fabrics.
 func (im *importer) flattenFatTree() {
 	fabrics, isFat := connectSwitches(im.cluster.Topology)
 	if !isFat {
@@ -46,7 +47,8 @@ func (f fabricsBySwitch) find(name string) string {
 	return top
 }
 
-// connectSwitches reports whether a switch has several parents. It reports false for a topology with mistakes, which dropInvalid explains.
+// connectSwitches reports whether a switch has several parents. It reports false for a topology with mistakes, which
+// dropInvalid explains.
 func connectSwitches(topology []*apiv1.Switch) (fabrics fabricsBySwitch, isFat bool) {
 	fabrics = fabricsBySwitch{}
 	parents := map[string]int{}

@@ -20,7 +20,8 @@ type topologyInUse struct {
 	blockSizes *field
 }
 
-// defaultBlockLevels is how many sizes Slurm enforces without BlockSizes: that of the first block, and its doublings up to 16 times.
+// defaultBlockLevels is how many sizes Slurm enforces without BlockSizes: that of the first block, and its doublings
+// up to 16 times.
 const defaultBlockLevels = 5
 
 // convertNetworkRules turns on what the site's topology plug-in enforced. It runs after an invalid topology has been left out.
