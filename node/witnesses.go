@@ -31,6 +31,7 @@ func (a *Agent) openWitnesses() {
 	a.extender = extension.New(extension.Config{
 		Node: a.cfg.Spec.GetName(), Caller: a.cfg.Witnesses, Now: a.boot, Register: a.register, Log: a.log,
 		List: a.peerBook.Witnesses(), Save: a.peerBook.SetWitnesses, Lease: a.leaseForWitnesses, Extend: a.applyExtension,
+		IsPatient: a.allWorkHasFenceDelay,
 	})
 }
 
@@ -73,6 +74,16 @@ func (a *Agent) leaseForWitnesses() (witness.Lease, bool) {
 	hasSelfFencingWork := a.hasStep((*step).selfFences) || slices.ContainsFunc(a.control.desired, selfFences)
 	end, deadline := a.lease.OfNode()
 	return witness.Lease{Length: a.peerBook.LeaseLength(), End: end, Deadline: deadline}, hasSelfFencingWork && !a.handover.Superseded()
+}
+
+// allWorkHasFenceDelay is extension.Config.IsPatient.
+func (a *Agent) allWorkHasFenceDelay() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	isOrderedWithoutDelay := slices.ContainsFunc(a.control.desired, func(order *nodev1.DesiredAttempt) bool {
+		return order.GetStopsItself() && fenceDelayOf(order) == 0
+	})
+	return !isOrderedWithoutDelay && !a.hasStep((*step).selfFencesAtOnce)
 }
 
 // applyExtension is extension.Config.Extend.

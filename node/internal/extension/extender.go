@@ -25,6 +25,11 @@ const keepOpenInterval = 8 * time.Minute
 // reopenLeases is the longest time, in leases, from noticing that a connection has ended to calling the witnesses again.
 const reopenLeases = 2
 
+// patientLeases is the longest time, in leases, for which work with a fence delay runs before its node calls the witnesses. Such work
+// has minutes to open its connections in an outage. The handshakes would slow down the launch of a wide job, and a short job never
+// needs them.
+const patientLeases = 12
+
 // longestGreetingPause bounds the back-off while a witness does not answer.
 const longestGreetingPause = time.Minute
 
@@ -49,6 +54,8 @@ type Config struct {
 	Save func(*nodev1.WitnessList) error
 	// Lease returns the node's lease, and whether the node has self-fencing work.
 	Lease func() (lease witness.Lease, selfFences bool)
+	// IsPatient, unless nil, reports whether all of that work has a fence delay.
+	IsPatient func() bool
 	// Extend moves the fencing deadline, unless that has passed.
 	Extend func(deadline time.Duration)
 	Log    *slog.Logger
@@ -130,7 +137,7 @@ func (e *Extender) WorkChanged() { e.changed.Notify() }
 func (e *Extender) Run(ctx context.Context) {
 	defer e.calls.Wait()
 	var connected *nodev1.WitnessList
-	var nextKeepOpen time.Duration
+	var nextKeepOpen, patientUntil time.Duration
 	var closed uint64
 	stopGreeting := func() {}
 	defer func() { stopGreeting() }()
@@ -140,12 +147,18 @@ func (e *Extender) Run(ctx context.Context) {
 		now := e.cfg.Now()
 		nextRound := witness.NextRound(list, lease)
 		hasSelfFenced := lease.Deadline != 0 && now >= lease.Deadline
+		if patientUntil == 0 {
+			patientUntil = now + wake.Jitter(patientLeases*lease.Length)
+		}
 		switch {
 		case !selfFences || hasSelfFenced || len(list.GetWitnesses()) == 0:
 			stopGreeting()
 			e.changed.Wait(ctx)
+			patientUntil = 0
 		case now >= nextRound:
 			e.runRound(ctx, list)
+		case now < patientUntil && e.cfg.IsPatient != nil && e.cfg.IsPatient():
+			wake.SleepOrWake(ctx, min(nextRound, patientUntil)-now, e.changed)
 		case list != connected || now >= nextKeepOpen:
 			stopGreeting()
 			stopGreeting = e.keepOpen(ctx, list, lease)

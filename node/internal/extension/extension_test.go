@@ -33,9 +33,17 @@ type rig struct {
 	registers map[string]*witness.Register
 	calls     int
 	closed    atomic.Uint64
+	isPatient atomic.Bool
 }
 
 func newRig(t *testing.T, delays ...time.Duration) *rig {
+	r := newIdleRig(t, delays...)
+	go r.Run(t.Context())
+	return r
+}
+
+// newIdleRig leaves it to the caller to run the extender.
+func newIdleRig(t *testing.T, delays ...time.Duration) *rig {
 	boot := time.Now().Add(-time.Hour)
 	r := &rig{now: func() time.Duration { return time.Since(boot) }, delays: map[string]time.Duration{}, registers: map[string]*witness.Register{}}
 	r.lease = witness.Lease{Length: 10 * time.Second, End: r.now() + 10*time.Second, Deadline: r.now() + 15*time.Second}
@@ -66,8 +74,8 @@ func newRig(t *testing.T, delays ...time.Duration) *rig {
 				r.lease.Deadline = deadline
 			}
 		},
+		IsPatient: r.isPatient.Load,
 	})
-	go r.Run(t.Context())
 	return r
 }
 
@@ -151,6 +159,47 @@ func TestIdleConnectionsAreSeldomUsedButSoonReopened(t *testing.T) {
 		r.closed.Add(1)
 		if calls := r.callsUnderLease(36 * time.Second); calls != 14 {
 			t.Errorf("%d calls, 36 s after a connection has ended", calls)
+		}
+	})
+}
+
+func newPatientRig(t *testing.T) *rig {
+	r := newIdleRig(t, make([]time.Duration, 7)...)
+	r.isPatient.Store(true)
+	go r.Run(t.Context())
+	return r
+}
+
+func TestWorkWithAFenceDelayOpensNoConnectionInItsFirstMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newPatientRig(t)
+		if calls := r.callsUnderLease(56 * time.Second); calls != 0 {
+			t.Errorf("%d calls in the first minute", calls)
+		}
+		if calls := r.callsUnderLease(72 * time.Second); calls != 7 {
+			t.Errorf("%d calls after two minutes", calls)
+		}
+	})
+}
+
+func TestWorkWithoutAFenceDelayEndsThatPatience(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newPatientRig(t)
+		r.callsUnderLease(8 * time.Second)
+		r.isPatient.Store(false)
+		r.WorkChanged()
+		if calls := r.callsUnderLease(4 * time.Second); calls != 7 {
+			t.Errorf("%d calls", calls)
+		}
+	})
+}
+
+func TestAnOutageInThatMinuteIsSurvived(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newPatientRig(t)
+		time.Sleep(10 * time.Minute)
+		if !r.isAlive() {
+			t.Error("the deadline has passed")
 		}
 	})
 }
