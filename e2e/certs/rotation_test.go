@@ -57,7 +57,7 @@ func TestAttachedJobOutlivesCertificatesAndTheCA(t *testing.T) {
 	srun.exchange("long-lived")
 	old := s.connectWithOldCA()
 
-	s.Dev("stop", "n3")
+	s.Dev("kill", "n3") // A stopped agent may leave a lease keeper, which follows the rotation.
 	out := s.Run(s.Dir, "muster", "certs", "rotate-ca", "--wait", "1s")
 	if out.Code != 1 || !strings.Contains(out.Stderr, "n3") || !strings.Contains(out.Stderr, "--skip") {
 		t.Fatalf("a rotation with a stopped node: %+v", out)
