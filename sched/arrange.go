@@ -71,6 +71,8 @@ func (g *arranger) in(slots []int) []pick {
 // inAnyParts is in for slots of which the network's rule allows any choice.
 func (g *arranger) inAnyParts(slots []int) []pick {
 	switch {
+	case g.s.spared > 0:
+		return g.besideSpares(slots)
 	case g.a.contiguous:
 		return g.sideBySide(slots)
 	case g.bounded():

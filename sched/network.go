@@ -330,9 +330,6 @@ func (a *constraints) describeRule(slots bitset) string {
 func (inv *inventory) impossibleWithRule(s *classShape) string {
 	x, unruled := inv.idx, *s
 	unruled.constraints = s.constraints.withoutRule
-	if s.spared > 0 {
-		unruled.constraints = unruled.constraints.loose()
-	}
 	if why := inv.possibleOnAllNodes(&unruled); why.Code == BadConstraints {
 		return why.Sentence
 	}

@@ -86,3 +86,19 @@ func TestConstraintsWithoutASetAdmitNoNode(t *testing.T) {
 		t.Errorf("it picks %v", picks)
 	}
 }
+
+// Two segments and a spare need two blocks with two nodes each. Any five nodes do not do.
+func TestAJobWithSparesPreemptsAndIsPlannedOnlyWhereItsSegmentsFit(t *testing.T) {
+	v, j := zoned(nil, 3, 2, 2), high(1, 4, 3600)
+	j.Request.Segment, j.Request.Spares = 2, 1
+	runs(v, 2, 100*hour, Yield{GraceS: 30}, 1)
+	runOn(v, 3, hour, 5, 7)
+	v.SetJob(j)
+	d := v.Plan(0, DefaultLimits())
+	if len(d.Preemptions) != 0 {
+		t.Errorf("it preempts for nodes that hold only one segment: %+v", d.Preemptions)
+	}
+	if len(d.Reservations) != 1 || d.Reservations[0].Start != hour || len(d.Reservations[0].Nodes) != 5 {
+		t.Errorf("its plan is %+v, want five nodes when job 3 ends", d.Reservations)
+	}
+}

@@ -42,6 +42,8 @@ type shape struct {
 	gpuTypes, gres []Gres
 	// spares and sparePercent are the nodes that the job has besides; see withSpares. spared is how many of nodesMin are spares.
 	spares, sparePercent, spared uint32
+	// unitsPerSpare is how many of the units each of those takes.
+	unitsPerSpare uint32
 	// uneven, if not nil, has some nodes get less than the fixed amount. Their places in the order of ranks stand for numbers of units then.
 	uneven *uneven
 }

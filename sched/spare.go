@@ -18,7 +18,7 @@ func (s *classShape) fewestNodes() uint32 {
 	return min(max(s.nodesMin, (s.units+s.largest-1)/s.largest), s.nodesMax)
 }
 
-// withSpares returns the shape with its spares counted as ordinary nodes, to find out whether and when all fit.
+// withSpares returns the shape with its spares counted among its nodes, to find out whether and when all fit.
 func (s *classShape) withSpares() *classShape {
 	nodes := s.fewestNodes()
 	spares := uint32(s.sparesFor(int(nodes)))
@@ -28,12 +28,43 @@ func (s *classShape) withSpares() *classShape {
 	all := *s
 	all.demand = nil
 	all.spares, all.sparePercent, all.spared = 0, 0, spares
-	all.constraints = s.constraints.loose() // Spares need not be in segments or contiguous.
 	if s.units > 0 {
-		all.units += spares * dealt(s.units, nodes, 0)
+		all.unitsPerSpare = dealt(s.units, nodes, 0)
+		all.units += spares * all.unitsPerSpare
 	}
 	all.nodesMin, all.nodesMax = nodes+spares, s.nodesMax+spares
 	return &all
+}
+
+// besideSpares arranges only the job's own nodes of a shape from withSpares, because spares need not be in segments, at
+// few switches or side by side. It takes the spares from the slots that are left.
+func (g *arranger) besideSpares(slots []int) []pick {
+	spares := g.s.spared
+	if len(slots) < int(g.s.nodesMin) {
+		return nil
+	}
+	bare, own := *g.s, *g
+	bare.spared, bare.units = 0, bare.units-spares*bare.unitsPerSpare
+	bare.nodesMin, bare.nodesMax = bare.nodesMin-spares, min(bare.nodesMax, uint32(len(slots)))-spares
+	own.s = &bare
+	picks := own.inAnyParts(slots)
+	if picks == nil {
+		return nil
+	}
+	isOwn := newBitset(len(g.x.nodes))
+	for _, p := range picks {
+		isOwn.set(p.slot)
+	}
+	wanted := len(picks) + int(spares)
+	for _, slot := range slots {
+		if len(picks) < wanted && !isOwn.has(slot) && g.units[slot] >= bare.unitsPerSpare {
+			picks = append(picks, pick{slot: slot, units: bare.unitsPerSpare})
+		}
+	}
+	if len(picks) < wanted {
+		return nil
+	}
+	return picks
 }
 
 // uniformShare returns the shape of this many nodes that each take this many units. It has no required nodes.
