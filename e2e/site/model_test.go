@@ -55,7 +55,10 @@ func (w *world) obstaclesOfJob(j *apiv1.Job) (found []obstacle) {
 		found = append(found, obstacle{kind: "dependency", names: []string{"depend", "afterok"}})
 	}
 	if !j.Spec.Recovery.GetAutoResume() { // Its whole time limit must fit, which this model does not work out.
-		found = append(found, obstacle{kind: "whole limit", names: []string{"-hours", "reserv", "node", "behind"}, endsByItself: true, mayNotBind: true})
+		found = append(found, obstacle{
+			kind: "whole limit", names: []string{"-hours", "reserv", "node", "behind"},
+			isPlanned: !w.endOfImminentMaintenance().IsZero(), endsByItself: true, mayNotBind: true,
+		})
 	}
 	if j.Spec.Deadline != nil && j.Spec.Deadline.AsTime().Before(w.now.Add(time.Hour)) {
 		found = append(found, obstacle{kind: "deadline", names: []string{"deadline"}})
@@ -144,7 +147,7 @@ type hindrance int
 
 const (
 	none hindrance = iota
-	// reserved: maintenance or another reservation has the node within the next hour.
+	// reserved: maintenance or another reservation has the node within the next hour, or its job ends before such maintenance does.
 	reserved
 	// busy: another job has it.
 	busy
@@ -234,7 +237,10 @@ func (w *world) hindranceOf(n *node, j *job, own *apiv1.Reservation) hindrance {
 		}
 	}
 	for _, owner := range w.view.Node(n.number).Owners {
-		if isOwn := uint32(owner>>32) == j.id; !isOwn {
+		if other := w.view.Job(uint32(owner >> 32)); other.Id != j.id {
+			if end, isLimited := shownEnd(other); isLimited && !end.After(w.endOfImminentMaintenance()) {
+				return reserved
+			}
 			return busy
 		}
 	}
@@ -244,6 +250,18 @@ func (w *world) hindranceOf(n *node, j *job, own *apiv1.Reservation) hindrance {
 		}
 	}
 	return none
+}
+
+// endOfImminentMaintenance returns the last end of the maintenance that has a suitable node within the next hour; zero if there is
+// none. A run may wait for that end, and meanwhile for the jobs that are over by then.
+func (w *world) endOfImminentMaintenance() (last time.Time) {
+	for _, r := range w.reservations() {
+		isAffected := func(n *node) bool { return w.isSuitable(n) && w.reserves(r, n, w.now.Add(time.Hour)) }
+		if _, end := w.occurrence(r); r.Maintenance && slices.ContainsFunc(w.nodes[1:], isAffected) {
+			last = latest(last, end)
+		}
+	}
+	return last
 }
 
 // neededUntil returns until when a node must be free of a reservation. One that joins a running attempt must be so until the end that
