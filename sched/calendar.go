@@ -25,7 +25,7 @@ func (v *View) SetWindows(all []Window) {
 }
 
 func sameWindow(a, b Window) bool {
-	sameFlags := a.Maintenance == b.Maintenance && a.Flex == b.Flex && a.Lend == b.Lend && a.Recurs == b.Recurs && a.IsClaim == b.IsClaim
+	sameFlags := a.Maintenance == b.Maintenance && a.Flex == b.Flex && a.Lend == b.Lend && a.Recurs == b.Recurs && a.ClaimOf == b.ClaimOf
 	sameAmounts := a.LendsUpToS == b.LendsUpToS && a.AnyNodes == b.AnyNodes && slices.Equal(a.Shares, b.Shares) && slices.Equal(a.Licenses, b.Licenses)
 	return a.Name == b.Name && sameFlags && sameAmounts && a.Spares == b.Spares && slices.Equal(a.Spans, b.Spans) && slices.Equal(a.Nodes, b.Nodes)
 }

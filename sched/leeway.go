@@ -33,7 +33,7 @@ func (q *query) clearUntil(w *advanceReservation, start Time) Time {
 		return end
 	}
 	leeway := q.job.Leeway
-	mayRunInto := leeway.Others && !w.IsClaim
+	mayRunInto := leeway.Others && w.ClaimOf == ""
 	if w == q.within {
 		mayRunInto = leeway.OwnEnd
 	} else if w.Maintenance {

@@ -88,6 +88,16 @@ func (e *explainer) describeFreeNodes(q *query, s *classShape) string {
 	return isAre(nodes) + " free now" + s.constraints.describeRule(free)
 }
 
+// describeClaim says for how many replacements a reservation waits; nothing if it has claimed none.
+func (x *index) describeClaim(own *advanceReservation) string {
+	for _, w := range x.windows {
+		if w.ClaimOf == own.Name {
+			return fmt.Sprintf(", and reservation %s has claimed %s that other jobs still use", own.Name, plural(len(w.Nodes), "node"))
+		}
+	}
+	return ""
+}
+
 // describeReservedNodes counts the free nodes that advance reservations close to the job:
 // ", 2 are reserved (maint, from 2026-01-01 00:00:00 UTC)".
 func (e *explainer) describeReservedNodes(q *query, s *classShape) string {
@@ -95,7 +105,10 @@ func (e *explainer) describeReservedNodes(q *query, s *classShape) string {
 	if w := q.within; w != nil && w.Spares > 0 && !q.restarting && !q.isDisplaced() {
 		return fmt.Sprintf(", %s kept free for jobs of reservation %s that lose a node", isAre(int(w.Spares)), w.Name)
 	}
-	if x.windows == nil || q.within != nil {
+	if q.within != nil {
+		return x.describeClaim(q.within)
+	}
+	if x.windows == nil {
 		return ""
 	}
 	count := 0

@@ -262,8 +262,9 @@ type Window struct {
 	Shares []Share
 	// Licenses are the units that it keeps of licences.
 	Licenses []Draw
-	// IsClaim marks the nodes that a reservation waits for to replace failed ones. Apply knows no claims, and caps no job at one.
-	IsClaim bool
+	// ClaimOf is empty, or names the reservation that waits for these nodes to replace failed ones. Apply knows no claims,
+	// and caps no job at one.
+	ClaimOf string
 }
 
 // Share is the part of a node that an advance reservation has.

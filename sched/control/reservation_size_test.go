@@ -181,6 +181,9 @@ func TestAReservationGetsTheNodeThatIsFreeFirst(t *testing.T) {
 				s.nodes[0].stop()
 				s.expect(wait, "n[1-2] lacks n1 claims n3")
 				s.expectRunning(others, short, long)
+				if why := s.job(run).Status.Sentence; wait > time.Minute && !strings.Contains(why, "run has claimed 1 node") {
+					t.Errorf("the run shows %q", why)
+				}
 				s.finish(long)
 				s.expect(time.Minute, "n[2,4]")
 				s.expectTraining(run, 2, 4)

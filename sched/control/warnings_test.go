@@ -162,6 +162,19 @@ func TestWarningsForetellWhetherAJobRestarts(t *testing.T) {
 	}
 }
 
+func TestMaintenanceThatBeginsAtOnceStrandsOnlyAJobThatCannotRunAfterIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, &apiv1.Settings{EnforceAccounts: true}, Faults{})
+		defer r.end()
+		id := startRecoverable(r, withAutoResume)
+		before := r.log.View()
+		announcingMaintenance("fans", "ALL", time.Minute)(r)
+		requireStranded(r, before, id, "")
+		announcingMaintenance("pumps", "ALL", time.Hour)(r)
+		requireStranded(r, before, id, "fans")
+	})
+}
+
 // requireStranded checks that the changes since a view strand one job for a cause, or none if the cause is empty.
 func requireStranded(r *rig, before *fsm.View, id uint32, cause string) {
 	r.t.Helper()

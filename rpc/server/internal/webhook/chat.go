@@ -73,9 +73,10 @@ func describeEvent(event *apiv1.WebhookEvent) (headline string, facts []string) 
 
 // describeJobEvent returns what follows the job's id in a headline. words are those of the event's type.
 func describeJobEvent(event *apiv1.WebhookEvent, words string) string {
-	series := event.Data.Job.Interruptions
+	job := event.Data.Job
+	isPlanned := slices.Contains([]string{"preemption", "time_limit", "requeued"}, job.FailureClass)
 	switch {
-	case event.Type == "job.restarted" && series.GetCount() > 1:
+	case event.Type == "job.restarted" && job.Interruptions.GetCount() > 1 && !isPlanned:
 		return "keeps being interrupted"
 	case event.Type == "job.restarted": // The event comes at the end of an attempt, also if the job is then held.
 		return "was interrupted"

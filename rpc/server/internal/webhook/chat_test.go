@@ -58,6 +58,8 @@ func TestAChatLineGivesTheCauseAndSumsUpRestarts(t *testing.T) {
 			"was interrupted: `llm of ann; user code: ‹b› exited`"},
 		{"job.restarted", &apiv1.WebhookJob{FailureClass: "hardware", CauseMessage: "n2 died", Message: "held: n2 died", Interruptions: loop},
 			"keeps being interrupted: `llm of ann; hardware; held: n2 died; 7 restarts in 23s`"},
+		{"job.restarted", &apiv1.WebhookJob{FailureClass: "preemption", Interruptions: loop},
+			"was interrupted: `llm of ann; preemption; 7 restarts in 23s`"},
 		{"job.recovered", &apiv1.WebhookJob{Message: "it trains again", Interruptions: once},
 			"has recovered: `llm of ann; it trains again; interrupted 40s ago`"},
 		{"job.ended_early", &apiv1.WebhookJob{State: "TIMEOUT", FailureClass: "time_limit"}, "ended early: `llm of ann; TIMEOUT; time limit`"},

@@ -62,7 +62,7 @@ func (m *Mirror) followShortages(v *fsm.View) {
 		}
 		// No job can name this window, and it lends nothing. It has the reservation's times, so that shorter jobs may come before it.
 		own := Window(r)
-		claim := sched.Window{Name: r.Name + " (replacements)", Spans: own.Spans, Recurs: own.Recurs, IsClaim: true}
+		claim := sched.Window{Name: r.Name + " (replacements)", Spans: own.Spans, Recurs: own.Recurs, ClaimOf: r.Name}
 		for _, c := range shortage.Claims {
 			claim.Nodes = append(claim.Nodes, sched.NodeID(c.Node))
 			s.claimed[c.Node] = state.RevOf(v.NodeTouched(c.Node))

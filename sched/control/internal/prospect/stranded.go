@@ -5,12 +5,17 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/reserve"
+	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/sched"
 )
 
 // alwaysChecked is how many jobs are checked however slow the controller is, so that a small cluster always gets the whole answer.
 const alwaysChecked = 100
+
+// imminentS is how soon maintenance must begin, in seconds, for the wait until its end to be part of it.
+const imminentS = 900
 
 // StrandedJob is a running job that a change keeps from restarting.
 type StrandedJob struct {
@@ -34,7 +39,7 @@ func FindStranded(before, after *fsm.View, now sched.Time, hasTime func() bool) 
 		}
 		a := runningAttempt(before, job)
 		f := updated.planRestart(job, a, byFailure, now)
-		if f.Start == now {
+		if f.Start == now || updated.restartsAfterMaintenance(job, a, now) {
 			continue
 		}
 		if old == nil {
@@ -46,6 +51,23 @@ func FindStranded(before, after *fsm.View, now sched.Time, hasTime func() bool) 
 	}
 	slices.SortFunc(stranded, func(a, b StrandedJob) int { return cmp.Compare(a.ID, b.ID) })
 	return stranded, unchecked
+}
+
+// restartsAfterMaintenance reports whether a job would restart at the end of maintenance that is too close for an attempt
+// before it. That pause is planned, and the job is named for its notice instead.
+func (c *idleCluster) restartsAfterMaintenance(job *apiv1.Job, a *apiv1.Attempt, now sched.Time) bool {
+	nowS := int64(now / 1000)
+	for e := range c.v.Entries(state.EntryReservation) {
+		r := e.GetReservation()
+		span, isAhead := reserve.At(r, nowS)
+		if !r.Maintenance || !isAhead || span.Begin > nowS+imminentS {
+			continue
+		}
+		if end := sched.Time(span.End) * 1000; c.planRestart(job, a, byFailure, end).Start == end {
+			return true
+		}
+	}
+	return false
 }
 
 // findRecoverable returns the running jobs whose owners count on a restart, largest first. Most batch jobs may be requeued
