@@ -19,7 +19,7 @@ var (
 	firstSeed = flag.Int("first-seed", 1, "seed of the first run")
 	isTraced  = flag.Bool("attempts", false, "log each attempt with its faulty nodes, and the diagnosis before it")
 	isStrict  = flag.Bool("strict", false, "fail a run that needs a person too often, or drains sound nodes; the default if no flag is given")
-	isShared  = flag.Bool("shared", false, "run in a reservation on a busy cluster, with a time limit, a budget and maintenance; needs level 12")
+	isShared  = flag.Bool("shared", true, "run in a reservation on a busy cluster, with a time limit, a budget and maintenance; needs level 12")
 	compares  = flag.Bool("compare", false, "run each seed without -shared too, and fail if sharing costs over a point of useful time")
 	jobNodes  = flag.Int("nodes", 256, "nodes of the job")
 )

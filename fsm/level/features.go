@@ -351,4 +351,6 @@ const (
 	NetworkRules = 12
 	// RelapsedStarts gives a start no longer limit for hangs after a hang that a former suspect explains.
 	RelapsedStarts = 12
+	// OutlastingSuspects lets a wide job replace one more suspect, if that has failed first before and after another was replaced.
+	OutlastingSuspects = 12
 )

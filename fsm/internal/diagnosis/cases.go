@@ -125,7 +125,7 @@ func diagnosesOfAttempts(v *state.View, before *apiv1.Attempt) (past []*apiv1.Di
 
 // historyOf takes diagnoses, oldest first. A hold clears all suspects: what has failed was not a node.
 func historyOf(past []*apiv1.Diagnosis) History {
-	h := History{Blamed: map[string]bool{}, FailedFirst: map[string]bool{}}
+	h := History{Blamed: map[string]bool{}, FailedFirst: map[string]bool{}, Outlasting: map[string]bool{}}
 	remembered, isInStreak := recentFailures, true
 	for _, d := range slices.Backward(past) {
 		if d.ExitCode != 0 {
@@ -147,6 +147,9 @@ func historyOf(past []*apiv1.Diagnosis) History {
 		remembered--
 		for _, e := range d.Evidence {
 			h.FailedFirst[e.Node] = h.FailedFirst[e.Node] || e.Kind == apiv1.Evidence_KIND_FAILED_FIRST
+			if e.Kind == apiv1.Evidence_KIND_FAILED_FIRST && len(h.Suspects) > 0 && !slices.Contains(h.Suspects, e.Node) {
+				h.Outlasting[e.Node] = true
+			}
 		}
 	}
 	return h

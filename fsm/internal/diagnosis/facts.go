@@ -82,6 +82,8 @@ type History struct {
 	Blamed, FailedFirst map[string]bool
 	// Suspects are the nodes that were replaced without proof since the last progress.
 	Suspects []string
+	// Outlasting has the nodes of FailedFirst that failed first before the last of those was replaced. It is only looked up.
+	Outlasting map[string]bool
 	// RuledExitCodes has the code of each failure that a rule by exit code has decided.
 	RuledExitCodes []uint32
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -63,7 +64,7 @@ func failUntilHeld(next func(failure int) Case) string {
 	for len(past) < 100 {
 		c := next(len(past))
 		history := historyOf(past)
-		c.Blamed, c.FailedFirst, c.Streak = history.Blamed, history.FailedFirst, streak
+		c.Blamed, c.FailedFirst, c.Outlasting, c.Streak = history.Blamed, history.FailedFirst, history.Outlasting, streak
 		d := Diagnose(c)
 		if d.Action == hold {
 			return letters + "h"
@@ -107,6 +108,28 @@ func TestRestartsEscalateAndEndInAHold(t *testing.T) {
 	} {
 		if got := failUntilHeld(c.next); got != c.want {
 			t.Errorf("%s: %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestAWideJobStillReplacesTheNodeWhoseCrashesShowedOnItsNeighbours(t *testing.T) {
+	for _, c := range []struct {
+		level, nodes int
+		// failedFirst has a node for each failure. The last one repeats.
+		failedFirst, want string
+	}{
+		{level.OutlastingSuspects, wideJobNodes, "aaxbbxc", "rsrrssh"},
+		{level.OutlastingSuspects, wideJobNodes, "aabbcc", "rsrsrh"},
+		{level.OutlastingSuspects, wideJobNodes - 1, "aaxbbxc", "rsrh"},
+		{level.OutlastingSuspects - 1, wideJobNodes, "aaxbbxc", "rsrrsh"},
+	} {
+		got := failUntilHeld(func(i int) Case {
+			crash := crashOf(autoResumed(), on(failedFirst, string(c.failedFirst[min(i, len(c.failedFirst)-1)])))
+			crash.Level, crash.Nodes, crash.HasTrained = uint32(c.level), c.nodes, true
+			return crash
+		})
+		if got != c.want {
+			t.Errorf("%+v: %s", c, got)
 		}
 	}
 }
