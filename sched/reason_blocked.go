@@ -36,11 +36,28 @@ func (e *explainer) missingFor(q *query, s *classShape) string {
 	}
 	if q.within != nil && q.within.confines() {
 		usable.reach = both(s.slots(), q.within.slots)
+		reserved += describeUnqualified(q.within, s)
 	}
 	message := fmt.Sprintf("needs %s in %s; %s%s%s%s", need(s), where,
 		free, e.inventory.absent(&usable, false), reserved, e.ledger.idx.describePools(s))
 	e.obstacles[message] = obstacle.Obstacle{IsReservation: reserved != "" && q.within == nil}
 	return message
+}
+
+// describeUnqualified counts the nodes of a job's reservation that it could not use even if they were free; nothing if
+// enough others are left.
+func describeUnqualified(own *advanceReservation, s *classShape) string {
+	qualified := 0
+	both(s.slots(), own.slots).each(func(slot int) bool {
+		qualified += boolInt(s.constraints.admits(slot))
+		return true
+	})
+	others := own.slots.count() - qualified
+	if others == 0 || qualified >= int(s.nodesMin) {
+		return ""
+	}
+	return fmt.Sprintf(", and of reservation %s, %s outside the partition or without the features (undo the change, or reserve other nodes)",
+		own.Name, isAre(others))
 }
 
 // missingCode returns the code that goes with missingNodes for the first blocked job of a partition.

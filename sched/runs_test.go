@@ -2,6 +2,7 @@ package sched
 
 import (
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -100,5 +101,16 @@ func TestAJobWithSparesPreemptsAndIsPlannedOnlyWhereItsSegmentsFit(t *testing.T)
 	}
 	if len(d.Reservations) != 1 || d.Reservations[0].Start != hour || len(d.Reservations[0].Nodes) != 5 {
 		t.Errorf("its plan is %+v, want five nodes when job 3 ends", d.Reservations)
+	}
+}
+
+func TestAJobIsToldThatItsReservedNodesDoNotQualify(t *testing.T) {
+	v, j := cluster(4, 8), gang(1, 2, 8, 3600)
+	j.Request.Constraint, j.Windows, j.Windowed = "fast", []string{"r"}, true
+	setFeatures(v, "fast", "slow", "fast", "fast")
+	v.SetWindows([]Window{{Name: "r", Nodes: []NodeID{1, 2}, Spans: []Span{{0, 100 * hour}}}})
+	v.SetJob(j)
+	if why := v.Plan(0, DefaultLimits()).Reason(1).Sentence; !strings.Contains(why, "of reservation r, 1 is outside the partition or without") {
+		t.Errorf("it shows %q", why)
 	}
 }

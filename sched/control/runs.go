@@ -128,7 +128,9 @@ func (w *runWatch) isPlanned(v *fsm.View, job *apiv1.Job, last *apiv1.Attempt, a
 	}
 	start, isKnown := w.expectedStart(job.Id)
 	missesDeadline := job.Spec.Deadline != nil && !start.Before(job.Spec.Deadline.AsTime())
-	return isKnown && !missesDeadline && (wasSentToQueue(last) || waitsForCalendar(v, job, start, at))
+	// The expected start of a job that keeps nodes is that of a restart in place. In the queue, other rules may hold it up.
+	keepsNodes := last.KeepUntil != nil
+	return isKnown && !missesDeadline && (wasSentToQueue(last) || !keepsNodes && waitsForCalendar(v, job, start, at))
 }
 
 func (w *runWatch) expectedStart(id uint32) (start time.Time, isKnown bool) {
