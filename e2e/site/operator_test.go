@@ -100,9 +100,12 @@ func (w *world) attend(j *job) {
 	if w.jobs[j.id] == nil {
 		return
 	}
-	message := w.view.Job(j.id).Status.Intervention.GetMessage()
+	call := w.view.Job(j.id).Status.Intervention
+	message := call.GetMessage()
 	isSettled := len(j.obstacles) > 0 && w.now.Sub(j.obstaclesSince) > tellWithin
-	if message == "" || !isSettled {
+	// The call about an outage stays true while a planned wait puts off the next try.
+	isAboutOutage := call.GetKind() == apiv1.Intervention_KIND_FAILING_STARTS && w.isWaitPlanned(j)
+	if message == "" || !isSettled || isAboutOutage {
 		return
 	}
 	before := w.findObstacles(j)
