@@ -28,7 +28,7 @@ func (q query) uninterrupted() *query {
 
 // clearUntil returns until when an advance reservation must allow a job that starts at a time.
 func (q *query) clearUntil(w *advanceReservation, start Time) Time {
-	end := q.endAt(start)
+	end := q.limitAt(start)
 	if !q.hasLeeway() || start == Never {
 		return end
 	}
@@ -98,7 +98,7 @@ func (st *starter) horizons(q *query) []Time {
 		if w == q.within {
 			at = w.endAfter(now)
 		}
-		if q.clearUntil(w, now) <= at && at < q.endAt(now) {
+		if q.clearUntil(w, now) <= at && at < q.limitAt(now) {
 			times = append(times, at)
 		}
 	}

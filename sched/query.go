@@ -106,8 +106,17 @@ func (q query) endingBy(start, end Time) *query {
 	return &q
 }
 
-// endAt returns when the job reaches its time limit if it starts at the given time.
+// endAt returns when the job has left its nodes if it starts at the given time: at its time limit, or at the end of its
+// reservation if that caps it. So it delays no job that is planned after that reservation.
 func (q *query) endAt(start Time) Time {
+	if q.within != nil && q.hasLeeway() && q.job.Leeway.OwnEnd {
+		return min(q.limitAt(start), q.within.endAfter(start))
+	}
+	return q.limitAt(start)
+}
+
+// limitAt returns when the job reaches its whole time limit if it starts at the given time.
+func (q *query) limitAt(start Time) Time {
 	if start == Never {
 		return Never
 	}

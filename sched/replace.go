@@ -59,7 +59,10 @@ func (v *View) Replace(r *Replacement) (Placement, bool) {
 func (r *replacer) adoptPlacedJob(job *Replacement) (shares []Group) {
 	maps.Copy(r.avoid, job.Avoid)
 	shares = r.adopt(job.Groups)
-	r.adoptSpares(job.Spares, func(g *Group) bool { return !r.avoid[g.Nodes[0]] && r.isUsable(g) })
+	r.adoptSpares(job.Spares, func(g *Group) bool {
+		// A reservation with IGNORE_JOBS may have taken a spare since the job got it.
+		return !r.avoid[g.Nodes[0]] && r.isUsable(g) && !r.isClosed(r.nodeOf(g).slot)
+	})
 	r.constrainBySurvivors(shares, gapsOf(shares, job.Leave))
 	return shares
 }

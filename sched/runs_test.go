@@ -114,3 +114,30 @@ func TestAJobIsToldThatItsReservedNodesDoNotQualify(t *testing.T) {
 		t.Errorf("it shows %q", why)
 	}
 }
+
+// Job 2 is planned on all nodes for the end of the reservation, which the run's limit exceeds.
+func TestARunThatItsReservationCapsDoesNotWaitForAJobPlannedAfterIt(t *testing.T) {
+	v, run, wide := cluster(3, 8), windowed(1, 2, 100*3600, "r"), gang(2, 3, 8, 3600)
+	run.Attempt, run.Leeway, wide.Priority = 2, leewayOfARestart, 9
+	v.SetWindows([]Window{{Name: "r", Nodes: []NodeID{1, 2, 3}, Spans: []Span{{0, 10 * hour}}}})
+	v.SetJob(wide)
+	v.SetJob(restarting(v, run, runOn(v, 1, 10*hour, 1, 2), nil, 2))
+	if got := nodesOfOnly(v.Plan(0, DefaultLimits())); !slices.Equal(got, []NodeID{1, 3}) {
+		t.Errorf("it restarts on %v", got)
+	}
+}
+
+func TestASpareThatWasReservedSinceReplacesNoNode(t *testing.T) {
+	v, j := cluster(4, 8), gang(1, 2, 8, 10*3600)
+	groups := runOn(v, 1, 10*hour, 1, 2, 3)
+	own, spare := groups[0], groups[0]
+	own.Nodes, spare.Nodes = []NodeID{1, 2}, []NodeID{3}
+	v.SetWindows([]Window{{Name: "course", Nodes: []NodeID{3}, Spans: []Span{{hour, 2 * hour}}}})
+	v.SetExtensions([]Extension{{Replacement: Replacement{
+		Job: j, Partition: "gpu", Groups: []Group{own}, Spares: []Group{spare}, Leave: []NodeID{2},
+	}}})
+	got := v.Plan(0, DefaultLimits()).Extended
+	if len(got) != 1 || !slices.Equal(flat(got[0].Nodes.Groups), []NodeID{4}) {
+		t.Errorf("its replacements are %+v", got)
+	}
+}
