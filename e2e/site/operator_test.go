@@ -103,8 +103,9 @@ func (w *world) attend(j *job) {
 	call := w.view.Job(j.id).Status.Intervention
 	message := call.GetMessage()
 	isSettled := len(j.obstacles) > 0 && w.now.Sub(j.obstaclesSince) > tellWithin
-	// The call about an outage stays true while a planned wait puts off the next try.
-	isAboutOutage := call.GetKind() == apiv1.Intervention_KIND_FAILING_STARTS && w.isWaitPlanned(j)
+	// The call about an outage stays true while its pause, or a planned wait, puts off the next try.
+	isPutOff := w.now.Before(w.view.Job(j.id).Status.NotBefore.AsTime()) || w.isWaitPlanned(j)
+	isAboutOutage := call.GetKind() == apiv1.Intervention_KIND_FAILING_STARTS && isPutOff
 	if message == "" || !isSettled || isAboutOutage {
 		return
 	}
