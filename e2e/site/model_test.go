@@ -61,7 +61,10 @@ func (w *world) obstaclesOfJob(j *apiv1.Job) (found []obstacle) {
 		})
 	}
 	if j.Spec.Deadline != nil && j.Spec.Deadline.AsTime().Before(w.now.Add(time.Hour)) {
-		found = append(found, obstacle{kind: "deadline", names: []string{"deadline"}})
+		// The run may still use the minutes between the end of maintenance and its deadline.
+		maintainedUntil := w.endOfImminentMaintenance()
+		hasTimeAfterwards := !maintainedUntil.IsZero() && j.Spec.Deadline.AsTime().After(maintainedUntil)
+		found = append(found, obstacle{kind: "deadline", names: []string{"deadline"}, mayNotBind: hasTimeAfterwards})
 	}
 	return found
 }
