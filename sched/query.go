@@ -135,7 +135,7 @@ func (q *query) mustRespect(r *backfillReservation) bool {
 		return true
 	case q.firm:
 		return false
-	case q.preempting && q.couldPreempt(r):
+	case q.preempting && q.couldPreempt(r), q.meetsBorrower(r):
 		return false
 	case q.own != nil && r.start != Never && !q.continuesRun():
 		return true
@@ -146,6 +146,12 @@ func (q *query) mustRespect(r *backfillReservation) bool {
 // continuesRun reports whether the job is a run that was interrupted. Such a job takes nodes that become free sooner than expected, even
 // if jobs behind it were planned there in the meantime, and it may use the spares of its advance reservation.
 func (q *query) continuesRun() bool { return q.job != nil && q.job.Leeway.Others && q.job.Attempt > 1 }
+
+// meetsBorrower reports whether the job is an interrupted run in a reservation that lends its nodes, and another job is
+// planned there only to borrow them.
+func (q *query) meetsBorrower(r *backfillReservation) bool {
+	return q.within != nil && q.within.Lend && q.within.confines() && r.within != q.within.Name && q.continuesRun()
+}
 
 // couldPreempt reports whether the job could preempt the job of a backfill reservation as soon as that one ran.
 func (q *query) couldPreempt(r *backfillReservation) bool {

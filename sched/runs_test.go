@@ -141,3 +141,17 @@ func TestASpareThatWasReservedSinceReplacesNoNode(t *testing.T) {
 		t.Errorf("its replacements are %+v", got)
 	}
 }
+
+func TestAnInterruptedRunDoesNotWaitForABorrowerThatIsOnlyPlanned(t *testing.T) {
+	for attempt, want := range map[uint32][]NodeID{1: nil, 2: {1, 2}} {
+		v, run, borrower := cluster(3, 8), windowed(1, 2, 10*3600, "r"), gang(2, 3, 8, 3600)
+		run.Attempt, run.Leeway, borrower.Priority = attempt, leewayOfARestart, 9
+		v.SetWindows([]Window{{Name: "r", Nodes: []NodeID{1, 2}, Spans: []Span{{0, 100 * hour}}, Lend: true}})
+		runOn(v, 3, hour, 3)
+		v.SetJob(borrower)
+		v.SetJob(run)
+		if got := nodesOfOnly(v.Plan(0, DefaultLimits())); !slices.Equal(got, want) {
+			t.Errorf("attempt %d starts on %v, want %v", attempt, got, want)
+		}
+	}
+}
