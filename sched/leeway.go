@@ -29,6 +29,10 @@ func (q query) uninterrupted() *query {
 // clearUntil returns until when an advance reservation must allow a job that starts at a time.
 func (q *query) clearUntil(w *advanceReservation, start Time) Time {
 	end := q.limitAt(start)
+	// A running job keeps its limit if its reservation is shortened. That must not cost it the replacement of a node.
+	if isRunning := q.restarting && q.job.Keep == nil; isRunning && w == q.within && start != Never {
+		return min(end, start+1)
+	}
 	if !q.hasLeeway() || start == Never {
 		return end
 	}

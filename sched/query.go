@@ -135,7 +135,7 @@ func (q *query) mustRespect(r *backfillReservation) bool {
 		return true
 	case q.firm:
 		return false
-	case q.preempting && q.couldPreempt(r), q.meetsBorrower(r):
+	case q.preempting && q.couldPreempt(r), q.passesBorrowers() && r.within != q.within.Name:
 		return false
 	case q.own != nil && r.start != Never && !q.continuesRun():
 		return true
@@ -147,10 +147,10 @@ func (q *query) mustRespect(r *backfillReservation) bool {
 // if jobs behind it were planned there in the meantime, and it may use the spares of its advance reservation.
 func (q *query) continuesRun() bool { return q.job != nil && q.job.Leeway.Others && q.job.Attempt > 1 }
 
-// meetsBorrower reports whether the job is an interrupted run in a reservation that lends its nodes, and another job is
-// planned there only to borrow them.
-func (q *query) meetsBorrower(r *backfillReservation) bool {
-	return q.within != nil && q.within.Lend && q.within.confines() && r.within != q.within.Name && q.continuesRun()
+// passesBorrowers reports whether the job is an interrupted run in a reservation that lends its nodes. It does not wait for
+// the jobs that are planned there only to borrow them.
+func (q *query) passesBorrowers() bool {
+	return q.within != nil && q.within.Lend && q.within.confines() && q.continuesRun()
 }
 
 // couldPreempt reports whether the job could preempt the job of a backfill reservation as soon as that one ran.
@@ -165,7 +165,7 @@ func (q *query) couldPreempt(r *backfillReservation) bool {
 
 // respectsAllUpTo reports whether the job simply respects every backfill reservation up to a position.
 func (q *query) respectsAllUpTo(last position) bool {
-	return q.own == nil && !q.firm && !q.preempting && last.compare(q.place) < 0
+	return q.own == nil && !q.firm && !q.preempting && !q.passesBorrowers() && last.compare(q.place) < 0
 }
 
 // allowedReservations returns the advance reservations in which the job may start now, in the order to try them.

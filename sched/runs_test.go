@@ -155,3 +155,14 @@ func TestAnInterruptedRunDoesNotWaitForABorrowerThatIsOnlyPlanned(t *testing.T) 
 		}
 	}
 }
+
+func TestARunningJobGetsAReplacementInAReservationThatWasShortened(t *testing.T) {
+	v, j := cluster(3, 8), windowed(1, 2, 10*3600, "r")
+	groups := runOn(v, 1, 10*hour, 1, 2)
+	v.SetWindows([]Window{{Name: "r", Nodes: []NodeID{1, 2, 3}, Spans: []Span{{0, 5 * hour}}}})
+	v.SetExtensions([]Extension{{Replacement: Replacement{Job: j, Partition: "gpu", Groups: groups, Leave: []NodeID{2}}}})
+	got := v.Plan(0, DefaultLimits()).Extended
+	if len(got) != 1 || !slices.Equal(flat(got[0].Nodes.Groups), []NodeID{3}) {
+		t.Errorf("its replacements are %+v", got)
+	}
+}
