@@ -274,8 +274,11 @@ func (r *replacer) constrainBySurvivors(shares []Group, gaps []int) {
 	r.sets, r.singleNode = r.shape.constraints.sets, len(shares) == 1
 	r.usedParts, r.isSplit = map[uint32]map[int32]bool{}, r.breaksRule(shares, gaps)
 	for i := range shares {
-		if !slices.Contains(gaps, i) {
-			r.constrainBy(shares[i].Component, r.nodeOf(&shares[i]))
+		// A running job keeps a node that has left its partition or lost a feature. With one set, that node settles nothing.
+		n := r.nodeOf(&shares[i])
+		isStray := n != nil && len(r.shape.constraints.sets) == 1 && !r.shape.constraints.hasRule() && !r.shape.constraints.admits(n.slot)
+		if !slices.Contains(gaps, i) && !isStray {
+			r.constrainBy(shares[i].Component, n)
 		}
 	}
 }

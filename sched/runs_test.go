@@ -166,3 +166,15 @@ func TestARunningJobGetsAReplacementInAReservationThatWasShortened(t *testing.T)
 		t.Errorf("its replacements are %+v", got)
 	}
 }
+
+func TestARunningJobGetsAReplacementBesideANodeThatHasLostItsFeature(t *testing.T) {
+	v, j := cluster(4, 8), gang(1, 2, 8, 3600)
+	j.Request.Constraint = "fast"
+	setFeatures(v, "slow", "fast", "slow", "fast")
+	groups := runOn(v, 1, hour, 1, 2)
+	v.SetExtensions([]Extension{{Replacement: Replacement{Job: j, Partition: "gpu", Groups: groups, Leave: []NodeID{2}}}})
+	got := v.Plan(0, DefaultLimits()).Extended
+	if len(got) != 1 || !slices.Equal(flat(got[0].Nodes.Groups), []NodeID{4}) {
+		t.Errorf("its replacements are %+v", got)
+	}
+}
