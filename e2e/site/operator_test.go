@@ -127,8 +127,9 @@ func (w *world) attend(j *job) {
 	isGone := func(o obstacle) bool { return !slices.ContainsFunc(after, o.isSame) }
 	// The operator here takes no nodes from other users' jobs.
 	waitsForOthers := func(o obstacle) bool { return o.endsByItself && isNamed(o) }
-	// A rule that applies at submission also refuses changes of the job, with a message of its own.
-	refusesChanges := func(o obstacle) bool { return o.mayNotBind && !isNamed(o) }
+	// A rule that applies at submission also refuses changes of the job, with a message of its own. Nearly every message
+	// names the partition, which says nothing about its admission rules.
+	refusesChanges := func(o obstacle) bool { return o.mayNotBind && (!isNamed(o) || o.kind == "admission") }
 	switch {
 	case slices.ContainsFunc(before, isGone):
 		w.counts["remedies that worked"]++
