@@ -32,15 +32,18 @@ func (rs *rebooker) rebook(policy Policy) {
 		state.improved = false
 		return
 	}
+	preempting := rs.preemptingJobs()
 	for _, r := range dropOvertakers(rs.sortPending(old)) {
-		if rs.revalidate(r) {
+		// Such a job has lost one of the freed nodes, and may wait hours for another. It must not keep the rest from jobs ahead of it.
+		hasPreemptedInVain := r.isRebuilt && r.start > rs.now+soon && !slices.Contains(preempting, rs.jobs[r.job])
+		if !hasPreemptedInVain && rs.revalidate(r) {
 			rs.timeline.book(r)
 		}
 	}
 	if len(state.reservations) < len(old) {
 		state.improved = true // What was dropped is free for other jobs.
 	}
-	for _, j := range rs.preemptingJobs() {
+	for _, j := range preempting {
 		rs.reserveFreedNodes(j)
 	}
 	if state.improved && state.settled {
@@ -195,6 +198,7 @@ func (rs *rebooker) reserveFreedNodes(j *job) {
 		}
 	}
 	if best != nil && best.start != Never {
+		best.isRebuilt = true
 		rs.timeline.insert(q, best)
 	}
 }

@@ -178,3 +178,21 @@ func TestARunningJobGetsAReplacementBesideANodeThatHasLostItsFeature(t *testing.
 		t.Errorf("its replacements are %+v", got)
 	}
 }
+
+// Job 2 has preempted job 4 on node 1, but must then wait five hours for node 2.
+func TestAJobThatHasPreemptedInVainKeepsNoNodeFromAJobAheadOfIt(t *testing.T) {
+	v, ahead, wide := cluster(2, 8), gang(1, 1, 8, 10*3600), high(2, 2, 3600)
+	ahead.Priority = wide.Priority + 1
+	runOn(v, 3, 5*hour, 2)
+	runs(v, 4, 30_000, Yield{GraceS: 30, For: 2}, 1)
+	v.SetJob(wide)
+	if d := v.Plan(0, DefaultLimits()); len(d.Reservations) != 1 || d.Reservations[0].Start != 5*hour {
+		t.Fatalf("the plan is %+v", d.Reservations)
+	}
+	v.RemoveClaim(4)
+	changeNode(v, 1, func(n *Node) { n.UsedCPUs, n.UsedGPUs, n.Owners = nil, nil, 0 })
+	v.SetJob(ahead)
+	if got := nodesOfOnly(v.Plan(31_000, DefaultLimits())); !slices.Equal(got, []NodeID{1}) {
+		t.Errorf("the job ahead starts on %v", got)
+	}
+}

@@ -26,6 +26,8 @@ type backfillReservation struct {
 	round int
 	// firm is set while victims are preempted for the job. No job of any priority may take its nodes.
 	firm bool
+	// isRebuilt is set on a firm one that was made for victims with notice, and not together with their choice.
+	isRebuilt bool
 	// use is what the job counts against its quotas.
 	use Use
 	// extraElements is the number of further array elements whose nodes follow those of the first in nodes.
