@@ -2,6 +2,7 @@ package aside
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -44,7 +45,8 @@ var examples = []example{
 	{"empty pointer", deepspeed, "global_step1@1 global_step2@2,partial", "latest=", "global_step1=1 latest=global_step1"},
 	{"links", torchSave, "a/step1/@1 a/step2/@2,abandoned", "best>a/step2 latest>a/step2/f", "a/step1/f=1 best>a/step2 latest>a/step1/f"},
 	{"container's path", torchSave, "step1@1 step2@2,abandoned", "latest=/mnt/none/step2", "latest=/mnt/none/step1 step1=1"},
-	{"link that lags", torchSave, "step1@1 step2@2", "latest>step1", "latest>step2 step1=1 step2=2"},
+	{"an older mark", torchSave, "step1@1 step2@2 step3@3,skipped", "last_good>step1 latest>step3",
+		"last_good>step1 latest>step2 step1=1 step2=2"},
 	{"last as a link", lightning, "step=1.ckpt@1 step=2.ckpt@2,skipped", "last.ckpt>step=2.ckpt", "last.ckpt>step=1.ckpt step=1.ckpt=1"},
 	{"last as a copy", lightning, "step=1.ckpt@1 last-v1.ckpt@2,partial", "", "last-v1.ckpt=1 step=1.ckpt=1"},
 	{"skipped last", lightning, "step=1.ckpt@1 last.ckpt@2,skipped", "", "last.ckpt=1 step=1.ckpt=1"},
@@ -71,6 +73,8 @@ var examples = []example{
 	{"two trainings", trainer, "pre/step5@5,abandoned sft/step1@1 sft/step2@2,abandoned", "pre/latest=step5 sft/latest=step2",
 		"pre/latest=step5 pre/step5=5 sft/latest=step1 sft/step1=1"},
 
+	{"marks of older saves", torchSave, "step1@1 step2@2", "current_best.pt>step1 last_uploaded.txt=step1", ""},
+	{"a person has gone back", torchSave, "step1@1 step2@2", "latest.pt>step1 last_checkpoint=step1", ""},
 	{"another job's", trainer, "step1@1 step2@2,partial,foreign step3@3,skipped,uncertain step4@4,abandoned,shared", "latest=step4", ""},
 	{"committed", trainer, "step1@1 step2@2,abandoned,committed", "latest=step2", ""},
 	{"around a commit", trainer, "step1/@1 step2/@2,partial step2/model@2,committed", "", ""},
@@ -237,6 +241,19 @@ func TestUndoingRestoresTheDirectoryAfterACrashAtAnyPoint(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestAPointerFollowsASaveThatReturnsFromBetweenTwoRollbacks(t *testing.T) {
+	job := example{format: torchSave, saves: "s1@1 s2@2 s3@3", others: "latest>s3"}.build(t)
+	for _, step := range []uint64{1, 2, 3, 1, 3} {
+		for _, c := range job.Ledger {
+			c.Abandoned = c.Step > step
+		}
+		restart(t, job, 0)
+		if got, _ := look(t, job); !strings.HasPrefix(got, fmt.Sprint("latest>s", step)) {
+			t.Fatalf("at step %d the program sees %s", step, got)
+		}
 	}
 }
 

@@ -167,7 +167,7 @@ func (h shelf) listPointers(dir string) (pointers []pointer) {
 	return pointers
 }
 
-// correctPointers makes each pointer to one of the job's saves name the best of that series, if isDue accepts that target. It looks in
+// correctPointers makes each wrong pointer name the best save of its series, if isDue accepts that target. It looks in
 // the directories from a save up to the one above the declared directory: "latest" often lies beside "checkpoints/".
 func (all saves) correctPointers(isDue func(target *save) bool) error {
 	visited := map[string]bool{}
@@ -211,18 +211,23 @@ func (all saves) correctPointer(p pointer, isDue func(target *save) bool) error 
 	return named.noteRefusal(filepath.Base(p.path)+" was not corrected", err)
 }
 
-// isWrong reports whether the pointer must be changed from the save that it names to a target, which may be nil.
+// isWrong reports whether the pointer must be changed from the save that it names to a target, which may be nil. One that
+// names an older save in its place stays: it may mark the best model, or be a person's way to go back.
 func (p pointer) isWrong(named, target *save) bool {
 	switch {
 	case target != nil && target.isReturning:
-		return p.isHidden || target != named
+		return p.isHidden || target != named && target.shelf.hasKept(p.path)
 	case p.isHidden || !named.isOwn():
 		return false
-	case p.value() == "" || !named.isPresent:
-		return true
 	}
-	// The program was killed between a save and the update of its pointer.
-	return target != nil && target.isOwn() && named.isUsable() && target.Step > named.Step
+	wasMoved := !named.isPresent && named.AsidePath != ""
+	return p.value() == "" || wasMoved
+}
+
+// hasKept reports whether the pointer at a path was corrected before, so that a save that returns must undo that.
+func (h shelf) hasKept(path string) bool {
+	latest, _ := h.find(path, oldPointer)
+	return latest != ""
 }
 
 // isContinuedBy reports whether a pointer to the save may name the other one instead. DeepSpeed's tags and Lightning's names are free,
