@@ -29,6 +29,8 @@ var (
 	optimizerName = regexp.MustCompile(`(^|\.)(exp_avg\w*|momentum_buffer|square_avg|opt_state\.(.*\.)?(mu|nu|trace))(\.|$)`)
 	parameterName = regexp.MustCompile(
 		`(^|\.)(weight|bias|kernel|in_proj_weight|weight_(orig|[gv]|[ih]h_l\d+))(\.value|\._local_tensor)?$`)
+	// masterName is a rank's share of DeepSpeed's master weights. Only these show a NaN on another rank than the first.
+	masterName = regexp.MustCompile(`(^|\.)(single_partition_of_fp32_groups|fp32_flat_groups)(\.\d+)?$`)
 )
 
 func anyWord(words string) *regexp.Regexp {
@@ -42,7 +44,7 @@ func roleOf(name string) role {
 		return ignored
 	case optimizerName.MatchString(name):
 		return optimizerState
-	case parameterName.MatchString(name):
+	case parameterName.MatchString(name), masterName.MatchString(name):
 		return parameter
 	case bufferName.MatchString(name):
 		return ignored

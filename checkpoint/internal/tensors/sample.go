@@ -14,6 +14,9 @@ const (
 	maxPerRole = 64
 )
 
+// maxPadding is the most values with which Megatron-LM pads its optimizer's state. It saves them as pieces of their own, uninitialised.
+const maxPadding = 128
+
 // Verdict is what a sample shows.
 type Verdict int
 
@@ -125,7 +128,10 @@ func interleave[T any](lists [][]T) (all []T) {
 // tally counts the sampled tensors by their verdicts.
 type tally struct {
 	weights, unclear [NaN + 1]int
-	hasUnlistedFile  bool
+	// nanScraps counts the pieces of an optimizer's state that have NaN, but are small enough to be padding.
+	nanScraps       int
+	finiteStates    int
+	hasUnlistedFile bool
 }
 
 func (t *tally) add(one tensor) {
@@ -137,17 +143,32 @@ func (t *tally) add(one tensor) {
 	case errors.Is(err, errBudget):
 	case err != nil:
 		counts[Unknown]++
-	case len(values.data) > 0:
+	case len(values.data) == 0:
+	case roleOf(one.name) == optimizerState:
+		t.addOptimizerState(values)
+	default:
 		counts[values.judge()]++
+	}
+}
+
+func (t *tally) addOptimizerState(values window) {
+	verdict, mayBePadding := values.judge(), int64(len(values.data)) <= maxPadding*values.bytes
+	if verdict == NaN && mayBePadding {
+		t.nanScraps++
+		return
+	}
+	t.weights[verdict]++
+	if verdict == Finite {
+		t.finiteStates++
 	}
 }
 
 // conclude goes by the tensors that are weights for certain. Only if there are none does the majority of the others decide.
 func (t *tally) conclude(isTrainingState bool) Verdict {
 	switch {
-	case t.weights[NaN] > 0:
+	case t.weights[NaN] > 0, t.nanScraps > t.finiteStates:
 		return NaN
-	case t.weights[Unknown] > 0:
+	case t.weights[Unknown]+t.nanScraps > 0:
 		return Unknown
 	case t.weights[Finite] > 0:
 		return Finite

@@ -4,10 +4,12 @@ import (
 	"archive/zip"
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"io/fs"
 	"maps"
+	"math"
 	"path"
 	"path/filepath"
 	"slices"
@@ -130,4 +132,35 @@ func FuzzSample(f *testing.F) {
 			t.Errorf("%d bytes were read", 2*maxBytes-counter.left)
 		}
 	})
+}
+
+// filled returns a tensor with so many values of 32 bits, all the same.
+func filled(name string, count int, value float64) tensor {
+	one := binary.LittleEndian.AppendUint32(nil, math.Float32bits(float32(value)))
+	return tensor{name, func() (window, error) { return window{single, bytes.Repeat(one, count)}, nil }}
+}
+
+func TestPaddingDoesNotDecideAndMasterWeightsDo(t *testing.T) {
+	const moment = "optimizer.param_state.exp_avg"
+	weight, state := filled("layer.weight", 1024, 0.5), filled(moment, 1024, 0.5)
+	padding := filled(moment, 32, math.NaN())
+	for name, c := range map[string]struct {
+		tensors []tensor
+		want    Verdict
+	}{
+		"padding":         {[]tensor{weight, state, state, padding}, Unknown},
+		"a small model":   {[]tensor{weight, padding, padding}, NaN},
+		"a large moment":  {[]tensor{weight, state, state, filled(moment, 1024, math.NaN())}, NaN},
+		"a small weight":  {[]tensor{weight, state, filled("layer.bias", 8, math.NaN())}, NaN},
+		"ZeRO 2's master": {[]tensor{weight, state, filled("optimizer_state_dict.single_partition_of_fp32_groups.0", 1024, math.NaN())}, NaN},
+		"ZeRO 3's master": {[]tensor{state, filled("optimizer_state_dict.fp32_flat_groups.0", 1024, math.NaN())}, NaN},
+	} {
+		var all tally
+		for _, one := range c.tensors {
+			all.add(one)
+		}
+		if got := all.conclude(true); got != c.want {
+			t.Errorf("%s has the verdict %d, want %d", name, got, c.want)
+		}
+	}
 }
