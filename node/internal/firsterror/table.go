@@ -36,6 +36,8 @@ var lineRules = []rule{
 		"uncorrectable nvlink error detected", "error: uncorrectable nvlink", "cuda_error_nvlink_uncorrectable",
 	}},
 	{"DEVICE_LOST", kindNode, []string{"fallen off the bus", "gpu is lost", "tpu initialization failed"}},
+	// Megatron-LM has got the same wrong result twice on one GPU, and exits in order to try another.
+	{"RERUN", kindNode, []string{"need to rerun on a different gpu", "got rescheduled on the same gpu"}},
 	// These wrap or report the error that matters, or answer a signal.
 	{"", kindIgnore, []string{
 		"childfailederror", "processraisedexception", "signalexception", "keyboardinterrupt",
