@@ -77,6 +77,7 @@ func TestASignalReachesTheProgramOnceAndSparesWhatItNeeds(t *testing.T) {
 		"torchrun":                {"exec $saver launch", preemption(), onTerm},
 		"torchrun and USR1":       {"$saver launch | tee log", warning(), onUsr1},
 		"torchrun and B:USR1":     {"exec $saver launch", &supervisorv1.Signal{Signal: usr1}, onUsr1},
+		"DeepSpeed's launcher":    {"exec $saver deepspeed deepspeed.launcher.launch", preemption(), onTerm},
 		"a batch script":          {"trap 'echo no' TERM; $saver train; echo next", &supervisorv1.Grace{SignalsScript: true}, onTerm + "next\n"},
 		"a batch script and USR1": {"$saver launch; true", &supervisorv1.Signal{ScriptSignal: usr1}, onUsr1},
 		"an unhandled --signal":   {"exec $saver train", &supervisorv1.Grace{OwnSignal: uint32(unix.SIGUSR2), SignalDelayMs: 50}, onTerm},

@@ -76,5 +76,12 @@ def launch() -> None:
     saving.wait()
 
 
+def deepspeed(_module: str) -> None:
+    """Like DeepSpeed's launcher, kills its rank soon after it gets SIGTERM."""
+    signal.signal(signal.SIGTERM, lambda *_: rank.kill())
+    rank = subprocess.Popen([sys.executable, __file__, "train"])
+    rank.wait()
+
+
 if __name__ == "__main__":
     globals()[sys.argv[1]](*sys.argv[2:])

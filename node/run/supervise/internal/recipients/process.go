@@ -27,6 +27,8 @@ type Process struct {
 	input string
 	// isCopy says that it runs its parent's program: it was forked, or started by Python's multiprocessing.
 	isCopy bool
+	// isDeepSpeedLauncher says that it starts DeepSpeed's ranks on this node. It kills them 30 s after it gets SIGTERM.
+	isDeepSpeedLauncher bool
 	// elasticRun is the id that torchrun gives to its ranks; empty if the process has none.
 	elasticRun string
 }
@@ -64,13 +66,14 @@ func describe(stat procstat.Stat) *Process {
 		text, _ := os.ReadFile(dir + name) // What the kernel withholds counts as absent.
 		return string(text)
 	}
-	status := read("status")
+	status, arguments := read("status"), read("cmdline")
 	p := &Process{
 		Stat: stat, executable: stat.Name, waitsIn: read("wchan"),
 		caught: parseSignals(status, "SigCgt"), ignored: parseSignals(status, "SigIgn"),
-		isCopy:     isForked(read("stat")) || strings.Contains(read("cmdline"), "\x00from multiprocessing."),
+		isCopy:     isForked(read("stat")) || strings.Contains(arguments, "\x00from multiprocessing."),
 		elasticRun: between("\x00"+read("environ"), "\x00TORCHELASTIC_RUN_ID=", "\x00"),
 	}
+	p.isDeepSpeedLauncher = strings.Contains(arguments, "\x00deepspeed.launcher.launch\x00")
 	p.input, _ = os.Readlink(dir + "fd/0")
 	if path, err := os.Readlink(dir + "exe"); err == nil {
 		p.executable = filepath.Base(strings.TrimSuffix(path, " (deleted)"))

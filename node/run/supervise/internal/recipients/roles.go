@@ -28,7 +28,8 @@ func (p *Process) isSrun() bool    { return p.Name == "srun" || p.executable == 
 
 // isUtility reports whether the process saves nothing, whatever signals it handles.
 func (p *Process) isUtility() bool {
-	return p.isCommand() || p.IsTorchrun() || slices.Contains(launchers, p.executable) || slices.Contains(tools, p.executable)
+	isLauncher := p.IsTorchrun() || p.isDeepSpeedLauncher || slices.Contains(launchers, p.executable)
+	return isLauncher || p.isCommand() || slices.Contains(tools, p.executable)
 }
 
 // IsTorchrun reports whether the process has started ranks by PyTorch's elastic agent, as `accelerate launch` does too.
