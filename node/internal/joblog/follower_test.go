@@ -123,6 +123,29 @@ func (j *job) expectOf(q question, want string) {
 
 func train(f *os.File, step int, loss string) { fmt.Fprintf(f, "step: %d  loss: %s\n", step, loss) }
 
+// diverge prints NaN for a step and the next one.
+func diverge(f *os.File, step int) {
+	train(f, step, "nan")
+	train(f, step+1, "nan")
+}
+
+func TestOneNaNFailsOnlyAProgramThatEndsWithIt(t *testing.T) {
+	for _, heals := range []bool{true, false} {
+		j := newJob(t)
+		out := j.name("out")
+		j.expect("")
+		train(out, 5, "1")
+		train(out, 6, "nan")
+		j.expect("KIND_LIKELY_DIVERGED, first 5, first 6, step 6")
+		want := "failed after 5"
+		if heals {
+			train(out, 7, "1")
+			want = "step 7"
+		}
+		j.expectOf(question{catchesUp: true, isLast: true}, want)
+	}
+}
+
 func TestOnlyWholeLinesOfThisAttemptCount(t *testing.T) {
 	j := newJob(t)
 	out := j.name("out")
@@ -205,7 +228,7 @@ func TestTheNextAgentRepeatsNoProgressAndMissesNoFailure(t *testing.T) {
 			j.startAgent("")
 			j.expect("")
 			j.expect("")
-			train(out, 6, "nan")
+			diverge(out, 6)
 			j.startAgent("")
 			j.expect("failed after 5")
 		})
@@ -227,7 +250,7 @@ func TestTheNextAgentDoesNotTakeASpoolForANewLog(t *testing.T) {
 
 func TestTheMemoryOfAnOlderAgentIsUsed(t *testing.T) {
 	j := newJob(t)
-	fmt.Fprint(j.name("out"), "FATAL\nstep: 5  loss: 1\nstep: 6  loss: nan\n")
+	fmt.Fprint(j.name("out"), "FATAL\nstep: 5  loss: 1\nstep: 6  loss: nan\nstep: 7  loss: nan\n")
 	fmt.Fprintf(j.open("memory", 0), `[{"Path":%q,"Offset":6}]`, j.path("out"))
 	j.startAgent("FATAL")
 	j.expect("failed after 5")
@@ -250,7 +273,7 @@ func TestABarInAnotherFileGivesALossNoLaterStep(t *testing.T) {
 	j.expect("")
 	fmt.Fprint(errs, " 60%|#| 1200/2000 [\rProcessed prompts: 50%|#| 32/64 [\r")
 	j.expect("worked")
-	fmt.Fprint(out, "{'loss': 0.4}\n{'loss': nan}\n")
+	fmt.Fprint(out, "{'loss': 0.4}\n{'loss': nan}\n{'loss': nan}\n")
 	fmt.Fprint(errs, " 70%|#| 1400/2000 [\r")
 	j.expect("failed after 1200")
 }

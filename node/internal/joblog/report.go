@@ -40,6 +40,9 @@ func (r *reporter) reportRound(ctx context.Context, files []*file, hasOutput, is
 	var warning string
 	for _, f := range slices.Backward(files) {
 		s := reading{f.scanner.Summarize(), f} // A shared scanner has nothing to say the second time.
+		if isOver := isLast || f.hasEnded && f.isDone; isOver && s.Failure == nil {
+			s.Failure = f.scanner.UnhealedNaN()
+		}
 		if r.doubt.hold(s) {
 			continue
 		}

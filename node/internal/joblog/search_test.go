@@ -25,7 +25,7 @@ func TestAFreshLogIsReadFromItsFirstLineToItsLast(t *testing.T) {
 			}
 			train(out, 5, "1")
 			j.expect("first 5, step 5")
-			train(out, 6, "nan")
+			diverge(out, 6)
 			kill()
 			j.expect("failed after 5")
 		})
@@ -72,13 +72,15 @@ func TestWhatOthersAppendDoesNotCount(t *testing.T) {
 	t.Log("another training is noticed between the job's lines, and after them")
 	train(other, 5, "nan")
 	train(own, 6, "1")
-	j.expect("first 6, step 6")
+	j.expect("KIND_LIKELY_DIVERGED, first 6, step 6")
 	train(other, 901, "1")
 	j.expect("")
 	train(other, 902, "nan")
 	train(own, 7, "1")
 	j.expect("KIND_UNREAD_OUTPUT, step 7")
 	train(own, 8, "nan")
+	j.expect("step 8")
+	train(own, 9, "nan")
 	j.expect("failed after 7")
 }
 

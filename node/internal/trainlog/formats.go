@@ -12,7 +12,7 @@ type trait uint16
 const (
 	// globalStep: the counter is the step by which checkpoints are numbered, even beside an epoch.
 	globalStep trait = 1 << iota
-	// fatalNaN: a single NaN is a divergence.
+	// fatalNaN: a NaN is a divergence unless the next loss is sound.
 	fatalNaN
 	// optionalLoss: the line is a training step even without a loss.
 	optionalLoss

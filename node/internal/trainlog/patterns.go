@@ -73,6 +73,9 @@ func (x *expression) read(line []byte) (e entry, isMatch bool) {
 		return ""
 	}
 	e.format = format{expression: x.Regexp, traits: fatalNaN}
+	if x.SubexpIndex("step") < 0 {
+		e.format.traits |= coarseCounter
+	}
 	if step, err := strconv.ParseUint(group("step"), 10, 64); err == nil {
 		e.kind, e.count = countsGlobalSteps, step
 	}

@@ -68,8 +68,10 @@ type Scanner struct {
 	bestLossKind lossKind
 	hasTrained   bool
 	hasDiverged  bool
-	endsInStep   bool
-	good         Good
+	// firstNaN is the failure that the last loss shows if no sound one follows; nil if that loss was sound.
+	firstNaN   *Failure
+	endsInStep bool
+	good       Good
 	// lastLossStep is the global step of the last finite loss.
 	lastLossStep uint64
 	firstSteps   []uint64
@@ -103,6 +105,9 @@ func (s *Scanner) EndsInStep() bool { return s.endsInStep }
 // WasNamedFormat reports whether the last line was a step of a framework that --progress-pattern can name. NeMo counts
 // as Megatron-LM.
 func (s *Scanner) WasNamedFormat() bool { return patternNames[s.lastFormat] || s.lastFormat == "nemo" }
+
+// UnhealedNaN is for a program that has ended. It returns the failure if its last loss was a single NaN; otherwise nil.
+func (s *Scanner) UnhealedNaN() *Failure { return s.firstNaN }
 
 // FirstSteps returns up to two global steps with which the training has begun; none if its beginning was not seen.
 func (s *Scanner) FirstSteps() []uint64 { return s.firstSteps }
@@ -198,8 +203,9 @@ func (s *Scanner) scanWithExpression(line []byte, printed time.Time) {
 	if e.kind == noCounter { // Step and loss may be alternatives of the expression.
 		e.counter = s.series[countsGlobalSteps].last
 	}
-	s.fields, _ = splitFields(s.fields[:0], strings.ToLower(string(line)))
-	e.hasNaNGradient = interpret(s.fields).hasNaNGradient
+	lower := strings.ToLower(string(line))
+	s.fields, _ = splitFields(s.fields[:0], lower)
+	e.hasNaNGradient, e.isSkipped = interpret(s.fields).hasNaNGradient, saysSkipping(lower)
 	s.takeStep(e, printed)
 	s.summary.HasStepped, s.summary.Step = true, e.count
 	if s.patterns.progress.SubexpIndex("loss") < 0 {
@@ -223,9 +229,11 @@ func (s *Scanner) parse(line string, isBar bool) entry {
 	isStep := e.lossKind != noLoss || e.format.has(optionalLoss) && !mentionsEvaluation
 	e.isEvaluation = (e.isEvaluation || mentionsEvaluation) && !isStep
 	e.isBar = isBar
-	e.isSkipped = strings.Contains(line, "skipping")
+	e.isSkipped = saysSkipping(line)
 	return e
 }
+
+func saysSkipping(line string) bool { return strings.Contains(line, "skipping") }
 
 // recognise takes in a line in lower case. b is nil unless the line is a bar.
 func (s *Scanner) recognise(line string, b *bar, printed time.Time) {
@@ -352,8 +360,15 @@ func (s *Scanner) noteFirstSteps(before uint64, series *series) {
 func (s *Scanner) judgeLoss(e entry, series *series, printed time.Time) {
 	d := &s.divergence
 	d.take(e)
+	isSure := d.isSure(e, series.isWithinEpoch())
+	// A program may skip a bad batch, so a training that was sound gets until its next line.
+	mayHeal := d.symptom == nanLoss && d.lines == 1 && !s.good.Time.IsZero()
 	switch {
-	case d.isSure(e, series.isWithinEpoch()):
+	case isSure && mayHeal:
+		s.firstNaN = &Failure{Message: symptoms[d.symptom].message, Good: s.good}
+		s.summary.Warning = cmp.Or(s.summary.Warning, d.describeSuspicion(e))
+	case isSure:
+		s.firstNaN = nil
 		mayBeQuoted := s.good.Time.IsZero() && !s.hasDiverged && d.symptom == nanLoss
 		failure := &Failure{Message: symptoms[d.symptom].message, Good: s.good, MayBeQuoted: mayBeQuoted}
 		s.summary.Failure = cmp.Or(s.summary.Failure, failure)
@@ -379,7 +394,7 @@ func (s *Scanner) takeFiniteLoss(e entry, series *series, printed time.Time) {
 	if s.divergence.symptom != noSymptom {
 		return
 	}
-	s.good = Good{step, printed}
+	s.good, s.firstNaN = Good{step, printed}, nil
 	if series.hasRestarted { // Checkpoints from before the restart may have any number.
 		s.good.Step = 0
 	}

@@ -1,6 +1,7 @@
 package trainlog
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -150,6 +151,7 @@ func TestOnlyASureDivergenceFails(t *testing.T) {
 		"a loss that converges to 0": {trainer, steps(trainer, 10, 10, "0.0001") + steps(trainer, 11, 40, "0.0"), ""},
 		"one bad batch":              {nanoGPT, steps(nanoGPT, 10, 10, "nan") + steps(nanoGPT, 11, 12, "2"), "warns"},
 		"one bad batch on all ranks": {nanoGPT, strings.Repeat(steps(nanoGPT, 10, 10, "nan"), 8), "warns"},
+		"a NaN that heals":           {torchtitan, steps(torchtitan, 10, 10, "nan") + steps(torchtitan, 11, 11, "2"), "warns"},
 		"skipped batches":            {nanoGPT, steps(nanoGPT+", skipping", 10, 30, "nan"), "warns"},
 		"a spoilt mean":              {nanoGPT, steps("iter @ avg loss $", 10, 90, "nan"), "warns"},
 		"a term on its own line":     {nanoGPT, steps("iter @ router loss $", 10, 90, "nan"), ""},
@@ -164,9 +166,10 @@ func TestOnlyASureDivergenceFails(t *testing.T) {
 		"an earlier pipeline stage":  {torchtitan, steps(torchtitan, 10, 10, "-1.0") + steps(torchtitan, 10, 10, "nan"), "fails after 9"},
 		"an evaluation's bar":        {trainer, " 1%|#| 10/9000 [\n 50%|#| 32/64 [\n{'loss': 0.4}\n{'loss': nan}", "fails after 10"},
 	} {
-		summary, got := scan(newScanner(t, "auto"), steps(c.template, 1, 9, "2.1")+c.after), ""
-		if summary.Failure != nil {
-			got = fmt.Sprint("fails after ", summary.Failure.Good.Step)
+		s := newScanner(t, "auto")
+		summary, got := scan(s, steps(c.template, 1, 9, "2.1")+c.after), ""
+		if failure := cmp.Or(summary.Failure, s.UnhealedNaN()); failure != nil {
+			got = fmt.Sprint("fails after ", failure.Good.Step)
 		} else if summary.Warning != "" {
 			got = "warns"
 		}
@@ -201,7 +204,7 @@ func TestSomeStepsNeedNoLoss(t *testing.T) {
 	}
 }
 
-func TestAChosenPatternMatchesOnlyItsLinesAndFailsAtTheFirstNaN(t *testing.T) {
+func TestAChosenPatternMatchesOnlyItsLinesAndFailsAtTheSecondNaN(t *testing.T) {
 	for pattern, template := range map[string]string{
 		"megatron": megatron, "torchtitan": torchtitan, "hf": trainer, "olmo": olmo,
 		`at (?P<step>\d+): (?P<loss>\S+)`: "at @: $",
@@ -213,8 +216,21 @@ func TestAChosenPatternMatchesOnlyItsLinesAndFailsAtTheFirstNaN(t *testing.T) {
 		if got := scan(s, steps(nanoGPT, 80, 99, "nan")); got.HasStepped || got.Failure != nil {
 			t.Errorf("%s matches another format: %+v", pattern, got)
 		}
-		if got := scan(s, steps(template, 71, 71, "inf")).Failure; got == nil || got.Good.Step != 70 {
+		if got := scan(s, steps(template, 71, 71, "inf")); got.Failure != nil || got.Warning == "" {
+			t.Errorf("%s: after one NaN: %+v", pattern, got)
+		}
+		if got := scan(s, steps(template, 72, 72, "inf")).Failure; got == nil || got.Good.Step != 70 {
 			t.Errorf("%s: the failure is %+v", pattern, got)
+		}
+	}
+}
+
+func TestAnOwnPatternNeedsNoStepAndLetsSkippedStepsPass(t *testing.T) {
+	for template, wantsFailure := range map[string]bool{"loss $": true, "loss $ skipping": false} {
+		s := newScanner(t, `loss (?P<loss>\S+)`)
+		got := scan(s, steps("loss $", 1, 1, "2.5")+steps(template, 2, 3, "nan"))
+		if hasFailed := cmp.Or(got.Failure, s.UnhealedNaN()) != nil; hasFailed != wantsFailure || hasFailed && got.Failure == nil {
+			t.Errorf("%q: %+v", template, got)
 		}
 	}
 }
