@@ -280,6 +280,9 @@ func finalOutcome(e ending) (apiv1.JobState, apiv1.WaitReason) {
 
 // finishAttempt ends a live attempt: every way an attempt can end goes through here. Its nodes confirm the cleanup later.
 func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
+	if isDiscarded(&m.s.View, a) {
+		a = m.orderKill(a, &apiv1.SignalOrder{Full: true})
+	}
 	e = m.doubtSuccess(a, m.doubtEnding(a, e))
 	a, e = m.doubtWeights(a, e)
 	e = m.weighInfrastructureFaults(a, e)

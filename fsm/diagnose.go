@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/restarts"
 	"github.com/muster-hpc/muster/fsm/internal/resumes"
 	"github.com/muster-hpc/muster/fsm/internal/totals"
+	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -60,6 +61,10 @@ func caseOf(v *View, a *apiv1.Attempt, found *apiv1.Diagnosis) diagnosis.Case {
 		// It depends on whether the class is preemption, which no evidence changes.
 		OwesNodes:             staysAway(v, a, found.Symptom),
 		IsSuspendedByOperator: a.Suspension.GetByOperator(),
+	}
+	c.HasLoadedBadSave = resumes.HasLoadedBadSave(v, a)
+	if diagnosis.IsOpen(found) && a.BadOutput == nil && found.Symptom != classHang {
+		c.Successor = trainings.FindSuccessor(v, a, diagnosis.FailedStep(v, a))
 	}
 	return c
 }
@@ -206,7 +211,7 @@ func (m *Machine) concludeDiagnosis(a *apiv1.Attempt) {
 	if a.Diagnosis.Symptom == classHang || a.BadOutput != nil { // Its tasks were killed, and whichever failed of that shows nothing.
 		more = []*apiv1.Evidence{diagnosis.OfBadOutput(a)}
 	}
-	ledger.SkipAfterBadOutput(m.tx(), a)
+	ledger.SkipAfterBadOutput(m.tx(), a, trainings.SavedBeforeBadOutput(&m.s.View, a))
 	for _, node := range a.Unaccounted {
 		if m.isUnheard(a, node) {
 			more = append(more, diagnosis.OfUnheard(m.s.Node(node)))

@@ -6,7 +6,9 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
+	"github.com/muster-hpc/muster/fsm/internal/restarts"
 	"github.com/muster-hpc/muster/fsm/internal/resumes"
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -56,6 +58,13 @@ func (m *Machine) noteWeights(e *apiv1.Checkpoint) {
 			m.noteHeldByMuster(s)
 		})
 	}
+}
+
+// isDiscarded reports whether a running attempt is ended in order to go back behind it. Such an attempt gets no SIGTERM: its
+// program would save, and its own retention could then delete the checkpoint to go back to.
+func isDiscarded(v *View, a *apiv1.Attempt) bool {
+	isRolledBackAtOnce := restarts.IsPending(a) && a.Restart.FromStep != nil && a.Restart.GraceS == 0
+	return v.Level() >= level.DiscardedAttempts && a.State == attemptRunning && (a.BadOutput != nil || isRolledBackAtOnce)
 }
 
 // warnOfBadSave tells a job how to get rid of a save that Muster may not set aside, if it has one.

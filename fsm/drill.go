@@ -41,7 +41,7 @@ func (m *Machine) startDrill(job *apiv1.Job, a *apiv1.Attempt, r *apiv1.RestartR
 	return nil
 }
 
-// orderKill returns the attempt. It needs no room below maxSignals, because an attempt gets at most two such orders.
+// orderKill returns the attempt. It needs no room below maxSignals, because an attempt gets at most three such orders.
 func (m *Machine) orderKill(a *apiv1.Attempt, order *apiv1.SignalOrder) *apiv1.Attempt {
 	order.Ordinal, order.Signal = uint32(len(a.Signals))+1, drills.KillSignal
 	m.touchPlacement(a.Placement)

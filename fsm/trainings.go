@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/resumes"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	"github.com/muster-hpc/muster/fsm/level"
@@ -35,9 +36,10 @@ func (m *Machine) awaitLastSteps(a *apiv1.Attempt) bool {
 	return len(live) > 0
 }
 
-// failForTraining turns a script's success into the failure of its training, if that has failed.
+// failForTraining turns a script's success into the failure of its training, if that has failed and the script has not
+// submitted a successor.
 func failForTraining(v *View, a *apiv1.Attempt, end ending) ending {
-	if step := trainings.Failed(v, a); step != nil {
+	if step := trainings.Failed(v, a); step != nil && trainings.FindSuccessor(v, a, step) == 0 {
 		end.class, end.exit = classOf(step.State), failIfTasksWereKilled(step, resultOf(step)).exit
 		end.sentence = fmt.Sprintf("its training, step %d.%d, failed, although the script exited with 0", a.JobId, step.Id)
 	}
@@ -72,7 +74,11 @@ func (m *Machine) noteTraining(a *apiv1.Attempt, p *logv1.Progressed) {
 		}
 	}
 	if len(p.FirstSteps) > 0 && (a.FirstTrainingStep == 0 || a.FirstTrainingStep == p.FirstSteps[0]) {
-		m.noteFirstStep(a, p.FirstSteps[0], resumes.CompareReported(&m.s.View, a, p.FirstSteps))
+		a = m.noteFirstStep(a, p.FirstSteps[0], resumes.CompareReported(&m.s.View, a, p.FirstSteps))
+		if bad := resumes.JudgeLoadedSave(&m.s.View, a, p.FirstSteps, ledger.IsRejected); bad != nil {
+			a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.BadOutput = bad })
+			m.finishAttempt(a, ending{class: classUserCode, sentence: bad.Message, exit: exit{code: 1}})
+		}
 	}
 }
 

@@ -353,4 +353,12 @@ const (
 	RelapsedStarts = 12
 	// OutlastingSuspects lets a wide job replace one more suspect, if that has failed first before and after another was replaced.
 	OutlastingSuspects = 12
+	// DiscardedAttempts kills an attempt without SIGTERM if its state is not to be kept.
+	DiscardedAttempts = 12
+	// EarlierTrainings spares the saves of a script's finished trainings when a later one diverges.
+	EarlierTrainings = 12
+	// Successors does not restart a job whose script has submitted its successor after a failure.
+	Successors = 12
+	// RejectedSaves holds a job whose program has loaded a save that was rejected.
+	RejectedSaves = 12
 )

@@ -25,6 +25,24 @@ func (q *inquiry) isNotTheJobsFailure() bool {
 
 func (q *inquiry) restartUncounted() { q.restart("this restart counts towards no limit") }
 
+func (q *inquiry) hasSuccessor() bool { return q.Successor != 0 }
+
+func (q *inquiry) leaveToSuccessor() {
+	q.Action = fail
+	q.ActionMessage = fmt.Sprintf("it is not restarted, because its script has submitted job %d to continue", q.Successor)
+}
+
+// loadsBadSave exists because every restart would load that save again.
+func (q *inquiry) loadsBadSave() bool {
+	return q.HasLoadedBadSave && q.isAutoResumed() && q.isUnexplained()
+}
+
+func (q *inquiry) stopAtBadSave() {
+	q.Action = hold
+	q.ActionMessage = "held, because its program does not load the checkpoint that Muster chooses; " +
+		"make it load $MUSTER_CHECKPOINT_PATH, or remove the later ones with muster checkpoint prune"
+}
+
 func (q *inquiry) hasUsedAllTries() bool {
 	return q.rule.Tries > 0 && q.usedTries >= q.rule.Tries
 }

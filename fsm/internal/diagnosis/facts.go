@@ -53,6 +53,10 @@ type Case struct {
 	NeverMoved, HasAllNodes bool
 	// HasDiverged is set if its output or its weights have shown a failure of the training.
 	HasDiverged bool
+	// HasLoadedBadSave is set if it has failed at once from a later save than the chosen one.
+	HasLoadedBadSave bool
+	// Successor is the job that its script has submitted after the failure, to continue the run; 0 if there is none.
+	Successor uint32
 	// Error is the program's first error, and PriorError that of the attempt before. Both may be nil.
 	Error, PriorError *apiv1.ProgramError
 	// TaskExitCode is that of the task that failed first, and JobExitCode that of the script. 0 is none.

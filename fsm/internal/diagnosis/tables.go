@@ -42,6 +42,8 @@ var actions = []row{
 	{(*inquiry).hasClusterExitRule, (*inquiry).followClusterExitRule},
 	{(*inquiry).hasRuleToStop, (*inquiry).stopByRule},
 	{(*inquiry).isNotTheJobsFailure, (*inquiry).restartUncounted},
+	{(*inquiry).hasSuccessor, (*inquiry).leaveToSuccessor},
+	{(*inquiry).loadsBadSave, (*inquiry).stopAtBadSave},
 	{(*inquiry).hasUsedAllTries, (*inquiry).stopAfterTries},
 	{(*inquiry).mayLeaveNamedNodes, (*inquiry).leaveNamedNodes},
 	{(*inquiry).blamesNewNode, (*inquiry).restartExcused},

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/access"
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -137,7 +138,7 @@ func FindUnjudged(v *state.View, a *apiv1.Attempt) *apiv1.Attempt {
 		if before.GetDrill() != nil && before.Drill.Resume.GetAnswer() != apiv1.ProtectionCheck_ANSWER_YES {
 			return before
 		}
-		hasTrainedOn := before.GetHasSaved() && !slices.ContainsFunc(before.Signals, killsAll)
+		hasTrainedOn := before.GetHasSaved() && !wasStopped(v, before)
 		if before.GetDrill() != nil || hasTrainedOn {
 			break
 		}
@@ -145,5 +146,11 @@ func FindUnjudged(v *state.View, a *apiv1.Attempt) *apiv1.Attempt {
 	return nil
 }
 
-// killsAll recognises the order by which a drill stops an attempt.
+// wasStopped reports whether a drill has stopped an attempt. One that has diverged or was rolled back gets the same order.
+func wasStopped(v *state.View, a *apiv1.Attempt) bool {
+	isRolledBack := a.Restart != nil && a.Restart.FromStep != nil
+	wasDiscarded := v.Level() >= level.DiscardedAttempts && (a.BadOutput != nil || isRolledBack)
+	return !wasDiscarded && slices.ContainsFunc(a.Signals, killsAll)
+}
+
 func killsAll(order *apiv1.SignalOrder) bool { return order.Full && order.Signal == KillSignal }

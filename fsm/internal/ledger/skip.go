@@ -21,6 +21,11 @@ func SkipTo(tx txn.Tx, job *apiv1.Job, target *apiv1.Checkpoint) {
 	setSkipped(tx, job, keptFailing, func(c *apiv1.Checkpoint) bool { return slices.Contains(better, c) })
 }
 
+// IsRejected reports whether a checkpoint may hold a divergence, or was rolled back. One that SkipTo has skipped may be sound.
+func IsRejected(c *apiv1.Checkpoint) bool {
+	return c.Abandoned || c.Skipped && c.SkipMessage != keptFailing
+}
+
 // Unskip takes back the skipping of a step, because that has not helped.
 func Unskip(tx txn.Tx, job *apiv1.Job, step uint64) {
 	setSkipped(tx, job, "", func(c *apiv1.Checkpoint) bool { return c.Skipped && c.Step == step && !HasDiverged(c) })
@@ -47,13 +52,16 @@ func unskipNewest(tx txn.Tx, job *apiv1.Job, which func(*apiv1.Checkpoint) bool)
 }
 
 // SkipAfterBadOutput skips the checkpoints of an attempt that may hold what its output has shown, if it has shown a failure.
-func SkipAfterBadOutput(tx txn.Tx, a *apiv1.Attempt) {
+// unaffected has the paths of the saves that the attempt's other trainings have written.
+func SkipAfterBadOutput(tx txn.Tx, a *apiv1.Attempt, unaffected map[string]bool) {
 	if a.BadOutput == nil {
 		return
 	}
 	job, entries := tx.State.Job(a.JobId), tx.State.Ledger(a.JobId)
-	isInDoubt := func(c *apiv1.Checkpoint) bool { return MayBeSpoiled(a, checkpoint.Point(c)) }
-	spared := findSpared(job, a, checkpoint.Candidates(entries, job.Spec.Checkpoint), isInDoubt)
+	isInDoubt := func(c *apiv1.Checkpoint) bool { return !unaffected[c.Path] && MayBeSpoiled(a, checkpoint.Point(c)) }
+	// A save of another training is nothing that this one could resume from.
+	own := slices.DeleteFunc(checkpoint.Candidates(entries, job.Spec.Checkpoint), func(c *apiv1.Checkpoint) bool { return unaffected[c.Path] })
+	spared := findSpared(job, a, own, isInDoubt)
 	setSkipped(tx, job, "it may hold the failure that followed: "+a.BadOutput.Message, func(c *apiv1.Checkpoint) bool {
 		hasBetterReason := c.Skipped && HasDiverged(c)
 		return isInDoubt(c) && !hasBetterReason && (spared == nil || !isSavedNoLater(c, spared))

@@ -1,0 +1,35 @@
+package trainings
+
+import (
+	"slices"
+
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// readLagNs is how long after a step's end a failure in its last lines may be reported. Nodes read a step's output to its end
+// before they report that end, so this only allows for the launch, which the end time leaves out.
+const readLagNs = 1e9
+
+// SavedBeforeBadOutput returns the paths that an attempt's steps have saved, if those steps were over and another one had
+// begun when the output showed a failure. That failure is then of a later training, whose step numbers say nothing about these saves.
+func SavedBeforeBadOutput(v *state.View, a *apiv1.Attempt) map[string]bool {
+	if v.Level() < level.EarlierTrainings || a.BadOutput == nil {
+		return nil
+	}
+	paths, steps := map[string]bool{}, stepsOf(v, a)
+	for _, s := range steps {
+		isFollowed := slices.ContainsFunc(steps, func(later *step) bool {
+			return later.Id > s.Id && later.StartTime != nil && later.from >= s.until-readLagNs
+		})
+		if !s.hasCompleted() || !isFollowed || records.Nanos(a.EndTime)-s.until <= readLagNs {
+			continue
+		}
+		for _, c := range s.saves {
+			paths[c.Path] = true
+		}
+	}
+	return paths
+}

@@ -1,0 +1,157 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/muster-hpc/muster/fsm/level"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+// The tests of this file hold --auto-resume to doing no harm that --requeue would not do.
+
+func (s *scriptRun) divergeAfter(goodStep uint64) {
+	s.tell(&apiv1.BadOutput{GoodStep: goodStep, GoodTime: s.stamp(), Message: "NaN"})
+}
+
+func (s *scriptRun) isKilled() bool {
+	return slices.ContainsFunc(s.attempt().Signals, func(order *apiv1.SignalOrder) bool { return order.Signal == 9 && order.Full })
+}
+
+func TestOnlyAnAttemptWhoseStateIsDiscardedGetsNoChanceToSave(t *testing.T) {
+	restart := func(request *apiv1.RestartRequest) func(*scriptRun) {
+		return func(s *scriptRun) {
+			s.mustRestart(s.job, request)
+			s.ms += 600_000
+			s.must(member, &logv1.EndAttempt{JobId: s.job, Fence: s.fence, Failure: classPreemption})
+		}
+	}
+	for name, c := range map[string]struct {
+		play     func(*scriptRun)
+		isKilled bool
+	}{
+		"a NaN in the log":       {func(s *scriptRun) { s.divergeAfter(25) }, true},
+		"NaN weights":            {func(s *scriptRun) { s.saveWeights(nanWeights, 30) }, true},
+		"a rollback":             {restart(&apiv1.RestartRequest{FromStep: new(uint64(10))}), true},
+		"a rollback with grace":  {restart(&apiv1.RestartRequest{FromStep: new(uint64(10)), GraceS: new(uint32(60))}), false},
+		"a restart without time": {restart(&apiv1.RestartRequest{GraceS: new(uint32(0))}), false},
+		"a crash":                {func(s *scriptRun) { s.exitScript(1) }, false},
+	} {
+		for _, at := range []uint32{level.DiscardedAttempts - 1, level.DiscardedAttempts} {
+			s := startScript(t, at)
+			s.save("/out", 10, 20)
+			c.play(s)
+			if want := c.isKilled && at == level.DiscardedAttempts; s.attempt().State == attemptRunning || s.isKilled() != want {
+				t.Errorf("%s at level %d: %s", name, at, text(s.attempt()))
+			}
+		}
+	}
+}
+
+func TestADivergenceSpoilsNoSaveOfAnEarlierTraining(t *testing.T) {
+	for name, c := range map[string]struct {
+		level       uint32
+		play        func(*scriptRun)
+		wantSkipped string
+	}{
+		"before its first save": {level.EarlierTrainings, func(s *scriptRun) { s.srun("sft") }, ""},
+		"after its own saves": {level.EarlierTrainings, func(s *scriptRun) {
+			s.srun("sft")
+			s.save("/out/sft", 30, 60)
+		}, "60"},
+		"no other step has begun": {level.EarlierTrainings, func(*scriptRun) {}, "200 400"},
+		"at the released level":   {level.EarlierTrainings - 1, func(s *scriptRun) { s.srun("sft") }, "200 400"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startScript(t, c.level)
+			s.train("pretrain", 0, "/out/pre", 200, 400)
+			c.play(s)
+			s.divergeAfter(40)
+			s.exitScript(1)
+			s.expectSteps(c.wantSkipped, (*apiv1.Checkpoint).GetSkipped)
+		})
+	}
+}
+
+// sbatchIn submits a job with the environment of a script that runs in another one.
+func (s *scriptRun) sbatchIn(caller uint32, name, text string) uint32 {
+	spec, environment := batchSpec(), fmt.Sprintf("HOME=/home\x00SLURM_JOB_ID=%d\x00", caller)
+	spec.Name, spec.ScriptBlob, spec.EnvironmentBlob = name, hashOf([]byte(text)), hashOf([]byte(environment))
+	blobs := []*logv1.BlobContent{blobOf(text), blobOf(environment)}
+	return s.must(alice, &logv1.SubmitJobs{Specs: []*apiv1.JobSpec{spec}, Blobs: blobs}).Submitted[0].JobId
+}
+
+func TestAScriptThatSubmitsItsSuccessorIsNotRestartedBesideIt(t *testing.T) {
+	const other = "#!/bin/sh\nevaluate\n"
+	fail := func(s *scriptRun) { s.train("train", 3, "/out", 10) }
+	for name, c := range map[string]struct {
+		play     func(*scriptRun)
+		restarts bool
+	}{
+		"the same script":  {func(s *scriptRun) { fail(s); s.sbatchIn(s.job, "next", script) }, false},
+		"the same name":    {func(s *scriptRun) { fail(s); s.sbatchIn(s.job, "job", other) }, false},
+		"an evaluation":    {func(s *scriptRun) { fail(s); s.sbatchIn(s.job, "eval", other) }, true},
+		"from another job": {func(s *scriptRun) { fail(s); s.sbatchIn(s.job*10, "job", script) }, true},
+		"before the step":  {func(s *scriptRun) { s.sbatchIn(s.job, "job", script); fail(s) }, true},
+	} {
+		for code, wantState := range map[uint32]apiv1.JobState{0: jobCompleted, 3: apiv1.JobState_JOB_STATE_FAILED} {
+			for _, at := range []uint32{level.Successors - 1, level.Successors} {
+				s, want := startScript(t, at), wantState
+				c.play(s)
+				if c.restarts || at < level.Successors {
+					want = jobPending
+				}
+				if a := s.exitScript(code); a.FinalState != want {
+					t.Errorf("%s, exit code %d, level %d: %s", name, code, at, text(a))
+				}
+			}
+		}
+	}
+}
+
+// restartBesideRejectedSave leaves step 30 skipped but in place, and the job resuming from step 20.
+func restartBesideRejectedSave(t *testing.T, at uint32) *scriptRun {
+	s := startScript(t, at)
+	s.save("/out", 20, 30)
+	s.divergeAfter(28)
+	s.failAndBegin()
+	return s
+}
+
+func TestAProgramThatLoadsARejectedSaveIsHeldUntilAPersonReleasesIt(t *testing.T) {
+	s := restartBesideRejectedSave(t, level.RejectedSaves)
+	s.logSteps(31, 32)
+	s.save("/out", 40)
+	s.exitScript(0)
+	status := s.status(s.job)
+	if status.Held == 0 || !s.isKilled() || !strings.Contains(status.Intervention.GetMessage(), "step 30, which was rejected") {
+		t.Fatal(text(status))
+	}
+	s.expectSteps("30 40", (*apiv1.Checkpoint).GetSkipped)
+
+	s.must(alice, &logv1.UpdateJobs{Request: &apiv1.UpdateJobRequest{JobIds: []uint32{s.job}, Change: &apiv1.UpdateJobRequest_Hold{}}})
+	s.begin()
+	if s.logSteps(31, 32); s.attempt().State != attemptRunning {
+		t.Errorf("the release has not won: %s", text(s.attempt()))
+	}
+}
+
+func TestOtherFirstStepsBesideARejectedSaveStopNothing(t *testing.T) {
+	for name, c := range map[string]struct {
+		level uint32
+		steps []uint64
+	}{
+		"from the chosen save":  {level.RejectedSaves, []uint64{21, 22}},
+		"a log of every tenth":  {level.RejectedSaves, []uint64{30, 40}},
+		"another counter":       {level.RejectedSaves, []uint64{2001, 2002}},
+		"at the released level": {level.RejectedSaves - 1, []uint64{31, 32}},
+	} {
+		s := restartBesideRejectedSave(t, c.level)
+		if s.logSteps(c.steps...); s.attempt().State != attemptRunning {
+			t.Errorf("%s: %s", name, text(s.attempt()))
+		}
+	}
+}
