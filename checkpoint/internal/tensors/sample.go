@@ -14,7 +14,8 @@ const (
 	maxPerRole = 64
 )
 
-// maxPadding is the most values with which Megatron-LM pads its optimizer's state. It saves them as pieces of their own, uninitialised.
+// maxPadding is the most values with which Megatron-LM pads its optimizer's state. It saves them as pieces of
+// their own, uninitialised.
 const maxPadding = 128
 
 // Verdict is what a sample shows.

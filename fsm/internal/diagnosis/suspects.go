@@ -46,8 +46,9 @@ func (q *inquiry) hasSuspect() bool {
 	return q.hasRelapse() || q.isUnexplained() && len(q.suspects()) > 0 && q.streak().ReplacedSuspects < limit
 }
 
-// hasOutlastingSuspect reports whether a suspect of a wide job has failed first both before and after another was replaced. That is
-// no bug which follows a rank. Its crashes have probably shown first on a sound neighbour, which has used up the replacements.
+// hasOutlastingSuspect reports whether a suspect of a wide job has failed first both before and after another was
+// replaced. That is no bug which follows a rank. Its crashes have probably shown first on a sound neighbour, which has
+// used up the replacements.
 func (q *inquiry) hasOutlastingSuspect() bool {
 	isOutlasting := func(name string) bool { return q.Outlasting[name] }
 	return q.Level >= level.OutlastingSuspects && q.Nodes >= wideJobNodes && slices.ContainsFunc(q.suspects(), isOutlasting)

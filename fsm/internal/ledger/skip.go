@@ -21,10 +21,11 @@ func SkipTo(tx txn.Tx, job *apiv1.Job, target *apiv1.Checkpoint) {
 	setSkipped(tx, job, keptFailing, func(c *apiv1.Checkpoint) bool { return slices.Contains(better, c) })
 }
 
-// IsRejected reports whether a checkpoint may hold a divergence, or was rolled back. One that SkipTo has skipped may be sound.
-func IsRejected(c *apiv1.Checkpoint) bool {
-	return c.Abandoned || c.Skipped && c.SkipMessage != keptFailing
-}
+// isSkippedForTry recognises the entries of SkipTo, which may be sound.
+func isSkippedForTry(c *apiv1.Checkpoint) bool { return c.SkipMessage == keptFailing }
+
+// IsRejected reports whether a checkpoint may hold a divergence, or was rolled back.
+func IsRejected(c *apiv1.Checkpoint) bool { return c.Abandoned || c.Skipped && !isSkippedForTry(c) }
 
 // Unskip takes back the skipping of a step, because that has not helped.
 func Unskip(tx txn.Tx, job *apiv1.Job, step uint64) {
@@ -33,7 +34,7 @@ func Unskip(tx txn.Tx, job *apiv1.Job, step uint64) {
 
 // UnskipForNewCode takes back SkipTo, because the old code may have been at fault, unless the job has saved since.
 func UnskipForNewCode(tx txn.Tx, job *apiv1.Job) {
-	unskipNewest(tx, job, func(c *apiv1.Checkpoint) bool { return c.SkipMessage == keptFailing })
+	unskipNewest(tx, job, isSkippedForTry)
 }
 
 // UnskipNaN gives a job that now accepts NaN weights the checkpoints that were skipped for them, unless it has saved since.
@@ -58,9 +59,10 @@ func SkipAfterBadOutput(tx txn.Tx, a *apiv1.Attempt, unaffected map[string]bool)
 		return
 	}
 	job, entries := tx.State.Job(a.JobId), tx.State.Ledger(a.JobId)
-	isInDoubt := func(c *apiv1.Checkpoint) bool { return !unaffected[c.Path] && MayBeSpoiled(a, checkpoint.Point(c)) }
+	isUnaffected := func(c *apiv1.Checkpoint) bool { return unaffected[c.Path] }
+	isInDoubt := func(c *apiv1.Checkpoint) bool { return !isUnaffected(c) && MayBeSpoiled(a, checkpoint.Point(c)) }
 	// A save of another training is nothing that this one could resume from.
-	own := slices.DeleteFunc(checkpoint.Candidates(entries, job.Spec.Checkpoint), func(c *apiv1.Checkpoint) bool { return unaffected[c.Path] })
+	own := slices.DeleteFunc(checkpoint.Candidates(entries, job.Spec.Checkpoint), isUnaffected)
 	spared := findSpared(job, a, own, isInDoubt)
 	setSkipped(tx, job, "it may hold the failure that followed: "+a.BadOutput.Message, func(c *apiv1.Checkpoint) bool {
 		hasBetterReason := c.Skipped && HasDiverged(c)
