@@ -11,8 +11,9 @@ import (
 // ErrCopied means that another process takes part in the cluster under this member's id.
 var ErrCopied = errors.New("the data directory is a copy of a live member's")
 
-// twinTimeout is how long the address at which the cluster has this member may take to say who is there. It delays a moved member's start.
-const twinTimeout = 500 * time.Millisecond
+// twinTimeout is how long the address at which the cluster has this member may take to say who is there. It allows for a TLS
+// handshake on a busy machine, and delays a moved member's start if its old address is silent.
+const twinTimeout = 2 * time.Second
 
 // checkTwin refuses to take part if a member with this id answers at the address that the cluster has for it, and that address is not this
 // member's: then this directory was copied from a live one, and two members with one id would undo each other's votes. A member that has

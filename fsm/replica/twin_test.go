@@ -11,6 +11,7 @@ import (
 func TestACopyOfALiveMembersDirectoryIsRefusedAndAMovedOneIsNot(t *testing.T) {
 	ms := cluster(t, 3, nil)
 	propose(t, "x", ms...)
+	agree(t, ms...) // The copy must know its own old address.
 	original := ms[2]
 	cfg := testConfig(t, filepath.Join(t.TempDir(), "copy"))
 	if err := os.CopyFS(cfg.Dir, os.DirFS(original.cfg.Dir)); err != nil {
