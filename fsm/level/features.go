@@ -361,4 +361,6 @@ const (
 	Successors = 12
 	// RejectedSaves holds a job whose program has loaded a save that was rejected.
 	RejectedSaves = 12
+	// Policies stores with each job what Muster may do to it, and records what it has done or would have.
+	Policies = 12
 )

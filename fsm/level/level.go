@@ -618,6 +618,23 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Attempt.storage_fault":          OutlastedOutages,
 	"muster.api.v1.Intervention.KIND_FULL_STORAGE": OutlastedOutages,
 
+	"muster.api.v1.RecoveryPolicy.policy":       Policies,
+	"muster.api.v1.RecoveryPolicy.error_rules":  Policies,
+	"muster.api.v1.UpdateJobRequest.policy":     Policies,
+	"muster.api.v1.Partition.observe":           Policies,
+	"muster.api.v1.Settings.responses":          Policies,
+	"muster.api.v1.CheckpointOptions.layout":    Policies,
+	"muster.api.v1.CHECKPOINT_FORMAT_DESCRIBED": Policies,
+	"muster.api.v1.Attempt.findings":            Policies,
+	"muster.api.v1.Attempt.training_end":        Policies,
+	"muster.api.v1.Attempt.is_self_requeued":    Policies,
+	"muster.api.v1.Step.divergence":             Policies,
+	"muster.api.v1.BadOutput.is_failure_line":   Policies,
+	"muster.api.v1.WorkSigns.excuse_message":    Policies,
+	"muster.api.v1.WorkSigns.shows_error":       Policies,
+	"muster.log.v1.TaskReport.finding":          Policies,
+	"muster.log.v1.TaskReport.training_end":     Policies,
+
 	"muster.api.v1.Settings.one_fabric":  NetworkRules,
 	"muster.api.v1.Settings.block_sizes": NetworkRules,
 

@@ -232,6 +232,9 @@ func CopyAttempt(from *apiv1.Attempt) *apiv1.Attempt {
 		LastInspection:       from.LastInspection,
 		Drill:                from.Drill,
 		FenceDelayMs:         from.FenceDelayMs,
+		Findings:             from.Findings,
+		TrainingEnd:          from.TrainingEnd,
+		IsSelfRequeued:       from.IsSelfRequeued,
 	}
 }
 
@@ -283,6 +286,7 @@ func CopyStep(from *apiv1.Step) *apiv1.Step {
 		Diagnosis:       from.Diagnosis,
 		Progress:        from.Progress,
 		FirstError:      from.FirstError,
+		Divergence:      from.Divergence,
 	}
 }
 

@@ -53,6 +53,8 @@ const (
 	CheckpointFormat_CHECKPOINT_FORMAT_TORCH_SAVE CheckpointFormat = 11
 	// safetensors, one file or sharded.
 	CheckpointFormat_CHECKPOINT_FORMAT_SAFETENSORS CheckpointFormat = 12
+	// The job's own, as CheckpointOptions.layout describes it (feature level 12).
+	CheckpointFormat_CHECKPOINT_FORMAT_DESCRIBED CheckpointFormat = 13
 )
 
 // Enum value maps for CheckpointFormat.
@@ -71,6 +73,7 @@ var (
 		10: "CHECKPOINT_FORMAT_ORBAX",
 		11: "CHECKPOINT_FORMAT_TORCH_SAVE",
 		12: "CHECKPOINT_FORMAT_SAFETENSORS",
+		13: "CHECKPOINT_FORMAT_DESCRIBED",
 	}
 	CheckpointFormat_value = map[string]int32{
 		"CHECKPOINT_FORMAT_UNSPECIFIED": 0,
@@ -86,6 +89,7 @@ var (
 		"CHECKPOINT_FORMAT_ORBAX":       10,
 		"CHECKPOINT_FORMAT_TORCH_SAVE":  11,
 		"CHECKPOINT_FORMAT_SAFETENSORS": 12,
+		"CHECKPOINT_FORMAT_DESCRIBED":   13,
 	}
 )
 
@@ -1076,7 +1080,9 @@ type CheckpointOptions struct {
 	// Under auto_resume, NaN in a checkpoint's weights only causes a warning, as in other jobs (feature level 11).
 	AcceptNan bool `protobuf:"varint,10,opt,name=accept_nan,json=acceptNan,proto3" json:"accept_nan,omitempty"`
 	// Do not set torn, skipped and abandoned checkpoints aside before a restart (feature level 11).
-	LeaveInPlace  bool `protobuf:"varint,11,opt,name=leave_in_place,json=leaveInPlace,proto3" json:"leave_in_place,omitempty"`
+	LeaveInPlace bool `protobuf:"varint,11,opt,name=leave_in_place,json=leaveInPlace,proto3" json:"leave_in_place,omitempty"`
+	// How the program names and completes its saves. Muster then guesses neither; unset means that it does (feature level 12).
+	Layout        *SaveLayout `protobuf:"bytes,500,opt,name=layout,proto3" json:"layout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1189,6 +1195,81 @@ func (x *CheckpointOptions) GetLeaveInPlace() bool {
 	return false
 }
 
+func (x *CheckpointOptions) GetLayout() *SaveLayout {
+	if x != nil {
+		return x.Layout
+	}
+	return nil
+}
+
+// SaveLayout describes the saves of a program whose format Muster need not know.
+type SaveLayout struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Path of a save, a file or a directory, relative to a checkpoint directory. "{step}" stands for its training step and is required,
+	// and "*" for any text within a name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The file that the program writes last, relative to the save if that is a directory. It may have "{step}", and begin with "../" for
+	// a file beside the save. Empty means that a save is complete once it has its name, or that the program commits it.
+	Marker string `protobuf:"bytes,2,opt,name=marker,proto3" json:"marker,omitempty"`
+	// Links or small text files that name the save to resume from, by its name, path or step; at most 8. They are relative to the
+	// directory that has the saves.
+	Pointers      []string `protobuf:"bytes,3,rep,name=pointers,proto3" json:"pointers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SaveLayout) Reset() {
+	*x = SaveLayout{}
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SaveLayout) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SaveLayout) ProtoMessage() {}
+
+func (x *SaveLayout) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SaveLayout.ProtoReflect.Descriptor instead.
+func (*SaveLayout) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *SaveLayout) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SaveLayout) GetMarker() string {
+	if x != nil {
+		return x.Marker
+	}
+	return ""
+}
+
+func (x *SaveLayout) GetPointers() []string {
+	if x != nil {
+		return x.Pointers
+	}
+	return nil
+}
+
 // ResumePoint is the checkpoint from which an attempt starts.
 type ResumePoint struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1212,7 +1293,7 @@ type ResumePoint struct {
 
 func (x *ResumePoint) Reset() {
 	*x = ResumePoint{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[7]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1225,7 +1306,7 @@ func (*ResumePoint) ProtoMessage() {}
 
 func (x *ResumePoint) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[7]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1238,7 +1319,7 @@ func (x *ResumePoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumePoint.ProtoReflect.Descriptor instead.
 func (*ResumePoint) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{7}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ResumePoint) GetPath() string {
@@ -1303,7 +1384,7 @@ type ListCheckpointsRequest struct {
 
 func (x *ListCheckpointsRequest) Reset() {
 	*x = ListCheckpointsRequest{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[8]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1316,7 +1397,7 @@ func (*ListCheckpointsRequest) ProtoMessage() {}
 
 func (x *ListCheckpointsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[8]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1329,7 +1410,7 @@ func (x *ListCheckpointsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCheckpointsRequest.ProtoReflect.Descriptor instead.
 func (*ListCheckpointsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{8}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListCheckpointsRequest) GetJobId() uint32 {
@@ -1365,7 +1446,7 @@ type ListCheckpointsResponse struct {
 
 func (x *ListCheckpointsResponse) Reset() {
 	*x = ListCheckpointsResponse{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[9]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1459,7 @@ func (*ListCheckpointsResponse) ProtoMessage() {}
 
 func (x *ListCheckpointsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[9]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1472,7 @@ func (x *ListCheckpointsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCheckpointsResponse.ProtoReflect.Descriptor instead.
 func (*ListCheckpointsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{9}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListCheckpointsResponse) GetCheckpoints() []*Checkpoint {
@@ -1445,7 +1526,7 @@ type CommitCheckpointRequest struct {
 
 func (x *CommitCheckpointRequest) Reset() {
 	*x = CommitCheckpointRequest{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[10]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1458,7 +1539,7 @@ func (*CommitCheckpointRequest) ProtoMessage() {}
 
 func (x *CommitCheckpointRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[10]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1471,7 +1552,7 @@ func (x *CommitCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*CommitCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{10}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CommitCheckpointRequest) GetRequestId() string {
@@ -1508,7 +1589,7 @@ type CommitCheckpointResponse struct {
 
 func (x *CommitCheckpointResponse) Reset() {
 	*x = CommitCheckpointResponse{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[11]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1521,7 +1602,7 @@ func (*CommitCheckpointResponse) ProtoMessage() {}
 
 func (x *CommitCheckpointResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[11]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1534,7 +1615,7 @@ func (x *CommitCheckpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCheckpointResponse.ProtoReflect.Descriptor instead.
 func (*CommitCheckpointResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{11}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CommitCheckpointResponse) GetCheckpoint() *Checkpoint {
@@ -1577,7 +1658,7 @@ type UpdateCheckpointRequest struct {
 
 func (x *UpdateCheckpointRequest) Reset() {
 	*x = UpdateCheckpointRequest{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[12]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1590,7 +1671,7 @@ func (*UpdateCheckpointRequest) ProtoMessage() {}
 
 func (x *UpdateCheckpointRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[12]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1603,7 +1684,7 @@ func (x *UpdateCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*UpdateCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{12}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *UpdateCheckpointRequest) GetRequestId() string {
@@ -1723,7 +1804,7 @@ type UpdateCheckpointResponse struct {
 
 func (x *UpdateCheckpointResponse) Reset() {
 	*x = UpdateCheckpointResponse{}
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[13]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1736,7 +1817,7 @@ func (*UpdateCheckpointResponse) ProtoMessage() {}
 
 func (x *UpdateCheckpointResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[13]
+	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1749,7 +1830,7 @@ func (x *UpdateCheckpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateCheckpointResponse.ProtoReflect.Descriptor instead.
 func (*UpdateCheckpointResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{13}
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *UpdateCheckpointResponse) GetCheckpoint() *Checkpoint {
@@ -1847,7 +1928,7 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\amessage\x18\x03 \x01(\tR\amessage\"\x8e\x01\n" +
 	"\x0fRetentionReport\x12;\n" +
 	"\vcheckpoints\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\vcheckpoints\x12>\n" +
-	"\tdecisions\x18\x02 \x03(\v2 .muster.api.v1.RetentionDecisionR\tdecisions\"\x9c\x03\n" +
+	"\tdecisions\x18\x02 \x03(\v2 .muster.api.v1.RetentionDecisionR\tdecisions\"\xd0\x03\n" +
 	"\x11CheckpointOptions\x12 \n" +
 	"\vdirectories\x18\x01 \x03(\tR\vdirectories\x127\n" +
 	"\x06format\x18\x02 \x01(\x0e2\x1f.muster.api.v1.CheckpointFormatR\x06format\x12&\n" +
@@ -1863,7 +1944,13 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\n" +
 	"accept_nan\x18\n" +
 	" \x01(\bR\tacceptNan\x12$\n" +
-	"\x0eleave_in_place\x18\v \x01(\bR\fleaveInPlace\"\xdb\x01\n" +
+	"\x0eleave_in_place\x18\v \x01(\bR\fleaveInPlace\x122\n" +
+	"\x06layout\x18\xf4\x03 \x01(\v2\x19.muster.api.v1.SaveLayoutR\x06layout\"T\n" +
+	"\n" +
+	"SaveLayout\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06marker\x18\x02 \x01(\tR\x06marker\x12\x1a\n" +
+	"\bpointers\x18\x03 \x03(\tR\bpointers\"\xdb\x01\n" +
 	"\vResumePoint\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\x04R\x04step\x12#\n" +
@@ -1908,7 +1995,7 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\n" +
 	"checkpoint\x18\x01 \x01(\v2\x19.muster.api.v1.CheckpointR\n" +
 	"checkpoint\x123\n" +
-	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision*\xbc\x03\n" +
+	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision*\xdd\x03\n" +
 	"\x10CheckpointFormat\x12!\n" +
 	"\x1dCHECKPOINT_FORMAT_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aCHECKPOINT_FORMAT_DECLARED\x10\x01\x12\x1f\n" +
@@ -1923,7 +2010,8 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\x17CHECKPOINT_FORMAT_ORBAX\x10\n" +
 	"\x12 \n" +
 	"\x1cCHECKPOINT_FORMAT_TORCH_SAVE\x10\v\x12!\n" +
-	"\x1dCHECKPOINT_FORMAT_SAFETENSORS\x10\f*\x98\x01\n" +
+	"\x1dCHECKPOINT_FORMAT_SAFETENSORS\x10\f\x12\x1f\n" +
+	"\x1bCHECKPOINT_FORMAT_DESCRIBED\x10\r*\x98\x01\n" +
 	"\x11CheckpointVerdict\x12\"\n" +
 	"\x1eCHECKPOINT_VERDICT_UNSPECIFIED\x10\x00\x12\x1f\n" +
 	"\x1bCHECKPOINT_VERDICT_COMPLETE\x10\x01\x12\x1e\n" +
@@ -1957,7 +2045,7 @@ func file_muster_api_v1_checkpoint_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_checkpoint_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_muster_api_v1_checkpoint_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_muster_api_v1_checkpoint_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_muster_api_v1_checkpoint_proto_goTypes = []any{
 	(CheckpointFormat)(0),            // 0: muster.api.v1.CheckpointFormat
 	(CheckpointVerdict)(0),           // 1: muster.api.v1.CheckpointVerdict
@@ -1971,59 +2059,61 @@ var file_muster_api_v1_checkpoint_proto_goTypes = []any{
 	(*RetentionDecision)(nil),        // 9: muster.api.v1.RetentionDecision
 	(*RetentionReport)(nil),          // 10: muster.api.v1.RetentionReport
 	(*CheckpointOptions)(nil),        // 11: muster.api.v1.CheckpointOptions
-	(*ResumePoint)(nil),              // 12: muster.api.v1.ResumePoint
-	(*ListCheckpointsRequest)(nil),   // 13: muster.api.v1.ListCheckpointsRequest
-	(*ListCheckpointsResponse)(nil),  // 14: muster.api.v1.ListCheckpointsResponse
-	(*CommitCheckpointRequest)(nil),  // 15: muster.api.v1.CommitCheckpointRequest
-	(*CommitCheckpointResponse)(nil), // 16: muster.api.v1.CommitCheckpointResponse
-	(*UpdateCheckpointRequest)(nil),  // 17: muster.api.v1.UpdateCheckpointRequest
-	(*UpdateCheckpointResponse)(nil), // 18: muster.api.v1.UpdateCheckpointResponse
-	(*timestamppb.Timestamp)(nil),    // 19: google.protobuf.Timestamp
-	(*Fence)(nil),                    // 20: muster.api.v1.Fence
-	(*Revision)(nil),                 // 21: muster.api.v1.Revision
-	(*ReadOptions)(nil),              // 22: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),                 // 23: muster.api.v1.ReadInfo
+	(*SaveLayout)(nil),               // 12: muster.api.v1.SaveLayout
+	(*ResumePoint)(nil),              // 13: muster.api.v1.ResumePoint
+	(*ListCheckpointsRequest)(nil),   // 14: muster.api.v1.ListCheckpointsRequest
+	(*ListCheckpointsResponse)(nil),  // 15: muster.api.v1.ListCheckpointsResponse
+	(*CommitCheckpointRequest)(nil),  // 16: muster.api.v1.CommitCheckpointRequest
+	(*CommitCheckpointResponse)(nil), // 17: muster.api.v1.CommitCheckpointResponse
+	(*UpdateCheckpointRequest)(nil),  // 18: muster.api.v1.UpdateCheckpointRequest
+	(*UpdateCheckpointResponse)(nil), // 19: muster.api.v1.UpdateCheckpointResponse
+	(*timestamppb.Timestamp)(nil),    // 20: google.protobuf.Timestamp
+	(*Fence)(nil),                    // 21: muster.api.v1.Fence
+	(*Revision)(nil),                 // 22: muster.api.v1.Revision
+	(*ReadOptions)(nil),              // 23: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),                 // 24: muster.api.v1.ReadInfo
 }
 var file_muster_api_v1_checkpoint_proto_depIdxs = []int32{
-	19, // 0: muster.api.v1.FiniteLoss.time:type_name -> google.protobuf.Timestamp
-	20, // 1: muster.api.v1.Checkpoint.fence:type_name -> muster.api.v1.Fence
+	20, // 0: muster.api.v1.FiniteLoss.time:type_name -> google.protobuf.Timestamp
+	21, // 1: muster.api.v1.Checkpoint.fence:type_name -> muster.api.v1.Fence
 	0,  // 2: muster.api.v1.Checkpoint.format:type_name -> muster.api.v1.CheckpointFormat
 	1,  // 3: muster.api.v1.Checkpoint.verdict:type_name -> muster.api.v1.CheckpointVerdict
-	19, // 4: muster.api.v1.Checkpoint.commit_time:type_name -> google.protobuf.Timestamp
-	19, // 5: muster.api.v1.Checkpoint.modify_time:type_name -> google.protobuf.Timestamp
-	21, // 6: muster.api.v1.Checkpoint.revision:type_name -> muster.api.v1.Revision
+	20, // 4: muster.api.v1.Checkpoint.commit_time:type_name -> google.protobuf.Timestamp
+	20, // 5: muster.api.v1.Checkpoint.modify_time:type_name -> google.protobuf.Timestamp
+	22, // 6: muster.api.v1.Checkpoint.revision:type_name -> muster.api.v1.Revision
 	2,  // 7: muster.api.v1.Checkpoint.origin:type_name -> muster.api.v1.CheckpointOrigin
 	3,  // 8: muster.api.v1.Checkpoint.weights:type_name -> muster.api.v1.CheckpointWeights
 	8,  // 9: muster.api.v1.Checkpoint.earlier_saves:type_name -> muster.api.v1.EarlierSave
 	7,  // 10: muster.api.v1.Checkpoint.evaluation:type_name -> muster.api.v1.CheckpointEvaluation
 	4,  // 11: muster.api.v1.CheckpointEvaluation.state:type_name -> muster.api.v1.CheckpointEvaluation.State
-	19, // 12: muster.api.v1.EarlierSave.modify_time:type_name -> google.protobuf.Timestamp
+	20, // 12: muster.api.v1.EarlierSave.modify_time:type_name -> google.protobuf.Timestamp
 	6,  // 13: muster.api.v1.RetentionDecision.checkpoint:type_name -> muster.api.v1.Checkpoint
 	6,  // 14: muster.api.v1.RetentionReport.checkpoints:type_name -> muster.api.v1.Checkpoint
 	9,  // 15: muster.api.v1.RetentionReport.decisions:type_name -> muster.api.v1.RetentionDecision
 	0,  // 16: muster.api.v1.CheckpointOptions.format:type_name -> muster.api.v1.CheckpointFormat
-	19, // 17: muster.api.v1.ResumePoint.save_time:type_name -> google.protobuf.Timestamp
-	22, // 18: muster.api.v1.ListCheckpointsRequest.read:type_name -> muster.api.v1.ReadOptions
-	6,  // 19: muster.api.v1.ListCheckpointsResponse.checkpoints:type_name -> muster.api.v1.Checkpoint
-	6,  // 20: muster.api.v1.ListCheckpointsResponse.resume:type_name -> muster.api.v1.Checkpoint
-	23, // 21: muster.api.v1.ListCheckpointsResponse.info:type_name -> muster.api.v1.ReadInfo
-	12, // 22: muster.api.v1.ListCheckpointsResponse.local:type_name -> muster.api.v1.ResumePoint
-	6,  // 23: muster.api.v1.CommitCheckpointRequest.checkpoint:type_name -> muster.api.v1.Checkpoint
-	6,  // 24: muster.api.v1.CommitCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
-	21, // 25: muster.api.v1.CommitCheckpointResponse.revision:type_name -> muster.api.v1.Revision
-	6,  // 26: muster.api.v1.UpdateCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
-	21, // 27: muster.api.v1.UpdateCheckpointResponse.revision:type_name -> muster.api.v1.Revision
-	13, // 28: muster.api.v1.CheckpointService.ListCheckpoints:input_type -> muster.api.v1.ListCheckpointsRequest
-	15, // 29: muster.api.v1.CheckpointService.CommitCheckpoint:input_type -> muster.api.v1.CommitCheckpointRequest
-	17, // 30: muster.api.v1.CheckpointService.UpdateCheckpoint:input_type -> muster.api.v1.UpdateCheckpointRequest
-	14, // 31: muster.api.v1.CheckpointService.ListCheckpoints:output_type -> muster.api.v1.ListCheckpointsResponse
-	16, // 32: muster.api.v1.CheckpointService.CommitCheckpoint:output_type -> muster.api.v1.CommitCheckpointResponse
-	18, // 33: muster.api.v1.CheckpointService.UpdateCheckpoint:output_type -> muster.api.v1.UpdateCheckpointResponse
-	31, // [31:34] is the sub-list for method output_type
-	28, // [28:31] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	12, // 17: muster.api.v1.CheckpointOptions.layout:type_name -> muster.api.v1.SaveLayout
+	20, // 18: muster.api.v1.ResumePoint.save_time:type_name -> google.protobuf.Timestamp
+	23, // 19: muster.api.v1.ListCheckpointsRequest.read:type_name -> muster.api.v1.ReadOptions
+	6,  // 20: muster.api.v1.ListCheckpointsResponse.checkpoints:type_name -> muster.api.v1.Checkpoint
+	6,  // 21: muster.api.v1.ListCheckpointsResponse.resume:type_name -> muster.api.v1.Checkpoint
+	24, // 22: muster.api.v1.ListCheckpointsResponse.info:type_name -> muster.api.v1.ReadInfo
+	13, // 23: muster.api.v1.ListCheckpointsResponse.local:type_name -> muster.api.v1.ResumePoint
+	6,  // 24: muster.api.v1.CommitCheckpointRequest.checkpoint:type_name -> muster.api.v1.Checkpoint
+	6,  // 25: muster.api.v1.CommitCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
+	22, // 26: muster.api.v1.CommitCheckpointResponse.revision:type_name -> muster.api.v1.Revision
+	6,  // 27: muster.api.v1.UpdateCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
+	22, // 28: muster.api.v1.UpdateCheckpointResponse.revision:type_name -> muster.api.v1.Revision
+	14, // 29: muster.api.v1.CheckpointService.ListCheckpoints:input_type -> muster.api.v1.ListCheckpointsRequest
+	16, // 30: muster.api.v1.CheckpointService.CommitCheckpoint:input_type -> muster.api.v1.CommitCheckpointRequest
+	18, // 31: muster.api.v1.CheckpointService.UpdateCheckpoint:input_type -> muster.api.v1.UpdateCheckpointRequest
+	15, // 32: muster.api.v1.CheckpointService.ListCheckpoints:output_type -> muster.api.v1.ListCheckpointsResponse
+	17, // 33: muster.api.v1.CheckpointService.CommitCheckpoint:output_type -> muster.api.v1.CommitCheckpointResponse
+	19, // 34: muster.api.v1.CheckpointService.UpdateCheckpoint:output_type -> muster.api.v1.UpdateCheckpointResponse
+	32, // [32:35] is the sub-list for method output_type
+	29, // [29:32] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_checkpoint_proto_init) }
@@ -2032,7 +2122,7 @@ func file_muster_api_v1_checkpoint_proto_init() {
 		return
 	}
 	file_muster_api_v1_common_proto_init()
-	file_muster_api_v1_checkpoint_proto_msgTypes[12].OneofWrappers = []any{
+	file_muster_api_v1_checkpoint_proto_msgTypes[13].OneofWrappers = []any{
 		(*UpdateCheckpointRequest_Pin)(nil),
 		(*UpdateCheckpointRequest_Pruned)(nil),
 		(*UpdateCheckpointRequest_Torn)(nil),
@@ -2044,7 +2134,7 @@ func file_muster_api_v1_checkpoint_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_checkpoint_proto_rawDesc), len(file_muster_api_v1_checkpoint_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

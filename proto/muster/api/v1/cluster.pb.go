@@ -2233,8 +2233,10 @@ type Partition struct {
 	EnvironmentDir string `protobuf:"bytes,25,opt,name=environment_dir,json=environmentDir,proto3" json:"environment_dir,omitempty"`
 	// The version that new jobs get: the file NAME/VERSION.sqsh in environment_dir. 0 means container_image itself (feature level 10).
 	EnvironmentVersion uint32 `protobuf:"varint,26,opt,name=environment_version,json=environmentVersion,proto3" json:"environment_version,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Without auto_resume: the jobs that would get that get Policy.observes (feature level 12).
+	Observe       bool `protobuf:"varint,500,opt,name=observe,proto3" json:"observe,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Partition) Reset() {
@@ -2464,6 +2466,13 @@ func (x *Partition) GetEnvironmentVersion() uint32 {
 	return 0
 }
 
+func (x *Partition) GetObserve() bool {
+	if x != nil {
+		return x.Observe
+	}
+	return false
+}
+
 // Settings are the cluster-wide settings. 0 means the default. docs/limits.md lists the valid ranges.
 type Settings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2621,8 +2630,10 @@ type Settings struct {
 	NodeFailAfterS uint32 `protobuf:"varint,560,opt,name=node_fail_after_s,json=nodeFailAfterS,proto3" json:"node_fail_after_s,omitempty"`
 	// Such jobs never self-fence. They wait for other proof that a silent node is dead, such as a power fence (feature level 12).
 	NodeFailNeedsProof bool `protobuf:"varint,561,opt,name=node_fail_needs_proof,json=nodeFailNeedsProof,proto3" json:"node_fail_needs_proof,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The site's defaults for the policy of jobs that are submitted from now on; at most one rule for each kind (feature level 12).
+	Responses     []*FindingRule `protobuf:"bytes,500,rep,name=responses,proto3" json:"responses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -3130,6 +3141,13 @@ func (x *Settings) GetNodeFailNeedsProof() bool {
 		return x.NodeFailNeedsProof
 	}
 	return false
+}
+
+func (x *Settings) GetResponses() []*FindingRule {
+	if x != nil {
+		return x.Responses
+	}
+	return nil
 }
 
 // ErrorRule says what some lines in the output of a failed job point to (feature level 11).
@@ -5953,7 +5971,7 @@ var File_muster_api_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/api/v1/cluster.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dmuster/api/v1/attention.proto\x1a\x1amuster/api/v1/common.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x17muster/api/v1/job.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1amuster/api/v1/repair.proto\"\x91\x02\n" +
+	"\x1bmuster/api/v1/cluster.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dmuster/api/v1/attention.proto\x1a\x1amuster/api/v1/common.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x17muster/api/v1/job.proto\x1a\x1amuster/api/v1/policy.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1amuster/api/v1/repair.proto\"\x91\x02\n" +
 	"\x03Gpu\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x12\n" +
@@ -6115,7 +6133,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x06quorum\x18\x04 \x01(\rR\x06quorum\x12!\n" +
 	"\fextension_ms\x18\x05 \x01(\rR\vextensionMs\x12\x1f\n" +
 	"\vpolls_peers\x18\x06 \x01(\bR\n" +
-	"pollsPeers\"\xef\a\n" +
+	"pollsPeers\"\x8a\b\n" +
 	"\tPartition\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05nodes\x18\x02 \x01(\tR\x05nodes\x12\x1d\n" +
@@ -6148,7 +6166,8 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\vauto_resume\x18\x18 \x01(\bR\n" +
 	"autoResume\x12'\n" +
 	"\x0fenvironment_dir\x18\x19 \x01(\tR\x0eenvironmentDir\x12/\n" +
-	"\x13environment_version\x18\x1a \x01(\rR\x12environmentVersion\"\x8c\x18\n" +
+	"\x13environment_version\x18\x1a \x01(\rR\x12environmentVersion\x12\x19\n" +
+	"\aobserve\x18\xf4\x03 \x01(\bR\aobserve\"\xc7\x18\n" +
 	"\bSettings\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12&\n" +
 	"\x0ffence_window_ms\x18\x02 \x01(\rR\rfenceWindowMs\x12\"\n" +
@@ -6231,7 +6250,8 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"hangStillS\x12$\n" +
 	"\x0ehang_working_s\x18C \x01(\rR\fhangWorkingS\x12*\n" +
 	"\x11node_fail_after_s\x18\xb0\x04 \x01(\rR\x0enodeFailAfterS\x122\n" +
-	"\x15node_fail_needs_proof\x18\xb1\x04 \x01(\bR\x12nodeFailNeedsProofB\x17\n" +
+	"\x15node_fail_needs_proof\x18\xb1\x04 \x01(\bR\x12nodeFailNeedsProof\x129\n" +
+	"\tresponses\x18\xf4\x03 \x03(\v2\x1a.muster.api.v1.FindingRuleR\tresponsesB\x17\n" +
 	"\x15_user_max_active_jobsB\x15\n" +
 	"\x13_user_max_stored_mbB\x13\n" +
 	"\x11_user_calls_per_s\"i\n" +
@@ -6611,12 +6631,13 @@ var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(*RecoveryRule)(nil),          // 62: muster.api.v1.RecoveryRule
 	(*OidcSettings)(nil),          // 63: muster.api.v1.OidcSettings
 	(*RepairRule)(nil),            // 64: muster.api.v1.RepairRule
-	(ErrorKind)(0),                // 65: muster.api.v1.ErrorKind
-	(*NodePool)(nil),              // 66: muster.api.v1.NodePool
-	(*ReadOptions)(nil),           // 67: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),              // 68: muster.api.v1.ReadInfo
-	(*ErrorDetail)(nil),           // 69: muster.api.v1.ErrorDetail
-	(*Attention)(nil),             // 70: muster.api.v1.Attention
+	(*FindingRule)(nil),           // 65: muster.api.v1.FindingRule
+	(ErrorKind)(0),                // 66: muster.api.v1.ErrorKind
+	(*NodePool)(nil),              // 67: muster.api.v1.NodePool
+	(*ReadOptions)(nil),           // 68: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),              // 69: muster.api.v1.ReadInfo
+	(*ErrorDetail)(nil),           // 70: muster.api.v1.ErrorDetail
+	(*Attention)(nil),             // 71: muster.api.v1.Attention
 }
 var file_muster_api_v1_cluster_proto_depIdxs = []int32{
 	1,   // 0: muster.api.v1.Condition.severity:type_name -> muster.api.v1.ConditionSeverity
@@ -6668,69 +6689,70 @@ var file_muster_api_v1_cluster_proto_depIdxs = []int32{
 	64,  // 46: muster.api.v1.Settings.repairs:type_name -> muster.api.v1.RepairRule
 	54,  // 47: muster.api.v1.Settings.job_options:type_name -> muster.api.v1.SiteOption
 	23,  // 48: muster.api.v1.Settings.error_rules:type_name -> muster.api.v1.ErrorRule
-	65,  // 49: muster.api.v1.ErrorRule.kind:type_name -> muster.api.v1.ErrorKind
-	26,  // 50: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
-	5,   // 51: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
-	1,   // 52: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
-	21,  // 53: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
-	22,  // 54: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
-	66,  // 55: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
-	67,  // 56: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
-	56,  // 57: muster.api.v1.ListNodesRequest.events_start_time:type_name -> google.protobuf.Timestamp
-	56,  // 58: muster.api.v1.ListNodesRequest.events_end_time:type_name -> google.protobuf.Timestamp
-	56,  // 59: muster.api.v1.NodeEvent.start_time:type_name -> google.protobuf.Timestamp
-	56,  // 60: muster.api.v1.NodeEvent.end_time:type_name -> google.protobuf.Timestamp
-	35,  // 61: muster.api.v1.NodeEvents.events:type_name -> muster.api.v1.NodeEvent
-	56,  // 62: muster.api.v1.NodeEvents.complete_time:type_name -> google.protobuf.Timestamp
-	18,  // 63: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
-	21,  // 64: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
-	68,  // 65: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
-	32,  // 66: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
-	33,  // 67: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
-	36,  // 68: muster.api.v1.ListNodesResponse.events:type_name -> muster.api.v1.NodeEvents
-	19,  // 69: muster.api.v1.UpdateNodesRequest.features:type_name -> muster.api.v1.NodeFeatures
-	69,  // 70: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	57,  // 71: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
-	67,  // 72: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
-	30,  // 73: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
-	31,  // 74: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
-	68,  // 75: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
-	45,  // 76: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
-	55,  // 77: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
-	41,  // 78: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
-	43,  // 79: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
-	56,  // 80: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
-	22,  // 81: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
-	70,  // 82: muster.api.v1.GetClusterResponse.attention:type_name -> muster.api.v1.Attention
-	44,  // 83: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
-	44,  // 84: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
-	56,  // 85: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
-	56,  // 86: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
-	30,  // 87: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
-	57,  // 88: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
-	57,  // 89: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
-	31,  // 90: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
-	31,  // 91: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
-	8,   // 92: muster.api.v1.SiteOption.type:type_name -> muster.api.v1.SiteOption.Type
-	34,  // 93: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
-	38,  // 94: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
-	40,  // 95: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
-	46,  // 96: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
-	48,  // 97: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
-	50,  // 98: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
-	52,  // 99: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
-	37,  // 100: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
-	39,  // 101: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
-	42,  // 102: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
-	47,  // 103: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
-	49,  // 104: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
-	51,  // 105: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
-	53,  // 106: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
-	100, // [100:107] is the sub-list for method output_type
-	93,  // [93:100] is the sub-list for method input_type
-	93,  // [93:93] is the sub-list for extension type_name
-	93,  // [93:93] is the sub-list for extension extendee
-	0,   // [0:93] is the sub-list for field type_name
+	65,  // 49: muster.api.v1.Settings.responses:type_name -> muster.api.v1.FindingRule
+	66,  // 50: muster.api.v1.ErrorRule.kind:type_name -> muster.api.v1.ErrorKind
+	26,  // 51: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
+	5,   // 52: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
+	1,   // 53: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
+	21,  // 54: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
+	22,  // 55: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
+	67,  // 56: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
+	68,  // 57: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
+	56,  // 58: muster.api.v1.ListNodesRequest.events_start_time:type_name -> google.protobuf.Timestamp
+	56,  // 59: muster.api.v1.ListNodesRequest.events_end_time:type_name -> google.protobuf.Timestamp
+	56,  // 60: muster.api.v1.NodeEvent.start_time:type_name -> google.protobuf.Timestamp
+	56,  // 61: muster.api.v1.NodeEvent.end_time:type_name -> google.protobuf.Timestamp
+	35,  // 62: muster.api.v1.NodeEvents.events:type_name -> muster.api.v1.NodeEvent
+	56,  // 63: muster.api.v1.NodeEvents.complete_time:type_name -> google.protobuf.Timestamp
+	18,  // 64: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
+	21,  // 65: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
+	69,  // 66: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
+	32,  // 67: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
+	33,  // 68: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
+	36,  // 69: muster.api.v1.ListNodesResponse.events:type_name -> muster.api.v1.NodeEvents
+	19,  // 70: muster.api.v1.UpdateNodesRequest.features:type_name -> muster.api.v1.NodeFeatures
+	70,  // 71: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	57,  // 72: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
+	68,  // 73: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
+	30,  // 74: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
+	31,  // 75: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
+	69,  // 76: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
+	45,  // 77: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
+	55,  // 78: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
+	41,  // 79: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
+	43,  // 80: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
+	56,  // 81: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
+	22,  // 82: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
+	71,  // 83: muster.api.v1.GetClusterResponse.attention:type_name -> muster.api.v1.Attention
+	44,  // 84: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
+	44,  // 85: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
+	56,  // 86: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
+	56,  // 87: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
+	30,  // 88: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
+	57,  // 89: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
+	57,  // 90: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
+	31,  // 91: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
+	31,  // 92: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
+	8,   // 93: muster.api.v1.SiteOption.type:type_name -> muster.api.v1.SiteOption.Type
+	34,  // 94: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
+	38,  // 95: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
+	40,  // 96: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
+	46,  // 97: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
+	48,  // 98: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
+	50,  // 99: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
+	52,  // 100: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
+	37,  // 101: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
+	39,  // 102: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
+	42,  // 103: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
+	47,  // 104: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
+	49,  // 105: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
+	51,  // 106: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
+	53,  // 107: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
+	101, // [101:108] is the sub-list for method output_type
+	94,  // [94:101] is the sub-list for method input_type
+	94,  // [94:94] is the sub-list for extension type_name
+	94,  // [94:94] is the sub-list for extension extendee
+	0,   // [0:94] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_cluster_proto_init) }
@@ -6742,6 +6764,7 @@ func file_muster_api_v1_cluster_proto_init() {
 	file_muster_api_v1_common_proto_init()
 	file_muster_api_v1_identity_proto_init()
 	file_muster_api_v1_job_proto_init()
+	file_muster_api_v1_policy_proto_init()
 	file_muster_api_v1_pool_proto_init()
 	file_muster_api_v1_repair_proto_init()
 	file_muster_api_v1_cluster_proto_msgTypes[0].OneofWrappers = []any{}

@@ -1452,7 +1452,7 @@ func (x Obstacle_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Obstacle_Kind.Descriptor instead.
 func (Obstacle_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{30, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{31, 0}
 }
 
 // Resource says what a limit counts.
@@ -1531,7 +1531,7 @@ func (x Obstacle_Resource) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Obstacle_Resource.Descriptor instead.
 func (Obstacle_Resource) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{30, 1}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{31, 1}
 }
 
 // Cause is why a node left.
@@ -1598,7 +1598,7 @@ func (x NodeChange_Cause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NodeChange_Cause.Descriptor instead.
 func (NodeChange_Cause) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47, 0}
 }
 
 // Remedy is what a restart changes.
@@ -1661,7 +1661,7 @@ func (x Diagnosis_Remedy) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Diagnosis_Remedy.Descriptor instead.
 func (Diagnosis_Remedy) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93, 0}
 }
 
 // Kind says what was found.
@@ -1748,7 +1748,7 @@ func (x Evidence_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Evidence_Kind.Descriptor instead.
 func (Evidence_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{94, 0}
 }
 
 // Result says how the check ended.
@@ -1807,7 +1807,7 @@ func (x PairAnswer_Result) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PairAnswer_Result.Descriptor instead.
 func (PairAnswer_Result) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{95, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{96, 0}
 }
 
 // Phase says what the job resumes from.
@@ -1866,7 +1866,7 @@ func (x CheckpointTrial_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CheckpointTrial_Phase.Descriptor instead.
 func (CheckpointTrial_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{99, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{100, 0}
 }
 
 // Kind says what the job waits for.
@@ -1945,7 +1945,7 @@ func (x Intervention_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Intervention_Kind.Descriptor instead.
 func (Intervention_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{102, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{103, 0}
 }
 
 // Cause says what bounds the attempt.
@@ -2012,7 +2012,7 @@ func (x TimeCap_Cause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TimeCap_Cause.Descriptor instead.
 func (TimeCap_Cause) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{103, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{104, 0}
 }
 
 // Kind says what was observed.
@@ -2099,7 +2099,7 @@ func (x AttemptWarning_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AttemptWarning_Kind.Descriptor instead.
 func (AttemptWarning_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{106, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{107, 0}
 }
 
 // RecoveryRule sets the action for one class of failures.
@@ -2679,8 +2679,13 @@ type WorkSigns struct {
 	HasExitedTrainers bool `protobuf:"varint,5,opt,name=has_exited_trainers,json=hasExitedTrainers,proto3" json:"has_exited_trainers,omitempty"`
 	// Number of nodes that cannot reach the job's storage.
 	NodesWithoutStorage uint32 `protobuf:"varint,6,opt,name=nodes_without_storage,json=nodesWithoutStorage,proto3" json:"nodes_without_storage,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Why the silence is no hang, whatever the verdict: the program has announced it, or waits for a job of its own. Empty if there is no
+	// such reason (feature level 12).
+	ExcuseMessage string `protobuf:"bytes,7,opt,name=excuse_message,json=excuseMessage,proto3" json:"excuse_message,omitempty"`
+	// The output has an uncaught error after its last sign of progress (feature level 12).
+	ShowsError    bool `protobuf:"varint,8,opt,name=shows_error,json=showsError,proto3" json:"shows_error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WorkSigns) Reset() {
@@ -2756,6 +2761,20 @@ func (x *WorkSigns) GetNodesWithoutStorage() uint32 {
 	return 0
 }
 
+func (x *WorkSigns) GetExcuseMessage() string {
+	if x != nil {
+		return x.ExcuseMessage
+	}
+	return ""
+}
+
+func (x *WorkSigns) GetShowsError() bool {
+	if x != nil {
+		return x.ShowsError
+	}
+	return false
+}
+
 // RecoveryPolicy says how a job recovers from failures.
 type RecoveryPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2780,10 +2799,16 @@ type RecoveryPolicy struct {
 	// Under auto_resume, only the script's exit code decides whether an attempt has failed, as in Slurm
 	// (feature level 11).
 	IgnoreStepFailures bool `protobuf:"varint,9,opt,name=ignore_step_failures,json=ignoreStepFailures,proto3" json:"ignore_step_failures,omitempty"`
-	// auto_resume comes from the partition, so the job's first attempt does not start across maintenance (feature level 12).
+	// auto_resume or policy.observes comes from the partition. The job's first attempt then does not start across maintenance, and the
+	// actions of its other options are not merely observed (feature level 12).
 	IsPartitionDefault bool `protobuf:"varint,500,opt,name=is_partition_default,json=isPartitionDefault,proto3" json:"is_partition_default,omitempty"`
 	// Rules by exit code, which go before the rule for USER_CODE; at most 16 (feature level 11).
-	ExitRules     []*ExitRule `protobuf:"bytes,10,rep,name=exit_rules,json=exitRules,proto3" json:"exit_rules,omitempty"`
+	ExitRules []*ExitRule `protobuf:"bytes,10,rep,name=exit_rules,json=exitRules,proto3" json:"exit_rules,omitempty"`
+	// What Muster may do under auto_resume, or only observes. Unset in a job that was submitted below feature level 12, which keeps the
+	// defaults of that time.
+	Policy *Policy `protobuf:"bytes,501,opt,name=policy,proto3" json:"policy,omitempty"`
+	// The program's own errors, which go before Settings.error_rules; at most 32 (feature level 12).
+	ErrorRules    []*OwnErrorRule `protobuf:"bytes,502,rep,name=error_rules,json=errorRules,proto3" json:"error_rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2892,6 +2917,20 @@ func (x *RecoveryPolicy) GetIsPartitionDefault() bool {
 func (x *RecoveryPolicy) GetExitRules() []*ExitRule {
 	if x != nil {
 		return x.ExitRules
+	}
+	return nil
+}
+
+func (x *RecoveryPolicy) GetPolicy() *Policy {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
+func (x *RecoveryPolicy) GetErrorRules() []*OwnErrorRule {
+	if x != nil {
+		return x.ErrorRules
 	}
 	return nil
 }
@@ -3322,6 +3361,71 @@ func (x *ProgramError) GetWorkerExitCode() uint32 {
 	return 0
 }
 
+// OwnErrorRule is an ErrorRule of one job.
+type OwnErrorRule struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name for reports: up to 32 upper-case letters, digits and underscores.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The rule matches a line that contains one of these phrases, in any case; 1 to 8 phrases of 4 to 128 bytes.
+	Contains []string `protobuf:"bytes,2,rep,name=contains,proto3" json:"contains,omitempty"`
+	// What such a line points to; required.
+	Kind          ErrorKind `protobuf:"varint,3,opt,name=kind,proto3,enum=muster.api.v1.ErrorKind" json:"kind,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OwnErrorRule) Reset() {
+	*x = OwnErrorRule{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OwnErrorRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OwnErrorRule) ProtoMessage() {}
+
+func (x *OwnErrorRule) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OwnErrorRule.ProtoReflect.Descriptor instead.
+func (*OwnErrorRule) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *OwnErrorRule) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *OwnErrorRule) GetContains() []string {
+	if x != nil {
+		return x.Contains
+	}
+	return nil
+}
+
+func (x *OwnErrorRule) GetKind() ErrorKind {
+	if x != nil {
+		return x.Kind
+	}
+	return ErrorKind_ERROR_KIND_UNSPECIFIED
+}
+
 // ExitRule says what follows when a program fails with certain exit codes (feature level 11).
 type ExitRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3339,7 +3443,7 @@ type ExitRule struct {
 
 func (x *ExitRule) Reset() {
 	*x = ExitRule{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[12]
+	mi := &file_muster_api_v1_job_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3352,7 +3456,7 @@ func (*ExitRule) ProtoMessage() {}
 
 func (x *ExitRule) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[12]
+	mi := &file_muster_api_v1_job_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3365,7 +3469,7 @@ func (x *ExitRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExitRule.ProtoReflect.Descriptor instead.
 func (*ExitRule) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{12}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ExitRule) GetFirstCode() uint32 {
@@ -3419,7 +3523,7 @@ type FailedTask struct {
 
 func (x *FailedTask) Reset() {
 	*x = FailedTask{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[13]
+	mi := &file_muster_api_v1_job_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3432,7 +3536,7 @@ func (*FailedTask) ProtoMessage() {}
 
 func (x *FailedTask) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[13]
+	mi := &file_muster_api_v1_job_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3445,7 +3549,7 @@ func (x *FailedTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedTask.ProtoReflect.Descriptor instead.
 func (*FailedTask) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{13}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FailedTask) GetRank() uint32 {
@@ -3599,7 +3703,7 @@ type ResourceRequest struct {
 
 func (x *ResourceRequest) Reset() {
 	*x = ResourceRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[14]
+	mi := &file_muster_api_v1_job_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3612,7 +3716,7 @@ func (*ResourceRequest) ProtoMessage() {}
 
 func (x *ResourceRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[14]
+	mi := &file_muster_api_v1_job_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3625,7 +3729,7 @@ func (x *ResourceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceRequest.ProtoReflect.Descriptor instead.
 func (*ResourceRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{14}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ResourceRequest) GetNodesMin() uint32 {
@@ -3949,7 +4053,7 @@ type LicenseRequest struct {
 
 func (x *LicenseRequest) Reset() {
 	*x = LicenseRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[15]
+	mi := &file_muster_api_v1_job_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3962,7 +4066,7 @@ func (*LicenseRequest) ProtoMessage() {}
 
 func (x *LicenseRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[15]
+	mi := &file_muster_api_v1_job_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3975,7 +4079,7 @@ func (x *LicenseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LicenseRequest.ProtoReflect.Descriptor instead.
 func (*LicenseRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{15}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LicenseRequest) GetName() string {
@@ -4007,7 +4111,7 @@ type GresRequest struct {
 
 func (x *GresRequest) Reset() {
 	*x = GresRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[16]
+	mi := &file_muster_api_v1_job_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4020,7 +4124,7 @@ func (*GresRequest) ProtoMessage() {}
 
 func (x *GresRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[16]
+	mi := &file_muster_api_v1_job_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4033,7 +4137,7 @@ func (x *GresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GresRequest.ProtoReflect.Descriptor instead.
 func (*GresRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{16}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GresRequest) GetName() string {
@@ -4112,7 +4216,7 @@ type TaskOptions struct {
 
 func (x *TaskOptions) Reset() {
 	*x = TaskOptions{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[17]
+	mi := &file_muster_api_v1_job_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4125,7 +4229,7 @@ func (*TaskOptions) ProtoMessage() {}
 
 func (x *TaskOptions) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[17]
+	mi := &file_muster_api_v1_job_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4138,7 +4242,7 @@ func (x *TaskOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskOptions.ProtoReflect.Descriptor instead.
 func (*TaskOptions) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{17}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TaskOptions) GetLabel() bool {
@@ -4319,7 +4423,7 @@ type Container struct {
 
 func (x *Container) Reset() {
 	*x = Container{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[18]
+	mi := &file_muster_api_v1_job_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4332,7 +4436,7 @@ func (*Container) ProtoMessage() {}
 
 func (x *Container) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[18]
+	mi := &file_muster_api_v1_job_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4345,7 +4449,7 @@ func (x *Container) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Container.ProtoReflect.Descriptor instead.
 func (*Container) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{18}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Container) GetImage() string {
@@ -4463,7 +4567,7 @@ type ContainerMount struct {
 
 func (x *ContainerMount) Reset() {
 	*x = ContainerMount{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[19]
+	mi := &file_muster_api_v1_job_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4476,7 +4580,7 @@ func (*ContainerMount) ProtoMessage() {}
 
 func (x *ContainerMount) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[19]
+	mi := &file_muster_api_v1_job_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4489,7 +4593,7 @@ func (x *ContainerMount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContainerMount.ProtoReflect.Descriptor instead.
 func (*ContainerMount) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{19}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ContainerMount) GetKind() ContainerMountKind {
@@ -4533,7 +4637,7 @@ type PinnedImage struct {
 
 func (x *PinnedImage) Reset() {
 	*x = PinnedImage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[20]
+	mi := &file_muster_api_v1_job_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4546,7 +4650,7 @@ func (*PinnedImage) ProtoMessage() {}
 
 func (x *PinnedImage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[20]
+	mi := &file_muster_api_v1_job_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4559,7 +4663,7 @@ func (x *PinnedImage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinnedImage.ProtoReflect.Descriptor instead.
 func (*PinnedImage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{20}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PinnedImage) GetImage() string {
@@ -4589,7 +4693,7 @@ type RankProgram struct {
 
 func (x *RankProgram) Reset() {
 	*x = RankProgram{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[21]
+	mi := &file_muster_api_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4602,7 +4706,7 @@ func (*RankProgram) ProtoMessage() {}
 
 func (x *RankProgram) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[21]
+	mi := &file_muster_api_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4615,7 +4719,7 @@ func (x *RankProgram) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankProgram.ProtoReflect.Descriptor instead.
 func (*RankProgram) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RankProgram) GetRanks() string {
@@ -4645,7 +4749,7 @@ type ResourceLimit struct {
 
 func (x *ResourceLimit) Reset() {
 	*x = ResourceLimit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[22]
+	mi := &file_muster_api_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4658,7 +4762,7 @@ func (*ResourceLimit) ProtoMessage() {}
 
 func (x *ResourceLimit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[22]
+	mi := &file_muster_api_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4671,7 +4775,7 @@ func (x *ResourceLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceLimit.ProtoReflect.Descriptor instead.
 func (*ResourceLimit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ResourceLimit) GetName() string {
@@ -4706,7 +4810,7 @@ type WarnSignal struct {
 
 func (x *WarnSignal) Reset() {
 	*x = WarnSignal{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[23]
+	mi := &file_muster_api_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4719,7 +4823,7 @@ func (*WarnSignal) ProtoMessage() {}
 
 func (x *WarnSignal) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[23]
+	mi := &file_muster_api_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4732,7 +4836,7 @@ func (x *WarnSignal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarnSignal.ProtoReflect.Descriptor instead.
 func (*WarnSignal) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WarnSignal) GetSignal() uint32 {
@@ -4877,7 +4981,7 @@ type JobSpec struct {
 
 func (x *JobSpec) Reset() {
 	*x = JobSpec{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[24]
+	mi := &file_muster_api_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4890,7 +4994,7 @@ func (*JobSpec) ProtoMessage() {}
 
 func (x *JobSpec) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[24]
+	mi := &file_muster_api_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4903,7 +5007,7 @@ func (x *JobSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSpec.ProtoReflect.Descriptor instead.
 func (*JobSpec) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *JobSpec) GetName() string {
@@ -5264,7 +5368,7 @@ type EvaluationOptions struct {
 
 func (x *EvaluationOptions) Reset() {
 	*x = EvaluationOptions{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[25]
+	mi := &file_muster_api_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5277,7 +5381,7 @@ func (*EvaluationOptions) ProtoMessage() {}
 
 func (x *EvaluationOptions) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[25]
+	mi := &file_muster_api_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5290,7 +5394,7 @@ func (x *EvaluationOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvaluationOptions.ProtoReflect.Descriptor instead.
 func (*EvaluationOptions) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *EvaluationOptions) GetJob() *JobSpec {
@@ -5333,7 +5437,7 @@ type VerifiedCheckpoints struct {
 
 func (x *VerifiedCheckpoints) Reset() {
 	*x = VerifiedCheckpoints{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[26]
+	mi := &file_muster_api_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5346,7 +5450,7 @@ func (*VerifiedCheckpoints) ProtoMessage() {}
 
 func (x *VerifiedCheckpoints) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[26]
+	mi := &file_muster_api_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5359,7 +5463,7 @@ func (x *VerifiedCheckpoints) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifiedCheckpoints.ProtoReflect.Descriptor instead.
 func (*VerifiedCheckpoints) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *VerifiedCheckpoints) GetCount() uint32 {
@@ -5414,7 +5518,7 @@ type Dependency struct {
 
 func (x *Dependency) Reset() {
 	*x = Dependency{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[27]
+	mi := &file_muster_api_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5427,7 +5531,7 @@ func (*Dependency) ProtoMessage() {}
 
 func (x *Dependency) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[27]
+	mi := &file_muster_api_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5440,7 +5544,7 @@ func (x *Dependency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
 func (*Dependency) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Dependency) GetKind() DependencyKind {
@@ -5486,7 +5590,7 @@ type JobOwner struct {
 
 func (x *JobOwner) Reset() {
 	*x = JobOwner{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[28]
+	mi := &file_muster_api_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5499,7 +5603,7 @@ func (*JobOwner) ProtoMessage() {}
 
 func (x *JobOwner) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[28]
+	mi := &file_muster_api_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5512,7 +5616,7 @@ func (x *JobOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobOwner.ProtoReflect.Descriptor instead.
 func (*JobOwner) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *JobOwner) GetUid() uint32 {
@@ -5685,7 +5789,7 @@ type JobStatus struct {
 
 func (x *JobStatus) Reset() {
 	*x = JobStatus{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[29]
+	mi := &file_muster_api_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5698,7 +5802,7 @@ func (*JobStatus) ProtoMessage() {}
 
 func (x *JobStatus) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[29]
+	mi := &file_muster_api_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5711,7 +5815,7 @@ func (x *JobStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStatus.ProtoReflect.Descriptor instead.
 func (*JobStatus) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *JobStatus) GetState() JobState {
@@ -6203,7 +6307,7 @@ type Obstacle struct {
 
 func (x *Obstacle) Reset() {
 	*x = Obstacle{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[30]
+	mi := &file_muster_api_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6216,7 +6320,7 @@ func (*Obstacle) ProtoMessage() {}
 
 func (x *Obstacle) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[30]
+	mi := &file_muster_api_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6229,7 +6333,7 @@ func (x *Obstacle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Obstacle.ProtoReflect.Descriptor instead.
 func (*Obstacle) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Obstacle) GetKind() Obstacle_Kind {
@@ -6261,7 +6365,7 @@ type JobInput struct {
 
 func (x *JobInput) Reset() {
 	*x = JobInput{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[31]
+	mi := &file_muster_api_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6274,7 +6378,7 @@ func (*JobInput) ProtoMessage() {}
 
 func (x *JobInput) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[31]
+	mi := &file_muster_api_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6287,7 +6391,7 @@ func (x *JobInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobInput.ProtoReflect.Descriptor instead.
 func (*JobInput) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *JobInput) GetJobId() uint32 {
@@ -6332,7 +6436,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[32]
+	mi := &file_muster_api_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6345,7 +6449,7 @@ func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[32]
+	mi := &file_muster_api_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6358,7 +6462,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Job) GetId() uint32 {
@@ -6418,7 +6522,7 @@ type TraceContext struct {
 
 func (x *TraceContext) Reset() {
 	*x = TraceContext{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	mi := &file_muster_api_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6431,7 +6535,7 @@ func (*TraceContext) ProtoMessage() {}
 
 func (x *TraceContext) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	mi := &file_muster_api_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6444,7 +6548,7 @@ func (x *TraceContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceContext.ProtoReflect.Descriptor instead.
 func (*TraceContext) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TraceContext) GetTraceparent() string {
@@ -6484,7 +6588,7 @@ type NodeGroup struct {
 
 func (x *NodeGroup) Reset() {
 	*x = NodeGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[34]
+	mi := &file_muster_api_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6497,7 +6601,7 @@ func (*NodeGroup) ProtoMessage() {}
 
 func (x *NodeGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[34]
+	mi := &file_muster_api_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6510,7 +6614,7 @@ func (x *NodeGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeGroup.ProtoReflect.Descriptor instead.
 func (*NodeGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *NodeGroup) GetNodes() []uint32 {
@@ -6575,7 +6679,7 @@ type GresShare struct {
 
 func (x *GresShare) Reset() {
 	*x = GresShare{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[35]
+	mi := &file_muster_api_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6588,7 +6692,7 @@ func (*GresShare) ProtoMessage() {}
 
 func (x *GresShare) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[35]
+	mi := &file_muster_api_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6601,7 +6705,7 @@ func (x *GresShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GresShare.ProtoReflect.Descriptor instead.
 func (*GresShare) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GresShare) GetName() string {
@@ -6631,7 +6735,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[36]
+	mi := &file_muster_api_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6644,7 +6748,7 @@ func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[36]
+	mi := &file_muster_api_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6657,7 +6761,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Placement) GetGroups() []*NodeGroup {
@@ -6693,7 +6797,7 @@ type PreparedNode struct {
 
 func (x *PreparedNode) Reset() {
 	*x = PreparedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[37]
+	mi := &file_muster_api_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6706,7 +6810,7 @@ func (*PreparedNode) ProtoMessage() {}
 
 func (x *PreparedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[37]
+	mi := &file_muster_api_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6719,7 +6823,7 @@ func (x *PreparedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreparedNode.ProtoReflect.Descriptor instead.
 func (*PreparedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PreparedNode) GetNode() uint32 {
@@ -6780,7 +6884,7 @@ type SignalOrder struct {
 
 func (x *SignalOrder) Reset() {
 	*x = SignalOrder{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[38]
+	mi := &file_muster_api_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6793,7 +6897,7 @@ func (*SignalOrder) ProtoMessage() {}
 
 func (x *SignalOrder) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[38]
+	mi := &file_muster_api_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6806,7 +6910,7 @@ func (x *SignalOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignalOrder.ProtoReflect.Descriptor instead.
 func (*SignalOrder) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SignalOrder) GetOrdinal() uint32 {
@@ -6997,14 +7101,20 @@ type Attempt struct {
 	Drill *Drill `protobuf:"bytes,70,opt,name=drill,proto3" json:"drill,omitempty"`
 	// For a job without automatic_recovery: its tasks are killed this many milliseconds after their node's fencing deadline. 0 means
 	// never (feature level 12).
-	FenceDelayMs  uint32 `protobuf:"varint,560,opt,name=fence_delay_ms,json=fenceDelayMs,proto3" json:"fence_delay_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FenceDelayMs uint32 `protobuf:"varint,560,opt,name=fence_delay_ms,json=fenceDelayMs,proto3" json:"fence_delay_ms,omitempty"`
+	// What its policy has acted on, or would have; one of each kind and response, oldest first (feature level 12).
+	Findings []*Finding `protobuf:"bytes,501,rep,name=findings,proto3" json:"findings,omitempty"`
+	// How far its last training with a stated total has got; unset if none stated one (feature level 12).
+	TrainingEnd *TrainingEnd `protobuf:"bytes,502,opt,name=training_end,json=trainingEnd,proto3" json:"training_end,omitempty"`
+	// The job has ended it by requeueing itself (feature level 12).
+	IsSelfRequeued bool `protobuf:"varint,503,opt,name=is_self_requeued,json=isSelfRequeued,proto3" json:"is_self_requeued,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	mi := &file_muster_api_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7017,7 +7127,7 @@ func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	mi := &file_muster_api_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7030,7 +7140,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Attempt) GetJobId() uint32 {
@@ -7495,6 +7605,27 @@ func (x *Attempt) GetFenceDelayMs() uint32 {
 	return 0
 }
 
+func (x *Attempt) GetFindings() []*Finding {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
+func (x *Attempt) GetTrainingEnd() *TrainingEnd {
+	if x != nil {
+		return x.TrainingEnd
+	}
+	return nil
+}
+
+func (x *Attempt) GetIsSelfRequeued() bool {
+	if x != nil {
+		return x.IsSelfRequeued
+	}
+	return false
+}
+
 // Observations is what the leader has found by comparing the nodes of a running attempt.
 type Observations struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7510,7 +7641,7 @@ type Observations struct {
 
 func (x *Observations) Reset() {
 	*x = Observations{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[40]
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7523,7 +7654,7 @@ func (*Observations) ProtoMessage() {}
 
 func (x *Observations) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[40]
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7536,7 +7667,7 @@ func (x *Observations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Observations.ProtoReflect.Descriptor instead.
 func (*Observations) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Observations) GetTime() *timestamppb.Timestamp {
@@ -7575,7 +7706,7 @@ type Straggler struct {
 
 func (x *Straggler) Reset() {
 	*x = Straggler{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7588,7 +7719,7 @@ func (*Straggler) ProtoMessage() {}
 
 func (x *Straggler) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7601,7 +7732,7 @@ func (x *Straggler) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Straggler.ProtoReflect.Descriptor instead.
 func (*Straggler) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Straggler) GetNode() string {
@@ -7648,7 +7779,7 @@ type NodeMembership struct {
 
 func (x *NodeMembership) Reset() {
 	*x = NodeMembership{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7661,7 +7792,7 @@ func (*NodeMembership) ProtoMessage() {}
 
 func (x *NodeMembership) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7674,7 +7805,7 @@ func (x *NodeMembership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeMembership.ProtoReflect.Descriptor instead.
 func (*NodeMembership) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *NodeMembership) GetGeneration() uint32 {
@@ -7739,7 +7870,7 @@ type ReportedNode struct {
 
 func (x *ReportedNode) Reset() {
 	*x = ReportedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7752,7 +7883,7 @@ func (*ReportedNode) ProtoMessage() {}
 
 func (x *ReportedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7765,7 +7896,7 @@ func (x *ReportedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportedNode.ProtoReflect.Descriptor instead.
 func (*ReportedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ReportedNode) GetNode() uint32 {
@@ -7797,7 +7928,7 @@ type JoinedNode struct {
 
 func (x *JoinedNode) Reset() {
 	*x = JoinedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7810,7 +7941,7 @@ func (*JoinedNode) ProtoMessage() {}
 
 func (x *JoinedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7823,7 +7954,7 @@ func (x *JoinedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinedNode.ProtoReflect.Descriptor instead.
 func (*JoinedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *JoinedNode) GetNode() uint32 {
@@ -7860,7 +7991,7 @@ type DrainDeadline struct {
 
 func (x *DrainDeadline) Reset() {
 	*x = DrainDeadline{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7873,7 +8004,7 @@ func (*DrainDeadline) ProtoMessage() {}
 
 func (x *DrainDeadline) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7886,7 +8017,7 @@ func (x *DrainDeadline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainDeadline.ProtoReflect.Descriptor instead.
 func (*DrainDeadline) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DrainDeadline) GetNode() uint32 {
@@ -7932,7 +8063,7 @@ type NodeChange struct {
 
 func (x *NodeChange) Reset() {
 	*x = NodeChange{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7945,7 +8076,7 @@ func (*NodeChange) ProtoMessage() {}
 
 func (x *NodeChange) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7958,7 +8089,7 @@ func (x *NodeChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeChange.ProtoReflect.Descriptor instead.
 func (*NodeChange) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *NodeChange) GetCause() NodeChange_Cause {
@@ -8048,7 +8179,7 @@ type ReleasedResources struct {
 
 func (x *ReleasedResources) Reset() {
 	*x = ReleasedResources{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8061,7 +8192,7 @@ func (*ReleasedResources) ProtoMessage() {}
 
 func (x *ReleasedResources) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8074,7 +8205,7 @@ func (x *ReleasedResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasedResources.ProtoReflect.Descriptor instead.
 func (*ReleasedResources) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReleasedResources) GetNodes() uint32 {
@@ -8125,7 +8256,7 @@ type InfrastructureFault struct {
 
 func (x *InfrastructureFault) Reset() {
 	*x = InfrastructureFault{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8138,7 +8269,7 @@ func (*InfrastructureFault) ProtoMessage() {}
 
 func (x *InfrastructureFault) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8151,7 +8282,7 @@ func (x *InfrastructureFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InfrastructureFault.ProtoReflect.Descriptor instead.
 func (*InfrastructureFault) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *InfrastructureFault) GetKind() InfrastructureFaultKind {
@@ -8206,7 +8337,7 @@ type UnpreparedNode struct {
 
 func (x *UnpreparedNode) Reset() {
 	*x = UnpreparedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8219,7 +8350,7 @@ func (*UnpreparedNode) ProtoMessage() {}
 
 func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8232,7 +8363,7 @@ func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpreparedNode.ProtoReflect.Descriptor instead.
 func (*UnpreparedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *UnpreparedNode) GetNode() uint32 {
@@ -8291,7 +8422,7 @@ type Leftover struct {
 
 func (x *Leftover) Reset() {
 	*x = Leftover{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8304,7 +8435,7 @@ func (*Leftover) ProtoMessage() {}
 
 func (x *Leftover) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8317,7 +8448,7 @@ func (x *Leftover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leftover.ProtoReflect.Descriptor instead.
 func (*Leftover) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Leftover) GetNode() uint32 {
@@ -8399,7 +8530,7 @@ type SubmitJobsRequest struct {
 
 func (x *SubmitJobsRequest) Reset() {
 	*x = SubmitJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8412,7 +8543,7 @@ func (*SubmitJobsRequest) ProtoMessage() {}
 
 func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8425,7 +8556,7 @@ func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsRequest.ProtoReflect.Descriptor instead.
 func (*SubmitJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SubmitJobsRequest) GetRequestId() string {
@@ -8480,7 +8611,7 @@ type JobSubmission struct {
 
 func (x *JobSubmission) Reset() {
 	*x = JobSubmission{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8493,7 +8624,7 @@ func (*JobSubmission) ProtoMessage() {}
 
 func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8506,7 +8637,7 @@ func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSubmission.ProtoReflect.Descriptor instead.
 func (*JobSubmission) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *JobSubmission) GetSpec() *JobSpec {
@@ -8585,7 +8716,7 @@ type SubmitJobsResponse struct {
 
 func (x *SubmitJobsResponse) Reset() {
 	*x = SubmitJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8598,7 +8729,7 @@ func (*SubmitJobsResponse) ProtoMessage() {}
 
 func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8611,7 +8742,7 @@ func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsResponse.ProtoReflect.Descriptor instead.
 func (*SubmitJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SubmitJobsResponse) GetResults() []*SubmitResult {
@@ -8646,7 +8777,7 @@ type SubmitResult struct {
 
 func (x *SubmitResult) Reset() {
 	*x = SubmitResult{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8659,7 +8790,7 @@ func (*SubmitResult) ProtoMessage() {}
 
 func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8672,7 +8803,7 @@ func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitResult.ProtoReflect.Descriptor instead.
 func (*SubmitResult) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SubmitResult) GetJobId() uint32 {
@@ -8735,7 +8866,7 @@ type CancelJobsRequest struct {
 
 func (x *CancelJobsRequest) Reset() {
 	*x = CancelJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8748,7 +8879,7 @@ func (*CancelJobsRequest) ProtoMessage() {}
 
 func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8761,7 +8892,7 @@ func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CancelJobsRequest) GetRequestId() string {
@@ -8849,7 +8980,7 @@ type CancelJobsResponse struct {
 
 func (x *CancelJobsResponse) Reset() {
 	*x = CancelJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8862,7 +8993,7 @@ func (*CancelJobsResponse) ProtoMessage() {}
 
 func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8875,7 +9006,7 @@ func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsResponse.ProtoReflect.Descriptor instead.
 func (*CancelJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *CancelJobsResponse) GetJobIds() []uint32 {
@@ -8912,7 +9043,7 @@ type ArrayElements struct {
 
 func (x *ArrayElements) Reset() {
 	*x = ArrayElements{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8925,7 +9056,7 @@ func (*ArrayElements) ProtoMessage() {}
 
 func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8938,7 +9069,7 @@ func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArrayElements.ProtoReflect.Descriptor instead.
 func (*ArrayElements) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ArrayElements) GetJobId() uint32 {
@@ -8986,7 +9117,7 @@ type JobFilter struct {
 
 func (x *JobFilter) Reset() {
 	*x = JobFilter{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8999,7 +9130,7 @@ func (*JobFilter) ProtoMessage() {}
 
 func (x *JobFilter) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9012,7 +9143,7 @@ func (x *JobFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobFilter.ProtoReflect.Descriptor instead.
 func (*JobFilter) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *JobFilter) GetJobIds() []uint32 {
@@ -9127,6 +9258,7 @@ type UpdateJobRequest struct {
 	//	*UpdateJobRequest_Replace
 	//	*UpdateJobRequest_Restart
 	//	*UpdateJobRequest_Annotation
+	//	*UpdateJobRequest_Policy
 	Change isUpdateJobRequest_Change `protobuf_oneof:"change"`
 	// With requeue: hold the job afterwards.
 	RequeueHold bool `protobuf:"varint,11,opt,name=requeue_hold,json=requeueHold,proto3" json:"requeue_hold,omitempty"`
@@ -9142,7 +9274,7 @@ type UpdateJobRequest struct {
 
 func (x *UpdateJobRequest) Reset() {
 	*x = UpdateJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9155,7 +9287,7 @@ func (*UpdateJobRequest) ProtoMessage() {}
 
 func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9168,7 +9300,7 @@ func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobRequest.ProtoReflect.Descriptor instead.
 func (*UpdateJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *UpdateJobRequest) GetRequestId() string {
@@ -9408,6 +9540,15 @@ func (x *UpdateJobRequest) GetAnnotation() *JobAnnotation {
 	return nil
 }
 
+func (x *UpdateJobRequest) GetPolicy() *PolicyChange {
+	if x != nil {
+		if x, ok := x.Change.(*UpdateJobRequest_Policy); ok {
+			return x.Policy
+		}
+	}
+	return nil
+}
+
 func (x *UpdateJobRequest) GetRequeueHold() bool {
 	if x != nil {
 		return x.RequeueHold
@@ -9560,6 +9701,11 @@ type UpdateJobRequest_Annotation struct {
 	Annotation *JobAnnotation `protobuf:"bytes,28,opt,name=annotation,proto3,oneof"`
 }
 
+type UpdateJobRequest_Policy struct {
+	// Changes what Muster may do to the job; only for its owner (feature level 12).
+	Policy *PolicyChange `protobuf:"bytes,500,opt,name=policy,proto3,oneof"`
+}
+
 func (*UpdateJobRequest_Hold) isUpdateJobRequest_Change() {}
 
 func (*UpdateJobRequest_Requeue) isUpdateJobRequest_Change() {}
@@ -9608,6 +9754,8 @@ func (*UpdateJobRequest_Restart) isUpdateJobRequest_Change() {}
 
 func (*UpdateJobRequest_Annotation) isUpdateJobRequest_Change() {}
 
+func (*UpdateJobRequest_Policy) isUpdateJobRequest_Change() {}
+
 // JobEdit sets fields of a job's specification.
 type JobEdit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -9621,7 +9769,7 @@ type JobEdit struct {
 
 func (x *JobEdit) Reset() {
 	*x = JobEdit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9634,7 +9782,7 @@ func (*JobEdit) ProtoMessage() {}
 
 func (x *JobEdit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9647,7 +9795,7 @@ func (x *JobEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobEdit.ProtoReflect.Descriptor instead.
 func (*JobEdit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *JobEdit) GetFields() []string {
@@ -9680,7 +9828,7 @@ type JobResize struct {
 
 func (x *JobResize) Reset() {
 	*x = JobResize{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9693,7 +9841,7 @@ func (*JobResize) ProtoMessage() {}
 
 func (x *JobResize) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9706,7 +9854,7 @@ func (x *JobResize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobResize.ProtoReflect.Descriptor instead.
 func (*JobResize) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *JobResize) GetNodes() uint32 {
@@ -9746,7 +9894,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9759,7 +9907,7 @@ func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9772,7 +9920,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *NodeReport) GetNodes() []string {
@@ -9833,7 +9981,7 @@ type RestartRequest struct {
 
 func (x *RestartRequest) Reset() {
 	*x = RestartRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9846,7 +9994,7 @@ func (*RestartRequest) ProtoMessage() {}
 
 func (x *RestartRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9859,7 +10007,7 @@ func (x *RestartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartRequest.ProtoReflect.Descriptor instead.
 func (*RestartRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RestartRequest) GetScript() []byte {
@@ -9964,7 +10112,7 @@ type ScriptArguments struct {
 
 func (x *ScriptArguments) Reset() {
 	*x = ScriptArguments{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9977,7 +10125,7 @@ func (*ScriptArguments) ProtoMessage() {}
 
 func (x *ScriptArguments) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9990,7 +10138,7 @@ func (x *ScriptArguments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScriptArguments.ProtoReflect.Descriptor instead.
 func (*ScriptArguments) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ScriptArguments) GetArgs() []string {
@@ -10021,7 +10169,7 @@ type RequestedRestart struct {
 
 func (x *RequestedRestart) Reset() {
 	*x = RequestedRestart{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10034,7 +10182,7 @@ func (*RequestedRestart) ProtoMessage() {}
 
 func (x *RequestedRestart) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10047,7 +10195,7 @@ func (x *RequestedRestart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestedRestart.ProtoReflect.Descriptor instead.
 func (*RequestedRestart) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RequestedRestart) GetPending() *RestartRequest {
@@ -10105,7 +10253,7 @@ type StepTimeLimit struct {
 
 func (x *StepTimeLimit) Reset() {
 	*x = StepTimeLimit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10118,7 +10266,7 @@ func (*StepTimeLimit) ProtoMessage() {}
 
 func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10131,7 +10279,7 @@ func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepTimeLimit.ProtoReflect.Descriptor instead.
 func (*StepTimeLimit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *StepTimeLimit) GetStepId() uint32 {
@@ -10161,7 +10309,7 @@ type DependencyChange struct {
 
 func (x *DependencyChange) Reset() {
 	*x = DependencyChange{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10174,7 +10322,7 @@ func (*DependencyChange) ProtoMessage() {}
 
 func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10187,7 +10335,7 @@ func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DependencyChange.ProtoReflect.Descriptor instead.
 func (*DependencyChange) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DependencyChange) GetDependencies() []*Dependency {
@@ -10217,7 +10365,7 @@ type UpdateJobResponse struct {
 
 func (x *UpdateJobResponse) Reset() {
 	*x = UpdateJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[68]
+	mi := &file_muster_api_v1_job_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10230,7 +10378,7 @@ func (*UpdateJobResponse) ProtoMessage() {}
 
 func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[68]
+	mi := &file_muster_api_v1_job_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10243,7 +10391,7 @@ func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobResponse.ProtoReflect.Descriptor instead.
 func (*UpdateJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{68}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *UpdateJobResponse) GetRefusals() []*ErrorDetail {
@@ -10275,7 +10423,7 @@ type GetJobRequest struct {
 
 func (x *GetJobRequest) Reset() {
 	*x = GetJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[69]
+	mi := &file_muster_api_v1_job_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10288,7 +10436,7 @@ func (*GetJobRequest) ProtoMessage() {}
 
 func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[69]
+	mi := &file_muster_api_v1_job_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10301,7 +10449,7 @@ func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRequest.ProtoReflect.Descriptor instead.
 func (*GetJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{69}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *GetJobRequest) GetJobId() uint32 {
@@ -10346,7 +10494,7 @@ type GetJobResponse struct {
 
 func (x *GetJobResponse) Reset() {
 	*x = GetJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[70]
+	mi := &file_muster_api_v1_job_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10359,7 +10507,7 @@ func (*GetJobResponse) ProtoMessage() {}
 
 func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[70]
+	mi := &file_muster_api_v1_job_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10372,7 +10520,7 @@ func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobResponse.ProtoReflect.Descriptor instead.
 func (*GetJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{70}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *GetJobResponse) GetJob() *Job {
@@ -10449,7 +10597,7 @@ type NodeShare struct {
 
 func (x *NodeShare) Reset() {
 	*x = NodeShare{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[71]
+	mi := &file_muster_api_v1_job_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10462,7 +10610,7 @@ func (*NodeShare) ProtoMessage() {}
 
 func (x *NodeShare) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[71]
+	mi := &file_muster_api_v1_job_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10475,7 +10623,7 @@ func (x *NodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeShare.ProtoReflect.Descriptor instead.
 func (*NodeShare) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{71}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *NodeShare) GetNode() string {
@@ -10576,7 +10724,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[72]
+	mi := &file_muster_api_v1_job_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10589,7 +10737,7 @@ func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[72]
+	mi := &file_muster_api_v1_job_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10602,7 +10750,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{72}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ListJobsRequest) GetFilter() *JobFilter {
@@ -10664,7 +10812,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[73]
+	mi := &file_muster_api_v1_job_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10677,7 +10825,7 @@ func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[73]
+	mi := &file_muster_api_v1_job_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10690,7 +10838,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{73}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ListJobsResponse) GetJobs() []*Job {
@@ -10735,7 +10883,7 @@ type WatchJobsRequest struct {
 
 func (x *WatchJobsRequest) Reset() {
 	*x = WatchJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[74]
+	mi := &file_muster_api_v1_job_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10748,7 +10896,7 @@ func (*WatchJobsRequest) ProtoMessage() {}
 
 func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[74]
+	mi := &file_muster_api_v1_job_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10761,7 +10909,7 @@ func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsRequest.ProtoReflect.Descriptor instead.
 func (*WatchJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{74}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *WatchJobsRequest) GetFilter() *JobFilter {
@@ -10798,7 +10946,7 @@ type WatchJobsResponse struct {
 
 func (x *WatchJobsResponse) Reset() {
 	*x = WatchJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[75]
+	mi := &file_muster_api_v1_job_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10811,7 +10959,7 @@ func (*WatchJobsResponse) ProtoMessage() {}
 
 func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[75]
+	mi := &file_muster_api_v1_job_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10824,7 +10972,7 @@ func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsResponse.ProtoReflect.Descriptor instead.
 func (*WatchJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{75}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *WatchJobsResponse) GetJobs() []*Job {
@@ -10909,7 +11057,7 @@ type StepSpec struct {
 
 func (x *StepSpec) Reset() {
 	*x = StepSpec{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[76]
+	mi := &file_muster_api_v1_job_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10922,7 +11070,7 @@ func (*StepSpec) ProtoMessage() {}
 
 func (x *StepSpec) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[76]
+	mi := &file_muster_api_v1_job_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10935,7 +11083,7 @@ func (x *StepSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepSpec.ProtoReflect.Descriptor instead.
 func (*StepSpec) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{76}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *StepSpec) GetName() string {
@@ -11077,7 +11225,7 @@ type StepGroup struct {
 
 func (x *StepGroup) Reset() {
 	*x = StepGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[77]
+	mi := &file_muster_api_v1_job_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11090,7 +11238,7 @@ func (*StepGroup) ProtoMessage() {}
 
 func (x *StepGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[77]
+	mi := &file_muster_api_v1_job_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11103,7 +11251,7 @@ func (x *StepGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepGroup.ProtoReflect.Descriptor instead.
 func (*StepGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{77}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *StepGroup) GetIndex() uint32 {
@@ -11143,7 +11291,7 @@ type StepUsage struct {
 
 func (x *StepUsage) Reset() {
 	*x = StepUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[78]
+	mi := &file_muster_api_v1_job_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11156,7 +11304,7 @@ func (*StepUsage) ProtoMessage() {}
 
 func (x *StepUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[78]
+	mi := &file_muster_api_v1_job_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11169,7 +11317,7 @@ func (x *StepUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepUsage.ProtoReflect.Descriptor instead.
 func (*StepUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{78}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *StepUsage) GetTasks() uint32 {
@@ -11292,14 +11440,16 @@ type Step struct {
 	// For another step: the training that the job has reported while the step ran (feature level 11).
 	Progress *Progress `protobuf:"bytes,28,opt,name=progress,proto3" json:"progress,omitempty"`
 	// The first error among its tasks; unset if none was found (feature level 11).
-	FirstError    *ProgramError `protobuf:"bytes,29,opt,name=first_error,json=firstError,proto3" json:"first_error,omitempty"`
+	FirstError *ProgramError `protobuf:"bytes,29,opt,name=first_error,json=firstError,proto3" json:"first_error,omitempty"`
+	// Set if its training has diverged where it had in the attempt before, so that the script was left to go on (feature level 12).
+	Divergence    *BadOutput `protobuf:"bytes,500,opt,name=divergence,proto3" json:"divergence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[79]
+	mi := &file_muster_api_v1_job_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11312,7 +11462,7 @@ func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[79]
+	mi := &file_muster_api_v1_job_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11325,7 +11475,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{79}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Step) GetJobId() uint32 {
@@ -11552,6 +11702,13 @@ func (x *Step) GetFirstError() *ProgramError {
 	return nil
 }
 
+func (x *Step) GetDivergence() *BadOutput {
+	if x != nil {
+		return x.Divergence
+	}
+	return nil
+}
+
 // CreateStepRequest creates a step in a running job.
 type CreateStepRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -11573,7 +11730,7 @@ type CreateStepRequest struct {
 
 func (x *CreateStepRequest) Reset() {
 	*x = CreateStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[80]
+	mi := &file_muster_api_v1_job_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11586,7 +11743,7 @@ func (*CreateStepRequest) ProtoMessage() {}
 
 func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[80]
+	mi := &file_muster_api_v1_job_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11599,7 +11756,7 @@ func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepRequest.ProtoReflect.Descriptor instead.
 func (*CreateStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{80}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *CreateStepRequest) GetRequestId() string {
@@ -11659,7 +11816,7 @@ type CreateStepResponse struct {
 
 func (x *CreateStepResponse) Reset() {
 	*x = CreateStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[81]
+	mi := &file_muster_api_v1_job_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11672,7 +11829,7 @@ func (*CreateStepResponse) ProtoMessage() {}
 
 func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[81]
+	mi := &file_muster_api_v1_job_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11685,7 +11842,7 @@ func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepResponse.ProtoReflect.Descriptor instead.
 func (*CreateStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{81}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *CreateStepResponse) GetStep() *Step {
@@ -11734,7 +11891,7 @@ type GetStepRequest struct {
 
 func (x *GetStepRequest) Reset() {
 	*x = GetStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[82]
+	mi := &file_muster_api_v1_job_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11747,7 +11904,7 @@ func (*GetStepRequest) ProtoMessage() {}
 
 func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[82]
+	mi := &file_muster_api_v1_job_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11760,7 +11917,7 @@ func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepRequest.ProtoReflect.Descriptor instead.
 func (*GetStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{82}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *GetStepRequest) GetJobId() uint32 {
@@ -11829,7 +11986,7 @@ type GetStepResponse struct {
 
 func (x *GetStepResponse) Reset() {
 	*x = GetStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[83]
+	mi := &file_muster_api_v1_job_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11842,7 +11999,7 @@ func (*GetStepResponse) ProtoMessage() {}
 
 func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[83]
+	mi := &file_muster_api_v1_job_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11855,7 +12012,7 @@ func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepResponse.ProtoReflect.Descriptor instead.
 func (*GetStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{83}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *GetStepResponse) GetStep() *Step {
@@ -11904,7 +12061,7 @@ type PublishOutputsRequest struct {
 
 func (x *PublishOutputsRequest) Reset() {
 	*x = PublishOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[84]
+	mi := &file_muster_api_v1_job_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11917,7 +12074,7 @@ func (*PublishOutputsRequest) ProtoMessage() {}
 
 func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[84]
+	mi := &file_muster_api_v1_job_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11930,7 +12087,7 @@ func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsRequest.ProtoReflect.Descriptor instead.
 func (*PublishOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{84}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *PublishOutputsRequest) GetRequestId() string {
@@ -11972,7 +12129,7 @@ type PublishOutputsResponse struct {
 
 func (x *PublishOutputsResponse) Reset() {
 	*x = PublishOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[85]
+	mi := &file_muster_api_v1_job_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11985,7 +12142,7 @@ func (*PublishOutputsResponse) ProtoMessage() {}
 
 func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[85]
+	mi := &file_muster_api_v1_job_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11998,7 +12155,7 @@ func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsResponse.ProtoReflect.Descriptor instead.
 func (*PublishOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{85}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *PublishOutputsResponse) GetRevision() *Revision {
@@ -12025,7 +12182,7 @@ type GetOutputsRequest struct {
 
 func (x *GetOutputsRequest) Reset() {
 	*x = GetOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[86]
+	mi := &file_muster_api_v1_job_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12038,7 +12195,7 @@ func (*GetOutputsRequest) ProtoMessage() {}
 
 func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[86]
+	mi := &file_muster_api_v1_job_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12051,7 +12208,7 @@ func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsRequest.ProtoReflect.Descriptor instead.
 func (*GetOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{86}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *GetOutputsRequest) GetJobId() uint32 {
@@ -12097,7 +12254,7 @@ type GetOutputsResponse struct {
 
 func (x *GetOutputsResponse) Reset() {
 	*x = GetOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[87]
+	mi := &file_muster_api_v1_job_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12110,7 +12267,7 @@ func (*GetOutputsResponse) ProtoMessage() {}
 
 func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[87]
+	mi := &file_muster_api_v1_job_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12123,7 +12280,7 @@ func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsResponse.ProtoReflect.Descriptor instead.
 func (*GetOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{87}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *GetOutputsResponse) GetJson() []byte {
@@ -12165,7 +12322,7 @@ type Suspension struct {
 
 func (x *Suspension) Reset() {
 	*x = Suspension{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[88]
+	mi := &file_muster_api_v1_job_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12178,7 +12335,7 @@ func (*Suspension) ProtoMessage() {}
 
 func (x *Suspension) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[88]
+	mi := &file_muster_api_v1_job_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12191,7 +12348,7 @@ func (x *Suspension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspension.ProtoReflect.Descriptor instead.
 func (*Suspension) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{88}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Suspension) GetSince() *timestamppb.Timestamp {
@@ -12235,7 +12392,7 @@ type JobStorage struct {
 
 func (x *JobStorage) Reset() {
 	*x = JobStorage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[89]
+	mi := &file_muster_api_v1_job_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12248,7 +12405,7 @@ func (*JobStorage) ProtoMessage() {}
 
 func (x *JobStorage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[89]
+	mi := &file_muster_api_v1_job_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12261,7 +12418,7 @@ func (x *JobStorage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStorage.ProtoReflect.Descriptor instead.
 func (*JobStorage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{89}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *JobStorage) GetMounts() []string {
@@ -12295,7 +12452,7 @@ type StorageFault struct {
 
 func (x *StorageFault) Reset() {
 	*x = StorageFault{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[90]
+	mi := &file_muster_api_v1_job_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12308,7 +12465,7 @@ func (*StorageFault) ProtoMessage() {}
 
 func (x *StorageFault) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[90]
+	mi := &file_muster_api_v1_job_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12321,7 +12478,7 @@ func (x *StorageFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageFault.ProtoReflect.Descriptor instead.
 func (*StorageFault) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{90}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *StorageFault) GetCode() string {
@@ -12367,7 +12524,7 @@ type PreemptionTimes struct {
 
 func (x *PreemptionTimes) Reset() {
 	*x = PreemptionTimes{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[91]
+	mi := &file_muster_api_v1_job_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12380,7 +12537,7 @@ func (*PreemptionTimes) ProtoMessage() {}
 
 func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[91]
+	mi := &file_muster_api_v1_job_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12393,7 +12550,7 @@ func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreemptionTimes.ProtoReflect.Descriptor instead.
 func (*PreemptionTimes) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{91}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *PreemptionTimes) GetEligibleTime() *timestamppb.Timestamp {
@@ -12459,7 +12616,7 @@ type Diagnosis struct {
 
 func (x *Diagnosis) Reset() {
 	*x = Diagnosis{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[92]
+	mi := &file_muster_api_v1_job_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12472,7 +12629,7 @@ func (*Diagnosis) ProtoMessage() {}
 
 func (x *Diagnosis) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[92]
+	mi := &file_muster_api_v1_job_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12485,7 +12642,7 @@ func (x *Diagnosis) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Diagnosis.ProtoReflect.Descriptor instead.
 func (*Diagnosis) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Diagnosis) GetSymptom() FailureClass {
@@ -12615,7 +12772,7 @@ type Evidence struct {
 
 func (x *Evidence) Reset() {
 	*x = Evidence{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	mi := &file_muster_api_v1_job_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12628,7 +12785,7 @@ func (*Evidence) ProtoMessage() {}
 
 func (x *Evidence) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	mi := &file_muster_api_v1_job_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12641,7 +12798,7 @@ func (x *Evidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Evidence.ProtoReflect.Descriptor instead.
 func (*Evidence) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Evidence) GetKind() Evidence_Kind {
@@ -12684,7 +12841,7 @@ type PairSearch struct {
 
 func (x *PairSearch) Reset() {
 	*x = PairSearch{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[94]
+	mi := &file_muster_api_v1_job_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12697,7 +12854,7 @@ func (*PairSearch) ProtoMessage() {}
 
 func (x *PairSearch) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[94]
+	mi := &file_muster_api_v1_job_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12710,7 +12867,7 @@ func (x *PairSearch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairSearch.ProtoReflect.Descriptor instead.
 func (*PairSearch) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{94}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PairSearch) GetRound() uint32 {
@@ -12767,7 +12924,7 @@ type PairAnswer struct {
 
 func (x *PairAnswer) Reset() {
 	*x = PairAnswer{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[95]
+	mi := &file_muster_api_v1_job_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12780,7 +12937,7 @@ func (*PairAnswer) ProtoMessage() {}
 
 func (x *PairAnswer) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[95]
+	mi := &file_muster_api_v1_job_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12793,7 +12950,7 @@ func (x *PairAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairAnswer.ProtoReflect.Descriptor instead.
 func (*PairAnswer) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{95}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *PairAnswer) GetRound() uint32 {
@@ -12864,7 +13021,7 @@ type FailureStreak struct {
 
 func (x *FailureStreak) Reset() {
 	*x = FailureStreak{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[96]
+	mi := &file_muster_api_v1_job_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12877,7 +13034,7 @@ func (*FailureStreak) ProtoMessage() {}
 
 func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[96]
+	mi := &file_muster_api_v1_job_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12890,7 +13047,7 @@ func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureStreak.ProtoReflect.Descriptor instead.
 func (*FailureStreak) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{96}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *FailureStreak) GetStalled() uint32 {
@@ -12994,7 +13151,7 @@ type AvoidedNode struct {
 
 func (x *AvoidedNode) Reset() {
 	*x = AvoidedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[97]
+	mi := &file_muster_api_v1_job_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13007,7 +13164,7 @@ func (*AvoidedNode) ProtoMessage() {}
 
 func (x *AvoidedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[97]
+	mi := &file_muster_api_v1_job_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13020,7 +13177,7 @@ func (x *AvoidedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AvoidedNode.ProtoReflect.Descriptor instead.
 func (*AvoidedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{97}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *AvoidedNode) GetNode() string {
@@ -13068,7 +13225,7 @@ type Suspicion struct {
 
 func (x *Suspicion) Reset() {
 	*x = Suspicion{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[98]
+	mi := &file_muster_api_v1_job_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13081,7 +13238,7 @@ func (*Suspicion) ProtoMessage() {}
 
 func (x *Suspicion) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[98]
+	mi := &file_muster_api_v1_job_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13094,7 +13251,7 @@ func (x *Suspicion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspicion.ProtoReflect.Descriptor instead.
 func (*Suspicion) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{98}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Suspicion) GetAttempt() uint32 {
@@ -13140,7 +13297,7 @@ type CheckpointTrial struct {
 
 func (x *CheckpointTrial) Reset() {
 	*x = CheckpointTrial{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[99]
+	mi := &file_muster_api_v1_job_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13153,7 +13310,7 @@ func (*CheckpointTrial) ProtoMessage() {}
 
 func (x *CheckpointTrial) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[99]
+	mi := &file_muster_api_v1_job_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13166,7 +13323,7 @@ func (x *CheckpointTrial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointTrial.ProtoReflect.Descriptor instead.
 func (*CheckpointTrial) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{99}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *CheckpointTrial) GetPhase() CheckpointTrial_Phase {
@@ -13203,7 +13360,7 @@ type StoppedGroup struct {
 
 func (x *StoppedGroup) Reset() {
 	*x = StoppedGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[100]
+	mi := &file_muster_api_v1_job_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13216,7 +13373,7 @@ func (*StoppedGroup) ProtoMessage() {}
 
 func (x *StoppedGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[100]
+	mi := &file_muster_api_v1_job_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13229,7 +13386,7 @@ func (x *StoppedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoppedGroup.ProtoReflect.Descriptor instead.
 func (*StoppedGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{100}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *StoppedGroup) GetIndex() uint32 {
@@ -13272,7 +13429,7 @@ type Interruptions struct {
 
 func (x *Interruptions) Reset() {
 	*x = Interruptions{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[101]
+	mi := &file_muster_api_v1_job_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13285,7 +13442,7 @@ func (*Interruptions) ProtoMessage() {}
 
 func (x *Interruptions) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[101]
+	mi := &file_muster_api_v1_job_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13298,7 +13455,7 @@ func (x *Interruptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interruptions.ProtoReflect.Descriptor instead.
 func (*Interruptions) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{101}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Interruptions) GetCount() uint32 {
@@ -13376,7 +13533,7 @@ type Intervention struct {
 
 func (x *Intervention) Reset() {
 	*x = Intervention{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[102]
+	mi := &file_muster_api_v1_job_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13389,7 +13546,7 @@ func (*Intervention) ProtoMessage() {}
 
 func (x *Intervention) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[102]
+	mi := &file_muster_api_v1_job_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13402,7 +13559,7 @@ func (x *Intervention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Intervention.ProtoReflect.Descriptor instead.
 func (*Intervention) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{102}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Intervention) GetKind() Intervention_Kind {
@@ -13457,7 +13614,7 @@ type TimeCap struct {
 
 func (x *TimeCap) Reset() {
 	*x = TimeCap{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[103]
+	mi := &file_muster_api_v1_job_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13470,7 +13627,7 @@ func (*TimeCap) ProtoMessage() {}
 
 func (x *TimeCap) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[103]
+	mi := &file_muster_api_v1_job_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13483,7 +13640,7 @@ func (x *TimeCap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeCap.ProtoReflect.Descriptor instead.
 func (*TimeCap) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{103}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *TimeCap) GetCause() TimeCap_Cause {
@@ -13527,7 +13684,7 @@ type EndWarning struct {
 
 func (x *EndWarning) Reset() {
 	*x = EndWarning{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[104]
+	mi := &file_muster_api_v1_job_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13540,7 +13697,7 @@ func (*EndWarning) ProtoMessage() {}
 
 func (x *EndWarning) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[104]
+	mi := &file_muster_api_v1_job_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13553,7 +13710,7 @@ func (x *EndWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndWarning.ProtoReflect.Descriptor instead.
 func (*EndWarning) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{104}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *EndWarning) GetEndTime() *timestamppb.Timestamp {
@@ -13585,7 +13742,7 @@ type ProgressSample struct {
 
 func (x *ProgressSample) Reset() {
 	*x = ProgressSample{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[105]
+	mi := &file_muster_api_v1_job_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13598,7 +13755,7 @@ func (*ProgressSample) ProtoMessage() {}
 
 func (x *ProgressSample) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[105]
+	mi := &file_muster_api_v1_job_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13611,7 +13768,7 @@ func (x *ProgressSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressSample.ProtoReflect.Descriptor instead.
 func (*ProgressSample) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{105}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ProgressSample) GetTime() *timestamppb.Timestamp {
@@ -13648,7 +13805,7 @@ type AttemptWarning struct {
 
 func (x *AttemptWarning) Reset() {
 	*x = AttemptWarning{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[106]
+	mi := &file_muster_api_v1_job_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13661,7 +13818,7 @@ func (*AttemptWarning) ProtoMessage() {}
 
 func (x *AttemptWarning) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[106]
+	mi := &file_muster_api_v1_job_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13674,7 +13831,7 @@ func (x *AttemptWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptWarning.ProtoReflect.Descriptor instead.
 func (*AttemptWarning) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{106}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *AttemptWarning) GetKind() AttemptWarning_Kind {
@@ -13699,14 +13856,16 @@ type BadOutput struct {
 	// When the output last showed progress before; unset if it never did.
 	GoodTime *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=good_time,json=goodTime,proto3" json:"good_time,omitempty"`
 	// What it showed, without quoting it.
-	Message       string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// It is a match of the job's failure pattern, and not a divergence (feature level 12).
+	IsFailureLine bool `protobuf:"varint,4,opt,name=is_failure_line,json=isFailureLine,proto3" json:"is_failure_line,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BadOutput) Reset() {
 	*x = BadOutput{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[107]
+	mi := &file_muster_api_v1_job_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13719,7 +13878,7 @@ func (*BadOutput) ProtoMessage() {}
 
 func (x *BadOutput) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[107]
+	mi := &file_muster_api_v1_job_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13732,7 +13891,7 @@ func (x *BadOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BadOutput.ProtoReflect.Descriptor instead.
 func (*BadOutput) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{107}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *BadOutput) GetGoodStep() uint64 {
@@ -13756,6 +13915,13 @@ func (x *BadOutput) GetMessage() string {
 	return ""
 }
 
+func (x *BadOutput) GetIsFailureLine() bool {
+	if x != nil {
+		return x.IsFailureLine
+	}
+	return false
+}
+
 // GpuUsage sums the samples of GPUs.
 type GpuUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -13773,7 +13939,7 @@ type GpuUsage struct {
 
 func (x *GpuUsage) Reset() {
 	*x = GpuUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[108]
+	mi := &file_muster_api_v1_job_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13786,7 +13952,7 @@ func (*GpuUsage) ProtoMessage() {}
 
 func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[108]
+	mi := &file_muster_api_v1_job_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13799,7 +13965,7 @@ func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GpuUsage.ProtoReflect.Descriptor instead.
 func (*GpuUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *GpuUsage) GetSampledMs() uint64 {
@@ -13861,7 +14027,7 @@ type HangReport struct {
 
 func (x *HangReport) Reset() {
 	*x = HangReport{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[109]
+	mi := &file_muster_api_v1_job_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13874,7 +14040,7 @@ func (*HangReport) ProtoMessage() {}
 
 func (x *HangReport) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[109]
+	mi := &file_muster_api_v1_job_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13887,7 +14053,7 @@ func (x *HangReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HangReport.ProtoReflect.Descriptor instead.
 func (*HangReport) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{109}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *HangReport) GetDeadline() *timestamppb.Timestamp {
@@ -13982,7 +14148,7 @@ type CollectiveLag struct {
 
 func (x *CollectiveLag) Reset() {
 	*x = CollectiveLag{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[110]
+	mi := &file_muster_api_v1_job_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13995,7 +14161,7 @@ func (*CollectiveLag) ProtoMessage() {}
 
 func (x *CollectiveLag) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[110]
+	mi := &file_muster_api_v1_job_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14008,7 +14174,7 @@ func (x *CollectiveLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectiveLag.ProtoReflect.Descriptor instead.
 func (*CollectiveLag) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{110}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *CollectiveLag) GetNode() string {
@@ -14049,7 +14215,7 @@ type RankProgress struct {
 
 func (x *RankProgress) Reset() {
 	*x = RankProgress{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[111]
+	mi := &file_muster_api_v1_job_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14062,7 +14228,7 @@ func (*RankProgress) ProtoMessage() {}
 
 func (x *RankProgress) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[111]
+	mi := &file_muster_api_v1_job_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14075,7 +14241,7 @@ func (x *RankProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankProgress.ProtoReflect.Descriptor instead.
 func (*RankProgress) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{111}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *RankProgress) GetRank() uint32 {
@@ -14123,7 +14289,7 @@ type StackGroup struct {
 
 func (x *StackGroup) Reset() {
 	*x = StackGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[112]
+	mi := &file_muster_api_v1_job_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14136,7 +14302,7 @@ func (*StackGroup) ProtoMessage() {}
 
 func (x *StackGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[112]
+	mi := &file_muster_api_v1_job_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14149,7 +14315,7 @@ func (x *StackGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackGroup.ProtoReflect.Descriptor instead.
 func (*StackGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{112}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *StackGroup) GetNodes() []uint32 {
@@ -14195,7 +14361,7 @@ type Stack struct {
 
 func (x *Stack) Reset() {
 	*x = Stack{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[113]
+	mi := &file_muster_api_v1_job_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14208,7 +14374,7 @@ func (*Stack) ProtoMessage() {}
 
 func (x *Stack) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[113]
+	mi := &file_muster_api_v1_job_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14221,7 +14387,7 @@ func (x *Stack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stack.ProtoReflect.Descriptor instead.
 func (*Stack) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{113}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Stack) GetFrames() string {
@@ -14260,7 +14426,7 @@ type JobAnnotation struct {
 
 func (x *JobAnnotation) Reset() {
 	*x = JobAnnotation{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[114]
+	mi := &file_muster_api_v1_job_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14273,7 +14439,7 @@ func (*JobAnnotation) ProtoMessage() {}
 
 func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[114]
+	mi := &file_muster_api_v1_job_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14286,7 +14452,7 @@ func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAnnotation.ProtoReflect.Descriptor instead.
 func (*JobAnnotation) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{114}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *JobAnnotation) GetComment() string {
@@ -14323,7 +14489,7 @@ type SiteOptionValue struct {
 
 func (x *SiteOptionValue) Reset() {
 	*x = SiteOptionValue{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[115]
+	mi := &file_muster_api_v1_job_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14336,7 +14502,7 @@ func (*SiteOptionValue) ProtoMessage() {}
 
 func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[115]
+	mi := &file_muster_api_v1_job_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14349,7 +14515,7 @@ func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SiteOptionValue.ProtoReflect.Descriptor instead.
 func (*SiteOptionValue) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{115}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SiteOptionValue) GetName() string {
@@ -14379,7 +14545,7 @@ type PairSearch_Member struct {
 
 func (x *PairSearch_Member) Reset() {
 	*x = PairSearch_Member{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[118]
+	mi := &file_muster_api_v1_job_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14392,7 +14558,7 @@ func (*PairSearch_Member) ProtoMessage() {}
 
 func (x *PairSearch_Member) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[118]
+	mi := &file_muster_api_v1_job_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14405,7 +14571,7 @@ func (x *PairSearch_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairSearch_Member.ProtoReflect.Descriptor instead.
 func (*PairSearch_Member) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{94, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{95, 0}
 }
 
 func (x *PairSearch_Member) GetNode() uint32 {
@@ -14441,7 +14607,7 @@ type PairSearch_Test struct {
 
 func (x *PairSearch_Test) Reset() {
 	*x = PairSearch_Test{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[119]
+	mi := &file_muster_api_v1_job_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14454,7 +14620,7 @@ func (*PairSearch_Test) ProtoMessage() {}
 
 func (x *PairSearch_Test) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[119]
+	mi := &file_muster_api_v1_job_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14467,7 +14633,7 @@ func (x *PairSearch_Test) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairSearch_Test.ProtoReflect.Descriptor instead.
 func (*PairSearch_Test) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{94, 1}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{95, 1}
 }
 
 func (x *PairSearch_Test) GetFirst() uint32 {
@@ -14509,7 +14675,7 @@ var File_muster_api_v1_job_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/api/v1/job.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x1emuster/api/v1/protection.proto\"\x92\x01\n" +
+	"\x17muster/api/v1/job.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x1amuster/api/v1/policy.proto\x1a\x1emuster/api/v1/protection.proto\"\x92\x01\n" +
 	"\fRecoveryRule\x125\n" +
 	"\afailure\x18\x01 \x01(\x0e2\x1b.muster.api.v1.FailureClassR\afailure\x125\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1d.muster.api.v1.RecoveryActionR\x06action\x12\x14\n" +
@@ -14564,18 +14730,21 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x1b\n" +
 	"\ttrained_s\x18\x02 \x01(\rR\btrainedS\x12\"\n" +
 	"\rstill_limit_s\x18\x03 \x01(\rR\vstillLimitS\x12&\n" +
-	"\x0fworking_limit_s\x18\x04 \x01(\rR\rworkingLimitS\"\xd6\x02\n" +
+	"\x0fworking_limit_s\x18\x04 \x01(\rR\rworkingLimitS\"\x9e\x03\n" +
 	"\tWorkSigns\x12:\n" +
 	"\averdict\x18\x01 \x01(\x0e2 .muster.api.v1.WorkSigns.VerdictR\averdict\x12\x17\n" +
 	"\astill_s\x18\x02 \x01(\rR\x06stillS\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12*\n" +
 	"\x11has_live_trainers\x18\x04 \x01(\bR\x0fhasLiveTrainers\x12.\n" +
 	"\x13has_exited_trainers\x18\x05 \x01(\bR\x11hasExitedTrainers\x122\n" +
-	"\x15nodes_without_storage\x18\x06 \x01(\rR\x13nodesWithoutStorage\"J\n" +
+	"\x15nodes_without_storage\x18\x06 \x01(\rR\x13nodesWithoutStorage\x12%\n" +
+	"\x0eexcuse_message\x18\a \x01(\tR\rexcuseMessage\x12\x1f\n" +
+	"\vshows_error\x18\b \x01(\bR\n" +
+	"showsError\"J\n" +
 	"\aVerdict\x12\x17\n" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fVERDICT_WORKING\x10\x01\x12\x11\n" +
-	"\rVERDICT_STILL\x10\x02\"\xfe\x03\n" +
+	"\rVERDICT_STILL\x10\x02\"\xed\x04\n" +
 	"\x0eRecoveryPolicy\x121\n" +
 	"\x05rules\x18\x01 \x03(\v2\x1b.muster.api.v1.RecoveryRuleR\x05rules\x12#\n" +
 	"\rstalled_tries\x18\x02 \x01(\rR\fstalledTries\x12\x16\n" +
@@ -14591,7 +14760,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x14is_partition_default\x18\xf4\x03 \x01(\bR\x12isPartitionDefault\x126\n" +
 	"\n" +
 	"exit_rules\x18\n" +
-	" \x03(\v2\x17.muster.api.v1.ExitRuleR\texitRulesB\x0e\n" +
+	" \x03(\v2\x17.muster.api.v1.ExitRuleR\texitRules\x12.\n" +
+	"\x06policy\x18\xf5\x03 \x01(\v2\x15.muster.api.v1.PolicyR\x06policy\x12=\n" +
+	"\verror_rules\x18\xf6\x03 \x03(\v2\x1b.muster.api.v1.OwnErrorRuleR\n" +
+	"errorRulesB\x0e\n" +
 	"\f_auto_resume\"4\n" +
 	"\n" +
 	"Elasticity\x12&\n" +
@@ -14630,7 +14802,11 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\vtask_failed\x18\t \x01(\bR\n" +
 	"taskFailed\x12(\n" +
 	"\x10worker_exit_code\x18\n" +
-	" \x01(\rR\x0eworkerExitCode\"\x93\x01\n" +
+	" \x01(\rR\x0eworkerExitCode\"l\n" +
+	"\fOwnErrorRule\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\bcontains\x18\x02 \x03(\tR\bcontains\x12,\n" +
+	"\x04kind\x18\x03 \x01(\x0e2\x18.muster.api.v1.ErrorKindR\x04kind\"\x93\x01\n" +
 	"\bExitRule\x12\x1d\n" +
 	"\n" +
 	"first_code\x18\x01 \x01(\rR\tfirstCode\x12\x1b\n" +
@@ -15036,7 +15212,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\vvictim_rank\x18\a \x01(\rH\x01R\n" +
 	"victimRank\x88\x01\x01B\a\n" +
 	"\x05_stepB\x0e\n" +
-	"\f_victim_rank\"\xdc\x1a\n" +
+	"\f_victim_rank\"\xfc\x1b\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -15124,7 +15300,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"inspection\x12B\n" +
 	"\x0flast_inspection\x18> \x01(\v2\x19.muster.api.v1.HangReportR\x0elastInspection\x12*\n" +
 	"\x05drill\x18F \x01(\v2\x14.muster.api.v1.DrillR\x05drill\x12%\n" +
-	"\x0efence_delay_ms\x18\xb0\x04 \x01(\rR\ffenceDelayMsB\x19\n" +
+	"\x0efence_delay_ms\x18\xb0\x04 \x01(\rR\ffenceDelayMs\x123\n" +
+	"\bfindings\x18\xf5\x03 \x03(\v2\x16.muster.api.v1.FindingR\bfindings\x12>\n" +
+	"\ftraining_end\x18\xf6\x03 \x01(\v2\x1a.muster.api.v1.TrainingEndR\vtrainingEnd\x12)\n" +
+	"\x10is_self_requeued\x18\xf7\x03 \x01(\bR\x0eisSelfRequeuedB\x19\n" +
 	"\x17_unused_checkpoint_stepB\x10\n" +
 	"\x0e_diverged_step\"\xbc\x01\n" +
 	"\fObservations\x12.\n" +
@@ -15278,7 +15457,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x10submitted_before\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x0fsubmittedBefore\x12\x16\n" +
 	"\x06active\x18\n" +
 	" \x01(\bR\x06active\x128\n" +
-	"\belements\x18\v \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\"\xcf\t\n" +
+	"\belements\x18\v \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\"\x87\n" +
+	"\n" +
 	"\x10UpdateJobRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x17\n" +
@@ -15313,7 +15493,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\arestart\x18\x1b \x01(\v2\x1d.muster.api.v1.RestartRequestH\x00R\arestart\x12>\n" +
 	"\n" +
 	"annotation\x18\x1c \x01(\v2\x1c.muster.api.v1.JobAnnotationH\x00R\n" +
-	"annotation\x12!\n" +
+	"annotation\x126\n" +
+	"\x06policy\x18\xf4\x03 \x01(\v2\x1b.muster.api.v1.PolicyChangeH\x00R\x06policy\x12!\n" +
 	"\frequeue_hold\x18\v \x01(\bR\vrequeueHold\x12\x18\n" +
 	"\aattempt\x18\f \x01(\rR\aattempt\x128\n" +
 	"\belements\x18\x16 \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\x12!\n" +
@@ -15469,7 +15650,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\fmax_rss_node\x18\x06 \x01(\rR\n" +
 	"maxRssNode\x12 \n" +
 	"\ftotal_rss_kb\x18\a \x01(\x04R\n" +
-	"totalRssKb\"\xca\v\n" +
+	"totalRssKb\"\x85\f\n" +
 	"\x04Step\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x18\n" +
@@ -15513,7 +15694,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\tdiagnosis\x18\x1b \x01(\v2\x18.muster.api.v1.DiagnosisR\tdiagnosis\x123\n" +
 	"\bprogress\x18\x1c \x01(\v2\x17.muster.api.v1.ProgressR\bprogress\x12<\n" +
 	"\vfirst_error\x18\x1d \x01(\v2\x1b.muster.api.v1.ProgramErrorR\n" +
-	"firstError\"\xd1\x01\n" +
+	"firstError\x129\n" +
+	"\n" +
+	"divergence\x18\xf4\x03 \x01(\v2\x18.muster.api.v1.BadOutputR\n" +
+	"divergence\"\xd1\x01\n" +
 	"\x11CreateStepRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x15\n" +
@@ -15755,11 +15939,12 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x14KIND_LIKELY_DIVERGED\x10\a\x12\x17\n" +
 	"\x13KIND_UNCAUGHT_ERROR\x10\b\x12\x13\n" +
 	"\x0fKIND_SLOW_STEPS\x10\t\x12\x1d\n" +
-	"\x19KIND_NEEDS_CHECKPOINT_DIR\x10\x14\"{\n" +
+	"\x19KIND_NEEDS_CHECKPOINT_DIR\x10\x14\"\xa3\x01\n" +
 	"\tBadOutput\x12\x1b\n" +
 	"\tgood_step\x18\x01 \x01(\x04R\bgoodStep\x127\n" +
 	"\tgood_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bgoodTime\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"\x81\x01\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12&\n" +
+	"\x0fis_failure_line\x18\x04 \x01(\bR\risFailureLine\"\x81\x01\n" +
 	"\bGpuUsage\x12\x1d\n" +
 	"\n" +
 	"sampled_ms\x18\x01 \x01(\x04R\tsampledMs\x12\x17\n" +
@@ -16003,7 +16188,7 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 28)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 120)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 121)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -16045,444 +16230,456 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(*ClassCount)(nil),             // 37: muster.api.v1.ClassCount
 	(*Progress)(nil),               // 38: muster.api.v1.Progress
 	(*ProgramError)(nil),           // 39: muster.api.v1.ProgramError
-	(*ExitRule)(nil),               // 40: muster.api.v1.ExitRule
-	(*FailedTask)(nil),             // 41: muster.api.v1.FailedTask
-	(*ResourceRequest)(nil),        // 42: muster.api.v1.ResourceRequest
-	(*LicenseRequest)(nil),         // 43: muster.api.v1.LicenseRequest
-	(*GresRequest)(nil),            // 44: muster.api.v1.GresRequest
-	(*TaskOptions)(nil),            // 45: muster.api.v1.TaskOptions
-	(*Container)(nil),              // 46: muster.api.v1.Container
-	(*ContainerMount)(nil),         // 47: muster.api.v1.ContainerMount
-	(*PinnedImage)(nil),            // 48: muster.api.v1.PinnedImage
-	(*RankProgram)(nil),            // 49: muster.api.v1.RankProgram
-	(*ResourceLimit)(nil),          // 50: muster.api.v1.ResourceLimit
-	(*WarnSignal)(nil),             // 51: muster.api.v1.WarnSignal
-	(*JobSpec)(nil),                // 52: muster.api.v1.JobSpec
-	(*EvaluationOptions)(nil),      // 53: muster.api.v1.EvaluationOptions
-	(*VerifiedCheckpoints)(nil),    // 54: muster.api.v1.VerifiedCheckpoints
-	(*Dependency)(nil),             // 55: muster.api.v1.Dependency
-	(*JobOwner)(nil),               // 56: muster.api.v1.JobOwner
-	(*JobStatus)(nil),              // 57: muster.api.v1.JobStatus
-	(*Obstacle)(nil),               // 58: muster.api.v1.Obstacle
-	(*JobInput)(nil),               // 59: muster.api.v1.JobInput
-	(*Job)(nil),                    // 60: muster.api.v1.Job
-	(*TraceContext)(nil),           // 61: muster.api.v1.TraceContext
-	(*NodeGroup)(nil),              // 62: muster.api.v1.NodeGroup
-	(*GresShare)(nil),              // 63: muster.api.v1.GresShare
-	(*Placement)(nil),              // 64: muster.api.v1.Placement
-	(*PreparedNode)(nil),           // 65: muster.api.v1.PreparedNode
-	(*SignalOrder)(nil),            // 66: muster.api.v1.SignalOrder
-	(*Attempt)(nil),                // 67: muster.api.v1.Attempt
-	(*Observations)(nil),           // 68: muster.api.v1.Observations
-	(*Straggler)(nil),              // 69: muster.api.v1.Straggler
-	(*NodeMembership)(nil),         // 70: muster.api.v1.NodeMembership
-	(*ReportedNode)(nil),           // 71: muster.api.v1.ReportedNode
-	(*JoinedNode)(nil),             // 72: muster.api.v1.JoinedNode
-	(*DrainDeadline)(nil),          // 73: muster.api.v1.DrainDeadline
-	(*NodeChange)(nil),             // 74: muster.api.v1.NodeChange
-	(*ReleasedResources)(nil),      // 75: muster.api.v1.ReleasedResources
-	(*InfrastructureFault)(nil),    // 76: muster.api.v1.InfrastructureFault
-	(*UnpreparedNode)(nil),         // 77: muster.api.v1.UnpreparedNode
-	(*Leftover)(nil),               // 78: muster.api.v1.Leftover
-	(*SubmitJobsRequest)(nil),      // 79: muster.api.v1.SubmitJobsRequest
-	(*JobSubmission)(nil),          // 80: muster.api.v1.JobSubmission
-	(*SubmitJobsResponse)(nil),     // 81: muster.api.v1.SubmitJobsResponse
-	(*SubmitResult)(nil),           // 82: muster.api.v1.SubmitResult
-	(*CancelJobsRequest)(nil),      // 83: muster.api.v1.CancelJobsRequest
-	(*CancelJobsResponse)(nil),     // 84: muster.api.v1.CancelJobsResponse
-	(*ArrayElements)(nil),          // 85: muster.api.v1.ArrayElements
-	(*JobFilter)(nil),              // 86: muster.api.v1.JobFilter
-	(*UpdateJobRequest)(nil),       // 87: muster.api.v1.UpdateJobRequest
-	(*JobEdit)(nil),                // 88: muster.api.v1.JobEdit
-	(*JobResize)(nil),              // 89: muster.api.v1.JobResize
-	(*NodeReport)(nil),             // 90: muster.api.v1.NodeReport
-	(*RestartRequest)(nil),         // 91: muster.api.v1.RestartRequest
-	(*ScriptArguments)(nil),        // 92: muster.api.v1.ScriptArguments
-	(*RequestedRestart)(nil),       // 93: muster.api.v1.RequestedRestart
-	(*StepTimeLimit)(nil),          // 94: muster.api.v1.StepTimeLimit
-	(*DependencyChange)(nil),       // 95: muster.api.v1.DependencyChange
-	(*UpdateJobResponse)(nil),      // 96: muster.api.v1.UpdateJobResponse
-	(*GetJobRequest)(nil),          // 97: muster.api.v1.GetJobRequest
-	(*GetJobResponse)(nil),         // 98: muster.api.v1.GetJobResponse
-	(*NodeShare)(nil),              // 99: muster.api.v1.NodeShare
-	(*ListJobsRequest)(nil),        // 100: muster.api.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),       // 101: muster.api.v1.ListJobsResponse
-	(*WatchJobsRequest)(nil),       // 102: muster.api.v1.WatchJobsRequest
-	(*WatchJobsResponse)(nil),      // 103: muster.api.v1.WatchJobsResponse
-	(*StepSpec)(nil),               // 104: muster.api.v1.StepSpec
-	(*StepGroup)(nil),              // 105: muster.api.v1.StepGroup
-	(*StepUsage)(nil),              // 106: muster.api.v1.StepUsage
-	(*Step)(nil),                   // 107: muster.api.v1.Step
-	(*CreateStepRequest)(nil),      // 108: muster.api.v1.CreateStepRequest
-	(*CreateStepResponse)(nil),     // 109: muster.api.v1.CreateStepResponse
-	(*GetStepRequest)(nil),         // 110: muster.api.v1.GetStepRequest
-	(*GetStepResponse)(nil),        // 111: muster.api.v1.GetStepResponse
-	(*PublishOutputsRequest)(nil),  // 112: muster.api.v1.PublishOutputsRequest
-	(*PublishOutputsResponse)(nil), // 113: muster.api.v1.PublishOutputsResponse
-	(*GetOutputsRequest)(nil),      // 114: muster.api.v1.GetOutputsRequest
-	(*GetOutputsResponse)(nil),     // 115: muster.api.v1.GetOutputsResponse
-	(*Suspension)(nil),             // 116: muster.api.v1.Suspension
-	(*JobStorage)(nil),             // 117: muster.api.v1.JobStorage
-	(*StorageFault)(nil),           // 118: muster.api.v1.StorageFault
-	(*PreemptionTimes)(nil),        // 119: muster.api.v1.PreemptionTimes
-	(*Diagnosis)(nil),              // 120: muster.api.v1.Diagnosis
-	(*Evidence)(nil),               // 121: muster.api.v1.Evidence
-	(*PairSearch)(nil),             // 122: muster.api.v1.PairSearch
-	(*PairAnswer)(nil),             // 123: muster.api.v1.PairAnswer
-	(*FailureStreak)(nil),          // 124: muster.api.v1.FailureStreak
-	(*AvoidedNode)(nil),            // 125: muster.api.v1.AvoidedNode
-	(*Suspicion)(nil),              // 126: muster.api.v1.Suspicion
-	(*CheckpointTrial)(nil),        // 127: muster.api.v1.CheckpointTrial
-	(*StoppedGroup)(nil),           // 128: muster.api.v1.StoppedGroup
-	(*Interruptions)(nil),          // 129: muster.api.v1.Interruptions
-	(*Intervention)(nil),           // 130: muster.api.v1.Intervention
-	(*TimeCap)(nil),                // 131: muster.api.v1.TimeCap
-	(*EndWarning)(nil),             // 132: muster.api.v1.EndWarning
-	(*ProgressSample)(nil),         // 133: muster.api.v1.ProgressSample
-	(*AttemptWarning)(nil),         // 134: muster.api.v1.AttemptWarning
-	(*BadOutput)(nil),              // 135: muster.api.v1.BadOutput
-	(*GpuUsage)(nil),               // 136: muster.api.v1.GpuUsage
-	(*HangReport)(nil),             // 137: muster.api.v1.HangReport
-	(*CollectiveLag)(nil),          // 138: muster.api.v1.CollectiveLag
-	(*RankProgress)(nil),           // 139: muster.api.v1.RankProgress
-	(*StackGroup)(nil),             // 140: muster.api.v1.StackGroup
-	(*Stack)(nil),                  // 141: muster.api.v1.Stack
-	(*JobAnnotation)(nil),          // 142: muster.api.v1.JobAnnotation
-	(*SiteOptionValue)(nil),        // 143: muster.api.v1.SiteOptionValue
-	nil,                            // 144: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 145: muster.api.v1.NodeShare.GresEntry
-	(*PairSearch_Member)(nil),      // 146: muster.api.v1.PairSearch.Member
-	(*PairSearch_Test)(nil),        // 147: muster.api.v1.PairSearch.Test
-	(*timestamppb.Timestamp)(nil),  // 148: google.protobuf.Timestamp
-	(*StepRate)(nil),               // 149: muster.api.v1.StepRate
-	(ProtectionCheck_Question)(0),  // 150: muster.api.v1.ProtectionCheck.Question
-	(*CheckpointOptions)(nil),      // 151: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 152: muster.api.v1.Revision
-	(*Fence)(nil),                  // 153: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 154: muster.api.v1.ResumePoint
-	(*FiniteLoss)(nil),             // 155: muster.api.v1.FiniteLoss
-	(*Drill)(nil),                  // 156: muster.api.v1.Drill
-	(*ErrorDetail)(nil),            // 157: muster.api.v1.ErrorDetail
-	(Drill_Kind)(0),                // 158: muster.api.v1.Drill.Kind
-	(*ReadOptions)(nil),            // 159: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 160: muster.api.v1.ReadInfo
-	(*Protection)(nil),             // 161: muster.api.v1.Protection
-	(*Page)(nil),                   // 162: muster.api.v1.Page
-	(*TaskExit)(nil),               // 163: muster.api.v1.TaskExit
+	(*OwnErrorRule)(nil),           // 40: muster.api.v1.OwnErrorRule
+	(*ExitRule)(nil),               // 41: muster.api.v1.ExitRule
+	(*FailedTask)(nil),             // 42: muster.api.v1.FailedTask
+	(*ResourceRequest)(nil),        // 43: muster.api.v1.ResourceRequest
+	(*LicenseRequest)(nil),         // 44: muster.api.v1.LicenseRequest
+	(*GresRequest)(nil),            // 45: muster.api.v1.GresRequest
+	(*TaskOptions)(nil),            // 46: muster.api.v1.TaskOptions
+	(*Container)(nil),              // 47: muster.api.v1.Container
+	(*ContainerMount)(nil),         // 48: muster.api.v1.ContainerMount
+	(*PinnedImage)(nil),            // 49: muster.api.v1.PinnedImage
+	(*RankProgram)(nil),            // 50: muster.api.v1.RankProgram
+	(*ResourceLimit)(nil),          // 51: muster.api.v1.ResourceLimit
+	(*WarnSignal)(nil),             // 52: muster.api.v1.WarnSignal
+	(*JobSpec)(nil),                // 53: muster.api.v1.JobSpec
+	(*EvaluationOptions)(nil),      // 54: muster.api.v1.EvaluationOptions
+	(*VerifiedCheckpoints)(nil),    // 55: muster.api.v1.VerifiedCheckpoints
+	(*Dependency)(nil),             // 56: muster.api.v1.Dependency
+	(*JobOwner)(nil),               // 57: muster.api.v1.JobOwner
+	(*JobStatus)(nil),              // 58: muster.api.v1.JobStatus
+	(*Obstacle)(nil),               // 59: muster.api.v1.Obstacle
+	(*JobInput)(nil),               // 60: muster.api.v1.JobInput
+	(*Job)(nil),                    // 61: muster.api.v1.Job
+	(*TraceContext)(nil),           // 62: muster.api.v1.TraceContext
+	(*NodeGroup)(nil),              // 63: muster.api.v1.NodeGroup
+	(*GresShare)(nil),              // 64: muster.api.v1.GresShare
+	(*Placement)(nil),              // 65: muster.api.v1.Placement
+	(*PreparedNode)(nil),           // 66: muster.api.v1.PreparedNode
+	(*SignalOrder)(nil),            // 67: muster.api.v1.SignalOrder
+	(*Attempt)(nil),                // 68: muster.api.v1.Attempt
+	(*Observations)(nil),           // 69: muster.api.v1.Observations
+	(*Straggler)(nil),              // 70: muster.api.v1.Straggler
+	(*NodeMembership)(nil),         // 71: muster.api.v1.NodeMembership
+	(*ReportedNode)(nil),           // 72: muster.api.v1.ReportedNode
+	(*JoinedNode)(nil),             // 73: muster.api.v1.JoinedNode
+	(*DrainDeadline)(nil),          // 74: muster.api.v1.DrainDeadline
+	(*NodeChange)(nil),             // 75: muster.api.v1.NodeChange
+	(*ReleasedResources)(nil),      // 76: muster.api.v1.ReleasedResources
+	(*InfrastructureFault)(nil),    // 77: muster.api.v1.InfrastructureFault
+	(*UnpreparedNode)(nil),         // 78: muster.api.v1.UnpreparedNode
+	(*Leftover)(nil),               // 79: muster.api.v1.Leftover
+	(*SubmitJobsRequest)(nil),      // 80: muster.api.v1.SubmitJobsRequest
+	(*JobSubmission)(nil),          // 81: muster.api.v1.JobSubmission
+	(*SubmitJobsResponse)(nil),     // 82: muster.api.v1.SubmitJobsResponse
+	(*SubmitResult)(nil),           // 83: muster.api.v1.SubmitResult
+	(*CancelJobsRequest)(nil),      // 84: muster.api.v1.CancelJobsRequest
+	(*CancelJobsResponse)(nil),     // 85: muster.api.v1.CancelJobsResponse
+	(*ArrayElements)(nil),          // 86: muster.api.v1.ArrayElements
+	(*JobFilter)(nil),              // 87: muster.api.v1.JobFilter
+	(*UpdateJobRequest)(nil),       // 88: muster.api.v1.UpdateJobRequest
+	(*JobEdit)(nil),                // 89: muster.api.v1.JobEdit
+	(*JobResize)(nil),              // 90: muster.api.v1.JobResize
+	(*NodeReport)(nil),             // 91: muster.api.v1.NodeReport
+	(*RestartRequest)(nil),         // 92: muster.api.v1.RestartRequest
+	(*ScriptArguments)(nil),        // 93: muster.api.v1.ScriptArguments
+	(*RequestedRestart)(nil),       // 94: muster.api.v1.RequestedRestart
+	(*StepTimeLimit)(nil),          // 95: muster.api.v1.StepTimeLimit
+	(*DependencyChange)(nil),       // 96: muster.api.v1.DependencyChange
+	(*UpdateJobResponse)(nil),      // 97: muster.api.v1.UpdateJobResponse
+	(*GetJobRequest)(nil),          // 98: muster.api.v1.GetJobRequest
+	(*GetJobResponse)(nil),         // 99: muster.api.v1.GetJobResponse
+	(*NodeShare)(nil),              // 100: muster.api.v1.NodeShare
+	(*ListJobsRequest)(nil),        // 101: muster.api.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),       // 102: muster.api.v1.ListJobsResponse
+	(*WatchJobsRequest)(nil),       // 103: muster.api.v1.WatchJobsRequest
+	(*WatchJobsResponse)(nil),      // 104: muster.api.v1.WatchJobsResponse
+	(*StepSpec)(nil),               // 105: muster.api.v1.StepSpec
+	(*StepGroup)(nil),              // 106: muster.api.v1.StepGroup
+	(*StepUsage)(nil),              // 107: muster.api.v1.StepUsage
+	(*Step)(nil),                   // 108: muster.api.v1.Step
+	(*CreateStepRequest)(nil),      // 109: muster.api.v1.CreateStepRequest
+	(*CreateStepResponse)(nil),     // 110: muster.api.v1.CreateStepResponse
+	(*GetStepRequest)(nil),         // 111: muster.api.v1.GetStepRequest
+	(*GetStepResponse)(nil),        // 112: muster.api.v1.GetStepResponse
+	(*PublishOutputsRequest)(nil),  // 113: muster.api.v1.PublishOutputsRequest
+	(*PublishOutputsResponse)(nil), // 114: muster.api.v1.PublishOutputsResponse
+	(*GetOutputsRequest)(nil),      // 115: muster.api.v1.GetOutputsRequest
+	(*GetOutputsResponse)(nil),     // 116: muster.api.v1.GetOutputsResponse
+	(*Suspension)(nil),             // 117: muster.api.v1.Suspension
+	(*JobStorage)(nil),             // 118: muster.api.v1.JobStorage
+	(*StorageFault)(nil),           // 119: muster.api.v1.StorageFault
+	(*PreemptionTimes)(nil),        // 120: muster.api.v1.PreemptionTimes
+	(*Diagnosis)(nil),              // 121: muster.api.v1.Diagnosis
+	(*Evidence)(nil),               // 122: muster.api.v1.Evidence
+	(*PairSearch)(nil),             // 123: muster.api.v1.PairSearch
+	(*PairAnswer)(nil),             // 124: muster.api.v1.PairAnswer
+	(*FailureStreak)(nil),          // 125: muster.api.v1.FailureStreak
+	(*AvoidedNode)(nil),            // 126: muster.api.v1.AvoidedNode
+	(*Suspicion)(nil),              // 127: muster.api.v1.Suspicion
+	(*CheckpointTrial)(nil),        // 128: muster.api.v1.CheckpointTrial
+	(*StoppedGroup)(nil),           // 129: muster.api.v1.StoppedGroup
+	(*Interruptions)(nil),          // 130: muster.api.v1.Interruptions
+	(*Intervention)(nil),           // 131: muster.api.v1.Intervention
+	(*TimeCap)(nil),                // 132: muster.api.v1.TimeCap
+	(*EndWarning)(nil),             // 133: muster.api.v1.EndWarning
+	(*ProgressSample)(nil),         // 134: muster.api.v1.ProgressSample
+	(*AttemptWarning)(nil),         // 135: muster.api.v1.AttemptWarning
+	(*BadOutput)(nil),              // 136: muster.api.v1.BadOutput
+	(*GpuUsage)(nil),               // 137: muster.api.v1.GpuUsage
+	(*HangReport)(nil),             // 138: muster.api.v1.HangReport
+	(*CollectiveLag)(nil),          // 139: muster.api.v1.CollectiveLag
+	(*RankProgress)(nil),           // 140: muster.api.v1.RankProgress
+	(*StackGroup)(nil),             // 141: muster.api.v1.StackGroup
+	(*Stack)(nil),                  // 142: muster.api.v1.Stack
+	(*JobAnnotation)(nil),          // 143: muster.api.v1.JobAnnotation
+	(*SiteOptionValue)(nil),        // 144: muster.api.v1.SiteOptionValue
+	nil,                            // 145: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 146: muster.api.v1.NodeShare.GresEntry
+	(*PairSearch_Member)(nil),      // 147: muster.api.v1.PairSearch.Member
+	(*PairSearch_Test)(nil),        // 148: muster.api.v1.PairSearch.Test
+	(*timestamppb.Timestamp)(nil),  // 149: google.protobuf.Timestamp
+	(*StepRate)(nil),               // 150: muster.api.v1.StepRate
+	(ProtectionCheck_Question)(0),  // 151: muster.api.v1.ProtectionCheck.Question
+	(*Policy)(nil),                 // 152: muster.api.v1.Policy
+	(*CheckpointOptions)(nil),      // 153: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 154: muster.api.v1.Revision
+	(*Fence)(nil),                  // 155: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 156: muster.api.v1.ResumePoint
+	(*FiniteLoss)(nil),             // 157: muster.api.v1.FiniteLoss
+	(*Drill)(nil),                  // 158: muster.api.v1.Drill
+	(*Finding)(nil),                // 159: muster.api.v1.Finding
+	(*TrainingEnd)(nil),            // 160: muster.api.v1.TrainingEnd
+	(*ErrorDetail)(nil),            // 161: muster.api.v1.ErrorDetail
+	(*PolicyChange)(nil),           // 162: muster.api.v1.PolicyChange
+	(Drill_Kind)(0),                // 163: muster.api.v1.Drill.Kind
+	(*ReadOptions)(nil),            // 164: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 165: muster.api.v1.ReadInfo
+	(*Protection)(nil),             // 166: muster.api.v1.Protection
+	(*Page)(nil),                   // 167: muster.api.v1.Page
+	(*TaskExit)(nil),               // 168: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
 	4,   // 1: muster.api.v1.RecoveryRule.action:type_name -> muster.api.v1.RecoveryAction
 	16,  // 2: muster.api.v1.ProgressWatch.phase:type_name -> muster.api.v1.ProgressWatch.Phase
-	148, // 3: muster.api.v1.ProgressWatch.first_sign_time:type_name -> google.protobuf.Timestamp
-	148, // 4: muster.api.v1.ProgressWatch.last_sign_time:type_name -> google.protobuf.Timestamp
-	148, // 5: muster.api.v1.ProgressWatch.silent_since:type_name -> google.protobuf.Timestamp
-	148, // 6: muster.api.v1.ProgressWatch.watched_since:type_name -> google.protobuf.Timestamp
-	148, // 7: muster.api.v1.ProgressWatch.review_time:type_name -> google.protobuf.Timestamp
+	149, // 3: muster.api.v1.ProgressWatch.first_sign_time:type_name -> google.protobuf.Timestamp
+	149, // 4: muster.api.v1.ProgressWatch.last_sign_time:type_name -> google.protobuf.Timestamp
+	149, // 5: muster.api.v1.ProgressWatch.silent_since:type_name -> google.protobuf.Timestamp
+	149, // 6: muster.api.v1.ProgressWatch.watched_since:type_name -> google.protobuf.Timestamp
+	149, // 7: muster.api.v1.ProgressWatch.review_time:type_name -> google.protobuf.Timestamp
 	33,  // 8: muster.api.v1.ProgressWatch.work:type_name -> muster.api.v1.WorkSigns
 	31,  // 9: muster.api.v1.ProgressWatch.memory:type_name -> muster.api.v1.ProgressMemory
 	33,  // 10: muster.api.v1.ProgressWatch.answers:type_name -> muster.api.v1.WorkSigns
-	148, // 11: muster.api.v1.ProgressWatch.timed_out_since:type_name -> google.protobuf.Timestamp
+	149, // 11: muster.api.v1.ProgressWatch.timed_out_since:type_name -> google.protobuf.Timestamp
 	32,  // 12: muster.api.v1.ProgressMemory.hung_start:type_name -> muster.api.v1.HangVerdict
 	32,  // 13: muster.api.v1.ProgressMemory.hung_training:type_name -> muster.api.v1.HangVerdict
-	149, // 14: muster.api.v1.ProgressMemory.rate:type_name -> muster.api.v1.StepRate
-	150, // 15: muster.api.v1.ProgressMemory.announced:type_name -> muster.api.v1.ProtectionCheck.Question
+	150, // 14: muster.api.v1.ProgressMemory.rate:type_name -> muster.api.v1.StepRate
+	151, // 15: muster.api.v1.ProgressMemory.announced:type_name -> muster.api.v1.ProtectionCheck.Question
 	17,  // 16: muster.api.v1.WorkSigns.verdict:type_name -> muster.api.v1.WorkSigns.Verdict
 	28,  // 17: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
 	29,  // 18: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
 	35,  // 19: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
-	40,  // 20: muster.api.v1.RecoveryPolicy.exit_rules:type_name -> muster.api.v1.ExitRule
-	5,   // 21: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	148, // 22: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	148, // 23: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
-	3,   // 24: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	148, // 25: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	148, // 26: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
-	6,   // 27: muster.api.v1.ProgramError.kind:type_name -> muster.api.v1.ErrorKind
-	148, // 28: muster.api.v1.ProgramError.time:type_name -> google.protobuf.Timestamp
-	4,   // 29: muster.api.v1.ExitRule.action:type_name -> muster.api.v1.RecoveryAction
-	148, // 30: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
-	44,  // 31: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
-	43,  // 32: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
-	42,  // 33: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
-	49,  // 34: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
-	50,  // 35: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
-	46,  // 36: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
-	143, // 37: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
-	47,  // 38: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
-	7,   // 39: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
-	8,   // 40: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
-	9,   // 41: muster.api.v1.ContainerMount.kind:type_name -> muster.api.v1.ContainerMountKind
-	0,   // 42: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
-	42,  // 43: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	45,  // 44: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	148, // 45: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
-	51,  // 46: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	34,  // 47: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	151, // 48: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	55,  // 49: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	148, // 50: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
-	10,  // 51: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
-	46,  // 52: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
-	53,  // 53: muster.api.v1.JobSpec.evaluation:type_name -> muster.api.v1.EvaluationOptions
-	52,  // 54: muster.api.v1.EvaluationOptions.job:type_name -> muster.api.v1.JobSpec
-	11,  // 55: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
-	1,   // 56: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
-	2,   // 57: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	148, // 58: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	148, // 59: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	148, // 60: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	148, // 61: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	148, // 62: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
-	37,  // 63: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
-	59,  // 64: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	116, // 65: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	152, // 66: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	117, // 67: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	118, // 68: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	119, // 69: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
-	15,  // 70: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
-	48,  // 71: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
-	46,  // 72: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
-	58,  // 73: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
-	74,  // 74: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
-	68,  // 75: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
-	124, // 76: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
-	125, // 77: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
-	127, // 78: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
-	148, // 79: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
-	131, // 80: muster.api.v1.JobStatus.cap:type_name -> muster.api.v1.TimeCap
-	132, // 81: muster.api.v1.JobStatus.end_warning:type_name -> muster.api.v1.EndWarning
-	130, // 82: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
-	129, // 83: muster.api.v1.JobStatus.interruptions:type_name -> muster.api.v1.Interruptions
-	1,   // 84: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
-	54,  // 85: muster.api.v1.JobStatus.verified_checkpoints:type_name -> muster.api.v1.VerifiedCheckpoints
-	18,  // 86: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
-	19,  // 87: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	152, // 88: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
-	52,  // 89: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
-	56,  // 90: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
-	57,  // 91: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
-	61,  // 92: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
-	63,  // 93: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
-	62,  // 94: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	152, // 95: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	153, // 96: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
-	12,  // 97: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
-	64,  // 98: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
-	65,  // 99: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	148, // 100: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	148, // 101: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	148, // 102: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
-	3,   // 103: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
-	66,  // 104: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
-	1,   // 105: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	78,  // 106: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	77,  // 107: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	78,  // 108: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	148, // 109: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	154, // 110: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
-	4,   // 111: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	148, // 112: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
-	36,  // 113: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
-	38,  // 114: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	148, // 115: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	116, // 116: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	152, // 117: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
-	76,  // 118: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	154, // 119: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	70,  // 120: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
-	68,  // 121: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
-	120, // 122: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
-	128, // 123: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
-	137, // 124: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
-	133, // 125: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
-	135, // 126: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
-	136, // 127: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	93,  // 128: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
-	154, // 129: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
-	134, // 130: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
-	155, // 131: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	118, // 132: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
-	122, // 133: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
-	39,  // 134: muster.api.v1.Attempt.first_error:type_name -> muster.api.v1.ProgramError
-	30,  // 135: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
-	137, // 136: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
-	137, // 137: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
-	156, // 138: muster.api.v1.Attempt.drill:type_name -> muster.api.v1.Drill
-	148, // 139: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
-	69,  // 140: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
-	148, // 141: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
-	74,  // 142: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
-	72,  // 143: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
-	73,  // 144: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
-	71,  // 145: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
-	148, // 146: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
-	20,  // 147: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	148, // 148: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	148, // 149: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	148, // 150: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
-	148, // 151: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
-	75,  // 152: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
-	13,  // 153: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	148, // 154: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	63,  // 155: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	80,  // 156: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	52,  // 157: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	144, // 158: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	80,  // 159: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
-	82,  // 160: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	152, // 161: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	157, // 162: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	86,  // 163: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	157, // 164: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	152, // 165: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 166: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	148, // 167: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	148, // 168: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	85,  // 169: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	95,  // 170: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	148, // 171: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	148, // 172: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	42,  // 173: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	88,  // 174: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	94,  // 175: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	89,  // 176: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	90,  // 177: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
-	91,  // 178: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
-	142, // 179: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
-	85,  // 180: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	52,  // 181: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	92,  // 182: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
-	34,  // 183: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	151, // 184: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	158, // 185: muster.api.v1.RestartRequest.drill:type_name -> muster.api.v1.Drill.Kind
-	91,  // 186: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
-	148, // 187: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
-	55,  // 188: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	157, // 189: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	152, // 190: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	159, // 191: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	60,  // 192: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	67,  // 193: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	107, // 194: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	160, // 195: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	99,  // 196: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	161, // 197: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
-	145, // 198: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	86,  // 199: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	162, // 200: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	159, // 201: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	60,  // 202: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	107, // 203: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	160, // 204: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	86,  // 205: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	152, // 206: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	60,  // 207: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	107, // 208: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	152, // 209: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	42,  // 210: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	45,  // 211: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	104, // 212: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	51,  // 213: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	105, // 214: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	152, // 215: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	104, // 216: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	14,  // 217: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	64,  // 218: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	163, // 219: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	148, // 220: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	148, // 221: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	148, // 222: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	65,  // 223: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	14,  // 224: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	106, // 225: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	148, // 226: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	148, // 227: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	41,  // 228: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	61,  // 229: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	46,  // 230: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	154, // 231: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
-	120, // 232: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
-	38,  // 233: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
-	39,  // 234: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
-	104, // 235: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	107, // 236: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	99,  // 237: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	152, // 238: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	159, // 239: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	107, // 240: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	99,  // 241: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	160, // 242: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	152, // 243: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	159, // 244: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	160, // 245: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	148, // 246: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	148, // 247: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	148, // 248: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	148, // 249: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	3,   // 250: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
-	121, // 251: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
-	148, // 252: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
-	3,   // 253: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
-	4,   // 254: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
-	21,  // 255: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
-	124, // 256: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
-	22,  // 257: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
-	146, // 258: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
-	147, // 259: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
-	147, // 260: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
-	23,  // 261: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
-	148, // 262: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
-	148, // 263: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
-	126, // 264: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
-	148, // 265: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
-	24,  // 266: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
-	148, // 267: muster.api.v1.Interruptions.first_time:type_name -> google.protobuf.Timestamp
-	148, // 268: muster.api.v1.Interruptions.last_time:type_name -> google.protobuf.Timestamp
-	148, // 269: muster.api.v1.Interruptions.announce_time:type_name -> google.protobuf.Timestamp
-	148, // 270: muster.api.v1.Interruptions.recover_time:type_name -> google.protobuf.Timestamp
-	25,  // 271: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
-	148, // 272: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
-	26,  // 273: muster.api.v1.TimeCap.cause:type_name -> muster.api.v1.TimeCap.Cause
-	148, // 274: muster.api.v1.EndWarning.end_time:type_name -> google.protobuf.Timestamp
-	148, // 275: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
-	27,  // 276: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
-	148, // 277: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
-	148, // 278: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
-	148, // 279: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
-	139, // 280: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
-	140, // 281: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
-	138, // 282: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
-	148, // 283: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
-	141, // 284: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
-	123, // 285: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
-	23,  // 286: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
-	79,  // 287: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	83,  // 288: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	87,  // 289: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	97,  // 290: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	100, // 291: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	102, // 292: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	108, // 293: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	110, // 294: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	112, // 295: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	114, // 296: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	81,  // 297: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	84,  // 298: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	96,  // 299: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	98,  // 300: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	101, // 301: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	103, // 302: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	109, // 303: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	111, // 304: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	113, // 305: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	115, // 306: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	297, // [297:307] is the sub-list for method output_type
-	287, // [287:297] is the sub-list for method input_type
-	287, // [287:287] is the sub-list for extension type_name
-	287, // [287:287] is the sub-list for extension extendee
-	0,   // [0:287] is the sub-list for field type_name
+	41,  // 20: muster.api.v1.RecoveryPolicy.exit_rules:type_name -> muster.api.v1.ExitRule
+	152, // 21: muster.api.v1.RecoveryPolicy.policy:type_name -> muster.api.v1.Policy
+	40,  // 22: muster.api.v1.RecoveryPolicy.error_rules:type_name -> muster.api.v1.OwnErrorRule
+	5,   // 23: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
+	149, // 24: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	149, // 25: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	3,   // 26: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
+	149, // 27: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	149, // 28: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	6,   // 29: muster.api.v1.ProgramError.kind:type_name -> muster.api.v1.ErrorKind
+	149, // 30: muster.api.v1.ProgramError.time:type_name -> google.protobuf.Timestamp
+	6,   // 31: muster.api.v1.OwnErrorRule.kind:type_name -> muster.api.v1.ErrorKind
+	4,   // 32: muster.api.v1.ExitRule.action:type_name -> muster.api.v1.RecoveryAction
+	149, // 33: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	45,  // 34: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
+	44,  // 35: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
+	43,  // 36: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
+	50,  // 37: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
+	51,  // 38: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
+	47,  // 39: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
+	144, // 40: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
+	48,  // 41: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
+	7,   // 42: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
+	8,   // 43: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
+	9,   // 44: muster.api.v1.ContainerMount.kind:type_name -> muster.api.v1.ContainerMountKind
+	0,   // 45: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
+	43,  // 46: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	46,  // 47: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	149, // 48: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	52,  // 49: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	34,  // 50: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	153, // 51: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	56,  // 52: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
+	149, // 53: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	10,  // 54: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
+	47,  // 55: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
+	54,  // 56: muster.api.v1.JobSpec.evaluation:type_name -> muster.api.v1.EvaluationOptions
+	53,  // 57: muster.api.v1.EvaluationOptions.job:type_name -> muster.api.v1.JobSpec
+	11,  // 58: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
+	1,   // 59: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
+	2,   // 60: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
+	149, // 61: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	149, // 62: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	149, // 63: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	149, // 64: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	149, // 65: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	37,  // 66: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
+	60,  // 67: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
+	117, // 68: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	154, // 69: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	118, // 70: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	119, // 71: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	120, // 72: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	15,  // 73: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
+	49,  // 74: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
+	47,  // 75: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
+	59,  // 76: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
+	75,  // 77: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
+	69,  // 78: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
+	125, // 79: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
+	126, // 80: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
+	128, // 81: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
+	149, // 82: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
+	132, // 83: muster.api.v1.JobStatus.cap:type_name -> muster.api.v1.TimeCap
+	133, // 84: muster.api.v1.JobStatus.end_warning:type_name -> muster.api.v1.EndWarning
+	131, // 85: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
+	130, // 86: muster.api.v1.JobStatus.interruptions:type_name -> muster.api.v1.Interruptions
+	1,   // 87: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
+	55,  // 88: muster.api.v1.JobStatus.verified_checkpoints:type_name -> muster.api.v1.VerifiedCheckpoints
+	18,  // 89: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
+	19,  // 90: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
+	154, // 91: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	53,  // 92: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
+	57,  // 93: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
+	58,  // 94: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
+	62,  // 95: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
+	64,  // 96: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
+	63,  // 97: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
+	154, // 98: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	155, // 99: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	12,  // 100: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
+	65,  // 101: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
+	66,  // 102: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
+	149, // 103: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	149, // 104: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	149, // 105: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	3,   // 106: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
+	67,  // 107: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
+	1,   // 108: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
+	79,  // 109: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	78,  // 110: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	79,  // 111: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	149, // 112: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	156, // 113: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	4,   // 114: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
+	149, // 115: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	36,  // 116: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
+	38,  // 117: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
+	149, // 118: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	117, // 119: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	154, // 120: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	77,  // 121: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
+	156, // 122: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	71,  // 123: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
+	69,  // 124: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
+	121, // 125: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
+	129, // 126: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
+	138, // 127: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
+	134, // 128: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
+	136, // 129: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
+	137, // 130: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	94,  // 131: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
+	156, // 132: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
+	135, // 133: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
+	157, // 134: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	119, // 135: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
+	123, // 136: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
+	39,  // 137: muster.api.v1.Attempt.first_error:type_name -> muster.api.v1.ProgramError
+	30,  // 138: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
+	138, // 139: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
+	138, // 140: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
+	158, // 141: muster.api.v1.Attempt.drill:type_name -> muster.api.v1.Drill
+	159, // 142: muster.api.v1.Attempt.findings:type_name -> muster.api.v1.Finding
+	160, // 143: muster.api.v1.Attempt.training_end:type_name -> muster.api.v1.TrainingEnd
+	149, // 144: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	70,  // 145: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
+	149, // 146: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	75,  // 147: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
+	73,  // 148: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
+	74,  // 149: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
+	72,  // 150: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
+	149, // 151: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	20,  // 152: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
+	149, // 153: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	149, // 154: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	149, // 155: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	149, // 156: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	76,  // 157: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
+	13,  // 158: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	149, // 159: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	64,  // 160: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	81,  // 161: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	53,  // 162: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	145, // 163: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	81,  // 164: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
+	83,  // 165: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	154, // 166: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	161, // 167: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	87,  // 168: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	161, // 169: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	154, // 170: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 171: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	149, // 172: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	149, // 173: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	86,  // 174: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	96,  // 175: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	149, // 176: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	149, // 177: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	43,  // 178: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	89,  // 179: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	95,  // 180: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	90,  // 181: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	91,  // 182: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	92,  // 183: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
+	143, // 184: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
+	162, // 185: muster.api.v1.UpdateJobRequest.policy:type_name -> muster.api.v1.PolicyChange
+	86,  // 186: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	53,  // 187: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	93,  // 188: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
+	34,  // 189: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	153, // 190: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	163, // 191: muster.api.v1.RestartRequest.drill:type_name -> muster.api.v1.Drill.Kind
+	92,  // 192: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
+	149, // 193: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
+	56,  // 194: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	161, // 195: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	154, // 196: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	164, // 197: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	61,  // 198: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	68,  // 199: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	108, // 200: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	165, // 201: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	100, // 202: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	166, // 203: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
+	146, // 204: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	87,  // 205: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	167, // 206: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	164, // 207: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	61,  // 208: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	108, // 209: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	165, // 210: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	87,  // 211: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	154, // 212: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	61,  // 213: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	108, // 214: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	154, // 215: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	43,  // 216: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	46,  // 217: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	105, // 218: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	52,  // 219: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	106, // 220: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	154, // 221: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	105, // 222: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	14,  // 223: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	65,  // 224: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	168, // 225: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	149, // 226: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	149, // 227: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	149, // 228: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	66,  // 229: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	14,  // 230: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	107, // 231: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	149, // 232: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	149, // 233: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	42,  // 234: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	62,  // 235: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	47,  // 236: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	156, // 237: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	121, // 238: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
+	38,  // 239: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
+	39,  // 240: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
+	136, // 241: muster.api.v1.Step.divergence:type_name -> muster.api.v1.BadOutput
+	105, // 242: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	108, // 243: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	100, // 244: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	154, // 245: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	164, // 246: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	108, // 247: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	100, // 248: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	165, // 249: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	154, // 250: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	164, // 251: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	165, // 252: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	149, // 253: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	149, // 254: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	149, // 255: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	149, // 256: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	3,   // 257: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
+	122, // 258: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
+	149, // 259: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	3,   // 260: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
+	4,   // 261: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
+	21,  // 262: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
+	125, // 263: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
+	22,  // 264: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
+	147, // 265: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
+	148, // 266: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
+	148, // 267: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
+	23,  // 268: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
+	149, // 269: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
+	149, // 270: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
+	127, // 271: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
+	149, // 272: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
+	24,  // 273: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
+	149, // 274: muster.api.v1.Interruptions.first_time:type_name -> google.protobuf.Timestamp
+	149, // 275: muster.api.v1.Interruptions.last_time:type_name -> google.protobuf.Timestamp
+	149, // 276: muster.api.v1.Interruptions.announce_time:type_name -> google.protobuf.Timestamp
+	149, // 277: muster.api.v1.Interruptions.recover_time:type_name -> google.protobuf.Timestamp
+	25,  // 278: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
+	149, // 279: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	26,  // 280: muster.api.v1.TimeCap.cause:type_name -> muster.api.v1.TimeCap.Cause
+	149, // 281: muster.api.v1.EndWarning.end_time:type_name -> google.protobuf.Timestamp
+	149, // 282: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
+	27,  // 283: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
+	149, // 284: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
+	149, // 285: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
+	149, // 286: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
+	140, // 287: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
+	141, // 288: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
+	139, // 289: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
+	149, // 290: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
+	142, // 291: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
+	124, // 292: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
+	23,  // 293: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
+	80,  // 294: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	84,  // 295: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	88,  // 296: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	98,  // 297: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	101, // 298: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	103, // 299: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	109, // 300: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	111, // 301: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	113, // 302: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	115, // 303: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	82,  // 304: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	85,  // 305: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	97,  // 306: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	99,  // 307: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	102, // 308: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	104, // 309: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	110, // 310: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	112, // 311: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	114, // 312: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	116, // 313: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	304, // [304:314] is the sub-list for method output_type
+	294, // [294:304] is the sub-list for method input_type
+	294, // [294:294] is the sub-list for extension type_name
+	294, // [294:294] is the sub-list for extension extendee
+	0,   // [0:294] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -16493,20 +16690,21 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_checkpoint_proto_init()
 	file_muster_api_v1_common_proto_init()
 	file_muster_api_v1_exit_proto_init()
+	file_muster_api_v1_policy_proto_init()
 	file_muster_api_v1_protection_proto_init()
 	file_muster_api_v1_job_proto_msgTypes[6].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[14].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[18].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[27].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[31].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[38].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[15].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[19].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[28].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[32].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[39].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[46].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[48].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[50].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[52].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[55].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[59].OneofWrappers = []any{
+	file_muster_api_v1_job_proto_msgTypes[40].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[47].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[49].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[51].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[53].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[56].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[60].OneofWrappers = []any{
 		(*UpdateJobRequest_Hold)(nil),
 		(*UpdateJobRequest_Requeue)(nil),
 		(*UpdateJobRequest_TimeLimitS)(nil),
@@ -16531,23 +16729,24 @@ func file_muster_api_v1_job_proto_init() {
 		(*UpdateJobRequest_Replace)(nil),
 		(*UpdateJobRequest_Restart)(nil),
 		(*UpdateJobRequest_Annotation)(nil),
+		(*UpdateJobRequest_Policy)(nil),
 	}
-	file_muster_api_v1_job_proto_msgTypes[63].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[65].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[64].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[66].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[82].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[86].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[98].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[105].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[109].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[114].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[67].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[83].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[87].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[99].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[106].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[110].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[115].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
 			NumEnums:      28,
-			NumMessages:   120,
+			NumMessages:   121,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -2870,6 +2870,8 @@ type TaskReport struct {
 	//	*TaskReport_UnusedCheckpointStep
 	//	*TaskReport_PairAnswer
 	//	*TaskReport_Warning
+	//	*TaskReport_Finding
+	//	*TaskReport_TrainingEnd
 	Event         isTaskReport_Event `protobuf_oneof:"event"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3059,6 +3061,24 @@ func (x *TaskReport) GetWarning() *v1.AttemptWarning {
 	return nil
 }
 
+func (x *TaskReport) GetFinding() *v1.Finding {
+	if x != nil {
+		if x, ok := x.Event.(*TaskReport_Finding); ok {
+			return x.Finding
+		}
+	}
+	return nil
+}
+
+func (x *TaskReport) GetTrainingEnd() *v1.TrainingEnd {
+	if x != nil {
+		if x, ok := x.Event.(*TaskReport_TrainingEnd); ok {
+			return x.TrainingEnd
+		}
+	}
+	return nil
+}
+
 type isTaskReport_Event interface {
 	isTaskReport_Event()
 }
@@ -3133,6 +3153,16 @@ type TaskReport_Warning struct {
 	Warning *v1.AttemptWarning `protobuf:"bytes,15,opt,name=warning,proto3,oneof"`
 }
 
+type TaskReport_Finding struct {
+	// The node has acted on a finding about the job's files, or would have. Only kind and message count (feature level 12).
+	Finding *v1.Finding `protobuf:"bytes,16,opt,name=finding,proto3,oneof"`
+}
+
+type TaskReport_TrainingEnd struct {
+	// A training that states a total has ended. It comes before the end of its step (feature level 12).
+	TrainingEnd *v1.TrainingEnd `protobuf:"bytes,17,opt,name=training_end,json=trainingEnd,proto3,oneof"`
+}
+
 func (*TaskReport_StepEnded) isTaskReport_Event() {}
 
 func (*TaskReport_AttemptReaped) isTaskReport_Event() {}
@@ -3160,6 +3190,10 @@ func (*TaskReport_UnusedCheckpointStep) isTaskReport_Event() {}
 func (*TaskReport_PairAnswer) isTaskReport_Event() {}
 
 func (*TaskReport_Warning) isTaskReport_Event() {}
+
+func (*TaskReport_Finding) isTaskReport_Event() {}
+
+func (*TaskReport_TrainingEnd) isTaskReport_Event() {}
 
 // CheckpointSeen reports a checkpoint that the agent found in a directory that the job declared. It is entered under the line's fence.
 type CheckpointSeen struct {
@@ -7531,7 +7565,7 @@ var File_muster_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x19muster/api/v1/audit.proto\x1a\x1fmuster/api/v1/certificate.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x1cmuster/api/v1/incident.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1amuster/api/v1/repair.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1bmuster/api/v1/webhook.proto\x1a\x1bmuster/log/v1/archive.proto\x1a\x19muster/log/v1/audit.proto\x1a\x1amuster/log/v1/backup.proto\x1a\x1fmuster/log/v1/certificate.proto\x1a\x1fmuster/log/v1/idempotency.proto\x1a\x18muster/log/v1/mail.proto\x1a\x18muster/log/v1/pool.proto\x1a#muster/log/v1/recovery_totals.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x19muster/log/v1/token.proto\x1a\x1bmuster/log/v1/webhook.proto\";\n" +
+	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x19muster/api/v1/audit.proto\x1a\x1fmuster/api/v1/certificate.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x1cmuster/api/v1/incident.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x1amuster/api/v1/policy.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1amuster/api/v1/repair.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1bmuster/api/v1/webhook.proto\x1a\x1bmuster/log/v1/archive.proto\x1a\x19muster/log/v1/audit.proto\x1a\x1amuster/log/v1/backup.proto\x1a\x1fmuster/log/v1/certificate.proto\x1a\x1fmuster/log/v1/idempotency.proto\x1a\x18muster/log/v1/mail.proto\x1a\x18muster/log/v1/pool.proto\x1a#muster/log/v1/recovery_totals.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x19muster/log/v1/token.proto\x1a\x1bmuster/log/v1/webhook.proto\";\n" +
 	"\x05Batch\x122\n" +
 	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xfe\x1f\n" +
 	"\aCommand\x12\x14\n" +
@@ -7768,7 +7802,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x05fence\x18\x03 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12.\n" +
 	"\x05state\x18\x04 \x01(\x0e2\x18.muster.api.v1.StepStateR\x05state\x12\x1a\n" +
 	"\bsentence\x18\x05 \x01(\tR\bsentence\x12\"\n" +
-	"\fnot_prepared\x18\xa4\x03 \x01(\bR\vnotPrepared\"\x8e\b\n" +
+	"\fnot_prepared\x18\xa4\x03 \x01(\bR\vnotPrepared\"\x83\t\n" +
 	"\n" +
 	"TaskReport\x12\x1d\n" +
 	"\n" +
@@ -7794,7 +7828,9 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x16unused_checkpoint_step\x18\r \x01(\x04H\x00R\x14unusedCheckpointStep\x12<\n" +
 	"\vpair_answer\x18\x0e \x01(\v2\x19.muster.api.v1.PairAnswerH\x00R\n" +
 	"pairAnswer\x129\n" +
-	"\awarning\x18\x0f \x01(\v2\x1d.muster.api.v1.AttemptWarningH\x00R\awarningB\a\n" +
+	"\awarning\x18\x0f \x01(\v2\x1d.muster.api.v1.AttemptWarningH\x00R\awarning\x122\n" +
+	"\afinding\x18\x10 \x01(\v2\x16.muster.api.v1.FindingH\x00R\afinding\x12?\n" +
+	"\ftraining_end\x18\x11 \x01(\v2\x1a.muster.api.v1.TrainingEndH\x00R\vtrainingEndB\a\n" +
 	"\x05event\"a\n" +
 	"\x0eCheckpointSeen\x129\n" +
 	"\n" +
@@ -8255,70 +8291,72 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*v1.BadOutput)(nil),                // 110: muster.api.v1.BadOutput
 	(*v1.PairAnswer)(nil),               // 111: muster.api.v1.PairAnswer
 	(*v1.AttemptWarning)(nil),           // 112: muster.api.v1.AttemptWarning
-	(*v1.Checkpoint)(nil),               // 113: muster.api.v1.Checkpoint
-	(*v1.FiniteLoss)(nil),               // 114: muster.api.v1.FiniteLoss
-	(*v1.TaskExit)(nil),                 // 115: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 116: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 117: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 118: muster.api.v1.StorageFault
-	(*v1.ProgramError)(nil),             // 119: muster.api.v1.ProgramError
-	(*v1.GpuUsage)(nil),                 // 120: muster.api.v1.GpuUsage
-	(*v1.RankProgress)(nil),             // 121: muster.api.v1.RankProgress
-	(*v1.Stack)(nil),                    // 122: muster.api.v1.Stack
-	(*v1.CollectiveLag)(nil),            // 123: muster.api.v1.CollectiveLag
-	(*v1.WorkSigns)(nil),                // 124: muster.api.v1.WorkSigns
-	(*v1.RepairResult)(nil),             // 125: muster.api.v1.RepairResult
-	(*v1.Instance)(nil),                 // 126: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 127: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 128: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 129: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 130: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 131: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 132: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 133: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 134: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 135: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 136: muster.api.v1.AcceptHardwareRequest
-	(*v1.RecordRepairRequest)(nil),      // 137: muster.api.v1.RecordRepairRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 138: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 139: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 140: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 141: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 142: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 143: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 144: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 145: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 146: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 147: muster.api.v1.Account
-	(*v1.User)(nil),                     // 148: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 149: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 150: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 151: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 152: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 153: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 154: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 155: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 156: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 157: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 158: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 159: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 160: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 161: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 162: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 163: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 164: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 165: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 166: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 167: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 168: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 169: muster.api.v1.PoolStatus
-	(*v1.ReservationUsage)(nil),         // 170: muster.api.v1.ReservationUsage
-	(*v1.Incident)(nil),                 // 171: muster.api.v1.Incident
-	(*v1.NodeEvent)(nil),                // 172: muster.api.v1.NodeEvent
-	(*v1.Job)(nil),                      // 173: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 174: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 175: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 176: muster.api.v1.Node
+	(*v1.Finding)(nil),                  // 113: muster.api.v1.Finding
+	(*v1.TrainingEnd)(nil),              // 114: muster.api.v1.TrainingEnd
+	(*v1.Checkpoint)(nil),               // 115: muster.api.v1.Checkpoint
+	(*v1.FiniteLoss)(nil),               // 116: muster.api.v1.FiniteLoss
+	(*v1.TaskExit)(nil),                 // 117: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 118: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 119: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 120: muster.api.v1.StorageFault
+	(*v1.ProgramError)(nil),             // 121: muster.api.v1.ProgramError
+	(*v1.GpuUsage)(nil),                 // 122: muster.api.v1.GpuUsage
+	(*v1.RankProgress)(nil),             // 123: muster.api.v1.RankProgress
+	(*v1.Stack)(nil),                    // 124: muster.api.v1.Stack
+	(*v1.CollectiveLag)(nil),            // 125: muster.api.v1.CollectiveLag
+	(*v1.WorkSigns)(nil),                // 126: muster.api.v1.WorkSigns
+	(*v1.RepairResult)(nil),             // 127: muster.api.v1.RepairResult
+	(*v1.Instance)(nil),                 // 128: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 129: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 130: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 131: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 132: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 133: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 134: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 135: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 136: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 137: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 138: muster.api.v1.AcceptHardwareRequest
+	(*v1.RecordRepairRequest)(nil),      // 139: muster.api.v1.RecordRepairRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 140: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 141: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 142: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 143: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 144: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 145: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 146: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 147: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 148: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 149: muster.api.v1.Account
+	(*v1.User)(nil),                     // 150: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 151: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 152: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 153: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 154: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 155: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 156: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 157: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 158: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 159: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 160: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 161: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 162: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 163: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 164: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 165: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 166: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 167: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 168: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 169: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 170: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 171: muster.api.v1.PoolStatus
+	(*v1.ReservationUsage)(nil),         // 172: muster.api.v1.ReservationUsage
+	(*v1.Incident)(nil),                 // 173: muster.api.v1.Incident
+	(*v1.NodeEvent)(nil),                // 174: muster.api.v1.NodeEvent
+	(*v1.Job)(nil),                      // 175: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 176: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 177: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 178: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
@@ -8438,130 +8476,132 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	104, // 114: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
 	111, // 115: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
 	112, // 116: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
-	113, // 117: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	73,  // 118: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
-	114, // 119: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	73,  // 120: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
-	115, // 121: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	73,  // 122: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	116, // 123: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	117, // 124: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	118, // 125: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	93,  // 126: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	119, // 127: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
-	120, // 128: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	121, // 129: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
-	73,  // 130: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
-	122, // 131: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
-	123, // 132: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
-	124, // 133: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
-	125, // 134: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
-	118, // 135: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	126, // 136: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	21,  // 137: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	126, // 138: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	127, // 139: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	125, // 140: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
-	128, // 141: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	126, // 142: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	37,  // 143: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	93,  // 144: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	129, // 145: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	73,  // 146: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	73,  // 147: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	113, // 148: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	130, // 149: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	89,  // 150: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	131, // 151: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	132, // 152: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	133, // 153: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	134, // 154: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	135, // 155: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	136, // 156: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	137, // 157: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
-	95,  // 158: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	93,  // 159: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	138, // 160: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	139, // 161: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	140, // 162: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	52,  // 163: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	51,  // 164: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	89,  // 165: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	141, // 166: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	142, // 167: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	73,  // 168: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	138, // 169: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	143, // 170: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	93,  // 171: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	144, // 172: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	145, // 173: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	146, // 174: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	93,  // 175: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	147, // 176: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	148, // 177: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	149, // 178: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	150, // 179: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	151, // 180: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	152, // 181: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	153, // 182: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	145, // 183: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	154, // 184: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	155, // 185: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	156, // 186: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	157, // 187: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	158, // 188: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	159, // 189: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	160, // 190: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	161, // 191: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	162, // 192: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	163, // 193: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	164, // 194: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	165, // 195: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	166, // 196: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	167, // 197: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	168, // 198: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	169, // 199: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	56,  // 200: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	170, // 201: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	171, // 202: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
-	172, // 203: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
-	74,  // 204: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 205: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	73,  // 206: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	73,  // 207: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	93,  // 208: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	73,  // 209: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
-	95,  // 210: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	93,  // 211: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	73,  // 212: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	93,  // 213: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	73,  // 214: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	7,   // 215: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	9,   // 216: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	38,  // 217: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	64,  // 218: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
-	69,  // 219: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	65,  // 220: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	173, // 221: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	174, // 222: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	175, // 223: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	176, // 224: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	140, // 225: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	63,  // 226: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	62,  // 227: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	70,  // 228: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	68,  // 229: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	67,  // 230: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	61,  // 231: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	93,  // 232: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	113, // 233: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	93,  // 234: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	93,  // 235: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	236, // [236:236] is the sub-list for method output_type
-	236, // [236:236] is the sub-list for method input_type
-	236, // [236:236] is the sub-list for extension type_name
-	236, // [236:236] is the sub-list for extension extendee
-	0,   // [0:236] is the sub-list for field type_name
+	113, // 117: muster.log.v1.TaskReport.finding:type_name -> muster.api.v1.Finding
+	114, // 118: muster.log.v1.TaskReport.training_end:type_name -> muster.api.v1.TrainingEnd
+	115, // 119: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	73,  // 120: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
+	116, // 121: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	73,  // 122: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
+	117, // 123: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	73,  // 124: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	118, // 125: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	119, // 126: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	120, // 127: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	93,  // 128: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	121, // 129: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
+	122, // 130: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	123, // 131: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
+	73,  // 132: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
+	124, // 133: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
+	125, // 134: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
+	126, // 135: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
+	127, // 136: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
+	120, // 137: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	128, // 138: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	21,  // 139: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	128, // 140: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	129, // 141: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	127, // 142: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
+	130, // 143: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	128, // 144: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	37,  // 145: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	93,  // 146: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	131, // 147: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	73,  // 148: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	73,  // 149: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	115, // 150: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	132, // 151: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	89,  // 152: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	133, // 153: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	134, // 154: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	135, // 155: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	136, // 156: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	137, // 157: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	138, // 158: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	139, // 159: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
+	95,  // 160: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	93,  // 161: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	140, // 162: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	141, // 163: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	142, // 164: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	52,  // 165: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	51,  // 166: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	89,  // 167: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	143, // 168: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	144, // 169: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	73,  // 170: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	140, // 171: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	145, // 172: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	93,  // 173: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	146, // 174: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	147, // 175: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	148, // 176: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	93,  // 177: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	149, // 178: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	150, // 179: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	151, // 180: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	152, // 181: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	153, // 182: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	154, // 183: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	155, // 184: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	147, // 185: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	156, // 186: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	157, // 187: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	158, // 188: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	159, // 189: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	160, // 190: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	161, // 191: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	162, // 192: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	163, // 193: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	164, // 194: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	165, // 195: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	166, // 196: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	167, // 197: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	168, // 198: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	169, // 199: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	170, // 200: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	171, // 201: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	56,  // 202: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	172, // 203: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	173, // 204: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
+	174, // 205: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
+	74,  // 206: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 207: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	73,  // 208: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	73,  // 209: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	93,  // 210: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	73,  // 211: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
+	95,  // 212: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	93,  // 213: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	73,  // 214: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	93,  // 215: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	73,  // 216: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	7,   // 217: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	9,   // 218: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	38,  // 219: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	64,  // 220: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
+	69,  // 221: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	65,  // 222: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	175, // 223: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	176, // 224: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	177, // 225: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	178, // 226: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	142, // 227: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	63,  // 228: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	62,  // 229: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	70,  // 230: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	68,  // 231: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	67,  // 232: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	61,  // 233: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	93,  // 234: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	115, // 235: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	93,  // 236: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	93,  // 237: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	238, // [238:238] is the sub-list for method output_type
+	238, // [238:238] is the sub-list for method input_type
+	238, // [238:238] is the sub-list for extension type_name
+	238, // [238:238] is the sub-list for extension extendee
+	0,   // [0:238] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -8655,6 +8695,8 @@ func file_muster_log_v1_log_proto_init() {
 		(*TaskReport_UnusedCheckpointStep)(nil),
 		(*TaskReport_PairAnswer)(nil),
 		(*TaskReport_Warning)(nil),
+		(*TaskReport_Finding)(nil),
+		(*TaskReport_TrainingEnd)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[23].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[24].OneofWrappers = []any{}

@@ -3918,7 +3918,15 @@ type HeartbeatRequest struct {
 	// The caller has made no progress: it gives up because no controller answered. The agent reports that as an InfrastructureFault.
 	NoControllerAnswered bool `protobuf:"varint,420,opt,name=no_controller_answered,json=noControllerAnswered,proto3" json:"no_controller_answered,omitempty"`
 	// For how long the rank computed in this training step, without waiting for others; 0 if not told.
-	BusyUs        uint64 `protobuf:"varint,5,opt,name=busy_us,json=busyUs,proto3" json:"busy_us,omitempty"`
+	BusyUs uint64 `protobuf:"varint,5,opt,name=busy_us,json=busyUs,proto3" json:"busy_us,omitempty"`
+	// The loss of this step, which may be NaN; unset if not told.
+	Loss *float64 `protobuf:"fixed64,6,opt,name=loss,proto3,oneof" json:"loss,omitempty"`
+	// The step of the save that the program has loaded, or 0 if it starts from nothing; unset if not told.
+	LoadedStep *uint64 `protobuf:"varint,7,opt,name=loaded_step,json=loadedStep,proto3,oneof" json:"loaded_step,omitempty"`
+	// The next heartbeat may take this many seconds; 0 if not told.
+	SilenceS uint32 `protobuf:"varint,8,opt,name=silence_s,json=silenceS,proto3" json:"silence_s,omitempty"`
+	// The step at which the training is finished; 0 if not told.
+	TotalSteps    uint64 `protobuf:"varint,9,opt,name=total_steps,json=totalSteps,proto3" json:"total_steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3991,6 +3999,34 @@ func (x *HeartbeatRequest) GetNoControllerAnswered() bool {
 func (x *HeartbeatRequest) GetBusyUs() uint64 {
 	if x != nil {
 		return x.BusyUs
+	}
+	return 0
+}
+
+func (x *HeartbeatRequest) GetLoss() float64 {
+	if x != nil && x.Loss != nil {
+		return *x.Loss
+	}
+	return 0
+}
+
+func (x *HeartbeatRequest) GetLoadedStep() uint64 {
+	if x != nil && x.LoadedStep != nil {
+		return *x.LoadedStep
+	}
+	return 0
+}
+
+func (x *HeartbeatRequest) GetSilenceS() uint32 {
+	if x != nil {
+		return x.SilenceS
+	}
+	return 0
+}
+
+func (x *HeartbeatRequest) GetTotalSteps() uint64 {
+	if x != nil {
+		return x.TotalSteps
 	}
 	return 0
 }
@@ -4807,15 +4843,23 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\fLeaseRequest\"<\n" +
 	"\rLeaseResponse\x12\x17\n" +
 	"\aleft_ms\x18\x01 \x01(\x04R\x06leftMs\x12\x12\n" +
-	"\x04node\x18\x02 \x01(\tR\x04node\"\xc9\x01\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\"\xdf\x02\n" +
 	"\x10HeartbeatRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
 	"\x04rank\x18\x03 \x01(\rH\x00R\x04rank\x88\x01\x01\x12\x12\n" +
 	"\x04step\x18\x04 \x01(\x04R\x04step\x125\n" +
 	"\x16no_controller_answered\x18\xa4\x03 \x01(\bR\x14noControllerAnswered\x12\x17\n" +
-	"\abusy_us\x18\x05 \x01(\x04R\x06busyUsB\a\n" +
-	"\x05_rank\"B\n" +
+	"\abusy_us\x18\x05 \x01(\x04R\x06busyUs\x12\x17\n" +
+	"\x04loss\x18\x06 \x01(\x01H\x01R\x04loss\x88\x01\x01\x12$\n" +
+	"\vloaded_step\x18\a \x01(\x04H\x02R\n" +
+	"loadedStep\x88\x01\x01\x12\x1b\n" +
+	"\tsilence_s\x18\b \x01(\rR\bsilenceS\x12\x1f\n" +
+	"\vtotal_steps\x18\t \x01(\x04R\n" +
+	"totalStepsB\a\n" +
+	"\x05_rankB\a\n" +
+	"\x05_lossB\x0e\n" +
+	"\f_loaded_step\"B\n" +
 	"\x11HeartbeatResponse\x12-\n" +
 	"\x06notice\x18\x01 \x01(\v2\x15.muster.api.v1.NoticeR\x06notice\"\x0e\n" +
 	"\fVouchRequest\"\x9f\x02\n" +

@@ -630,7 +630,9 @@ type ProgressRecord struct {
 	// Longest pause between two signs, in milliseconds.
 	LongestMs uint64 `protobuf:"varint,2,opt,name=longest_ms,json=longestMs,proto3" json:"longest_ms,omitempty"`
 	// Highest training step told.
-	Step          uint64 `protobuf:"varint,3,opt,name=step,proto3" json:"step,omitempty"`
+	Step uint64 `protobuf:"varint,3,opt,name=step,proto3" json:"step,omitempty"`
+	// End of the silence that the program has announced, in seconds since 1970 by the cluster's clock; 0 if it has announced none.
+	SilentUntilS  int64 `protobuf:"varint,4,opt,name=silent_until_s,json=silentUntilS,proto3" json:"silent_until_s,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -682,6 +684,13 @@ func (x *ProgressRecord) GetLongestMs() uint64 {
 func (x *ProgressRecord) GetStep() uint64 {
 	if x != nil {
 		return x.Step
+	}
+	return 0
+}
+
+func (x *ProgressRecord) GetSilentUntilS() int64 {
+	if x != nil {
+		return x.SilentUntilS
 	}
 	return 0
 }
@@ -1016,12 +1025,13 @@ const file_muster_node_v1_record_proto_rawDesc = "" +
 	"\x0fKnownCheckpoint\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12:\n" +
 	"\averdict\x18\x02 \x01(\x0e2 .muster.api.v1.CheckpointVerdictR\averdict\x12#\n" +
-	"\rmanifest_hash\x18\x03 \x01(\tR\fmanifestHash\"Y\n" +
+	"\rmanifest_hash\x18\x03 \x01(\tR\fmanifestHash\"\x7f\n" +
 	"\x0eProgressRecord\x12\x14\n" +
 	"\x05signs\x18\x01 \x01(\rR\x05signs\x12\x1d\n" +
 	"\n" +
 	"longest_ms\x18\x02 \x01(\x04R\tlongestMs\x12\x12\n" +
-	"\x04step\x18\x03 \x01(\x04R\x04step\"\xbb\x01\n" +
+	"\x04step\x18\x03 \x01(\x04R\x04step\x12$\n" +
+	"\x0esilent_until_s\x18\x04 \x01(\x03R\fsilentUntilS\"\xbb\x01\n" +
 	"\rWitnessRecord\x12,\n" +
 	"\x04book\x18\x01 \x01(\v2\x18.muster.node.v1.PeerBookR\x04book\x12\x19\n" +
 	"\blease_ms\x18\x02 \x01(\rR\aleaseMs\x12&\n" +
