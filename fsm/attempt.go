@@ -283,6 +283,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	if isDiscarded(&m.s.View, a) {
 		a = m.orderKill(a, &apiv1.SignalOrder{Full: true})
 	}
+	a, e = m.adoptDivergence(a, e)
 	e = m.doubtSuccess(a, m.doubtEnding(a, e))
 	a, e = m.doubtWeights(a, e)
 	e = m.weighInfrastructureFaults(a, e)
@@ -318,6 +319,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 		next.Hang = hangs.Complete(&m.s.View, next.Hang)
 	}
 	f := m.decideFollowUp(job, ended, e)
+	next.Findings = m.s.Attempt(a.JobId, a.Number).Findings // A diagnosis may have added some.
 	reason := m.recordOutcome(job, a, next, e, f)
 	closeWatch(next)
 	next.PairSearch = openPairSearch(&m.s.View, next)
@@ -502,7 +504,7 @@ func (m *Machine) concludeAttempt(a *apiv1.Attempt) {
 		m.concludeDiagnosis(a)
 		a = m.s.Attempt(a.JobId, a.Number)
 	}
-	a = m.concludeFirstError(m.warnOfFailedLastStep(a))
+	a = m.concludeFirstError(m.warnOfFailedLastStep(m.diagnoseSelfRequeue(a)))
 	m.recordUnfencedNodes(a, nil)
 	next := state.CopyAttempt(a)
 	next.State, next.Revision = attemptEnded, m.rev

@@ -84,6 +84,8 @@ func (c JobChange) After() *apiv1.JobSpec {
 		return nil
 	case *apiv1.UpdateJobRequest_Edit:
 		jobedit.Set(spec, change.Edit)
+	case *apiv1.UpdateJobRequest_Policy:
+		spec.Recovery = withPolicyChange(spec.Recovery, change.Policy)
 	case *apiv1.UpdateJobRequest_Priority:
 		if change.Priority == 0 { // a hold
 			return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/hangs"
 	"github.com/muster-hpc/muster/fsm/internal/incidents"
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
+	"github.com/muster-hpc/muster/fsm/internal/permit"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/restarts"
 	"github.com/muster-hpc/muster/fsm/internal/resumes"
@@ -43,7 +44,9 @@ func (m *Machine) diagnoseAttempt(job *apiv1.Job, a *apiv1.Attempt, e ending) fo
 	needsEvidence := mayHaveExitRule || diagnosis.NeedsEvidence(job.Spec, m.s.Settings(), e.class) ||
 		drills.MayHaveCaused(&m.s.View, a, e.class)
 	if a.StartTime == nil || !needsEvidence {
-		return m.followDiagnosis(a, diagnosis.Diagnose(caseOf(&m.s.View, a, d)))
+		c := caseOf(&m.s.View, a, d)
+		c.Permit = permit.For(m.tx(), a)
+		return m.followDiagnosis(a, diagnosis.Diagnose(c))
 	}
 	d.IsThorough = diagnosis.CallsForThoroughChecks(&m.s.View, a)
 	d.Deadline = diagnosis.Deadline(&m.s.View, d.IsThorough)
@@ -63,7 +66,7 @@ func caseOf(v *View, a *apiv1.Attempt, found *apiv1.Diagnosis) diagnosis.Case {
 		IsSuspendedByOperator: a.Suspension.GetByOperator(),
 	}
 	c.HasLoadedBadSave = resumes.HasLoadedBadSave(v, a)
-	if diagnosis.IsOpen(found) && a.BadOutput == nil && found.Symptom != classHang {
+	if diagnosis.IsOpen(found) && a.BadOutput == nil && found.Symptom != classHang && trainings.DecidesOutcome(c.Spec) {
 		c.Successor = trainings.FindSuccessor(v, a, diagnosis.FailedStep(v, a))
 	}
 	return c

@@ -7,10 +7,12 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/incidents"
+	"github.com/muster-hpc/muster/fsm/internal/permit"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // This file collects the evidence about the failed step of a replica group, and carries out its diagnosis. The group's nodes are marked
@@ -119,10 +121,11 @@ func (m *Machine) concludeGroupDiagnosis(step *apiv1.Step) {
 		}
 	}
 	c := diagnosis.OfGroup(&m.s.View, step, diagnosis.With(step.Diagnosis, more...))
+	c.Permit = permit.For(m.tx(), a)
 	d := diagnosis.Diagnose(c)
 	m.storeGroupDiagnosis(step, d)
 	incidents.RecordGroup(m.tx(), step, d)
-	m.changeAttempt(a, func(a *apiv1.Attempt) {
+	m.changeAttempt(m.s.Attempt(a.JobId, a.Number), func(a *apiv1.Attempt) {
 		a.UndiagnosedSteps = withoutNode(a.UndiagnosedSteps, step.Id)
 		if d.Action != actionInPlace {
 			stopped := &apiv1.StoppedGroup{Index: step.Spec.Group.Index, Message: d.ActionMessage + "; the last failure: " + d.CauseMessage}
@@ -208,7 +211,13 @@ func (m *Machine) noteGroupProgress(a *apiv1.Attempt, node uint32, trainingStep 
 		}
 		message := fmt.Sprintf("group %d showed no progress for %d s while group %d went on",
 			other.Spec.Group.Index, m.now().Seconds-since.GetSeconds(), next.Spec.Group.Index)
-		m.inspectHang(m.s.Attempt(a.JobId, a.Number), other, message)
+		kind := policy.Timeout
+		if hang.NeedsTwoSignals {
+			kind = policy.Standstill
+		}
+		if a, mayEnd := permit.Action(m.tx(), a, kind, message); mayEnd {
+			m.inspectHang(a, other, message)
+		}
 	}
 }
 

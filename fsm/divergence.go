@@ -6,10 +6,14 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
+	"github.com/muster-hpc/muster/fsm/internal/permit"
 	"github.com/muster-hpc/muster/fsm/internal/restarts"
 	"github.com/muster-hpc/muster/fsm/internal/resumes"
+	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // This file draws the conclusions from a checkpoint's weights and from a finite loss. Neither is reported below level.SampledWeights.
@@ -35,19 +39,29 @@ func (m *Machine) noteWeights(e *apiv1.Checkpoint) {
 		return
 	}
 	message := describeDivergence(e)
-	if isOwn {
-		a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.DivergedStep = new(e.Step) })
+	// From here on it is like a NaN in the output, which also puts the local checkpoints since the last finite loss in doubt.
+	bad := &apiv1.BadOutput{GoodStep: a.FiniteLoss.GetStep(), GoodTime: a.FiniteLoss.GetTime(), Message: message}
+	job, canGoBack := m.s.Job(a.JobId), isOwn && e.FoundDirectory == ""
+	isRejected := canGoBack && ledger.RejectsNaN(job, a)
+	if isRejected && m.endHopelessTraining(a, policy.NaNWeights, trainings.Divergence{Output: bad, Save: e}) {
+		return
 	}
-	if !isOwn || !ledger.RejectsNaN(m.s.Job(a.JobId), a) || e.FoundDirectory != "" {
+	if isRejected || canGoBack && !policy.Acts(job.Spec, policy.NaNWeights) {
+		a, _ = permit.Action(m.tx(), a, policy.NaNWeights, message)
+	}
+	if isOwn {
+		a = m.changeAttempt(m.s.Attempt(a.JobId, a.Number), func(a *apiv1.Attempt) { a.DivergedStep = new(e.Step) })
+	}
+	if !policy.Watches(job.Spec, policy.NaNWeights) {
+		return
+	}
+	if !isRejected {
 		m.warn(a, apiv1.AttemptWarning_KIND_DIVERGED_WEIGHTS, fmt.Sprintf("%s; see muster checkpoint list %d", message, a.JobId))
 		m.warnOfBadSave(a)
 		return
 	}
 	remedy := fmt.Sprintf("; if that is intended, run: muster restart %d --checkpoint-accept=nan", a.JobId)
 	a = m.warn(a, apiv1.AttemptWarning_KIND_DIVERGED_WEIGHTS, message+remedy)
-
-	// From here on it is like a NaN in the output, which also puts the local checkpoints since the last finite loss in doubt.
-	bad := &apiv1.BadOutput{GoodStep: a.FiniteLoss.GetStep(), GoodTime: a.FiniteLoss.GetTime(), Message: message}
 	a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.BadOutput = cmp.Or(a.BadOutput, bad) })
 	if a.State == attemptRunning {
 		m.finishAttempt(a, ending{class: classUserCode, sentence: message, exit: exit{code: 1}})
@@ -58,6 +72,58 @@ func (m *Machine) noteWeights(e *apiv1.Checkpoint) {
 			m.noteHeldByMuster(s)
 		})
 	}
+}
+
+// endHopelessTraining kills only the srun that has diverged, if a restart has not helped it, so that a sweep goes on. It
+// reports whether the divergence is dealt with.
+func (m *Machine) endHopelessTraining(a *apiv1.Attempt, kind apiv1.FindingKind, d trainings.Divergence) bool {
+	spec := m.s.Job(a.JobId).Spec
+	isWatched := m.s.Level() >= level.Policies && trainings.IsScript(spec) && policy.Watches(spec, policy.RepeatedNaN)
+	if !isWatched || !policy.Acts(spec, kind) || a.BadOutput != nil || len(a.Signals) >= maxSignals {
+		return false
+	}
+	step := trainings.FindHopeless(&m.s.View, a, lastStartedBefore(&m.s.View, a), d)
+	if step == nil || step.Divergence != nil {
+		return step != nil
+	}
+	message := fmt.Sprintf("step %d.%d: %s, and a restart does not help", a.JobId, step.Id, d.Output.Message)
+	a, mayEnd := permit.Action(m.tx(), a, policy.RepeatedNaN, message)
+	if !mayEnd {
+		return false
+	}
+	if a.State == attemptRunning && !state.StepEnded(step.State) && !step.Ending {
+		m.orderKill(a, &apiv1.SignalOrder{Step: new(step.Id)})
+		step = m.orderStepEnd(step, apiv1.StepState_STEP_STATE_FAILED, message)
+	}
+	next := state.CopyStep(step)
+	next.Divergence, next.Revision = d.Output, m.rev
+	m.s.PutStep(next)
+	m.warn(m.s.Attempt(a.JobId, a.Number), apiv1.AttemptWarning_KIND_LIKELY_DIVERGED, message+"; the script goes on without it")
+	return true
+}
+
+// adoptDivergence is for an attempt that is about to end. If its script has done nothing else after a training was
+// killed for diverging, the whole attempt has diverged.
+func (m *Machine) adoptDivergence(a *apiv1.Attempt, e ending) (*apiv1.Attempt, ending) {
+	if m.s.Level() < level.Policies || a.BadOutput != nil || !policy.Applies(m.s.Job(a.JobId).Spec) {
+		return a, e
+	}
+	hasSucceeded := e.class == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED
+	bad := trainings.FindLastDivergence(&m.s.View, a, hasSucceeded)
+	if bad == nil {
+		return a, e
+	}
+	if hasSucceeded || e.class == classUserCode {
+		e.class, e.sentence, e.exit = classUserCode, bad.Message, exit{code: 1}
+	}
+	return m.changeAttempt(a, func(a *apiv1.Attempt) {
+		a.BadOutput = bad
+		for _, c := range slices.Backward(m.s.Ledger(a.JobId)) {
+			if ledger.HasDiverged(c) && ledger.IsSavedBy(a, c) {
+				a.DivergedStep = new(c.Step)
+			}
+		}
+	}), e
 }
 
 // isDiscarded reports whether a running attempt is ended in order to go back behind it. Such an attempt gets no SIGTERM: its

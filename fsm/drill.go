@@ -9,8 +9,11 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/drills"
+	"github.com/muster-hpc/muster/fsm/internal/permit"
 	"github.com/muster-hpc/muster/fsm/internal/protection"
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -41,7 +44,7 @@ func (m *Machine) startDrill(job *apiv1.Job, a *apiv1.Attempt, r *apiv1.RestartR
 	return nil
 }
 
-// orderKill returns the attempt. It needs no room below maxSignals, because an attempt gets at most three such orders.
+// orderKill returns the attempt. A drill and the end of an attempt need no room below maxSignals: they give at most three orders.
 func (m *Machine) orderKill(a *apiv1.Attempt, order *apiv1.SignalOrder) *apiv1.Attempt {
 	order.Ordinal, order.Signal = uint32(len(a.Signals))+1, drills.KillSignal
 	m.touchPlacement(a.Placement)
@@ -87,12 +90,28 @@ func (m *Machine) endOverdueDrill(a *apiv1.Attempt) {
 	}
 }
 
+// endDrillBeforeStep restarts a job whose script goes on to another training after a drill has killed one. That training
+// would finish on the wrong model, and find itself done after the restart.
+func (m *Machine) endDrillBeforeStep(a *apiv1.Attempt, next *apiv1.Step) {
+	victim := slices.IndexFunc(a.Signals, func(order *apiv1.SignalOrder) bool { return order.VictimRank != nil })
+	if m.s.Level() < level.Policies || victim < 0 || a.Signals[victim].GetStep() == BatchStep {
+		return
+	}
+	killed := m.s.Step(a.JobId, a.Number, a.Signals[victim].GetStep())
+	if killed.GetId() == next.Id-1 && trainings.FollowsKilledTraining(&m.s.View, a, killed, next) {
+		m.finishAttempt(m.noteDrilledCrash(a, drills.JudgeNextTraining()), ending{class: classUserCode})
+	}
+}
+
 // diagnoseUnlessDrilled returns an ended attempt and its diagnosis.
 func (m *Machine) diagnoseUnlessDrilled(a *apiv1.Attempt, c diagnosis.Case) (*apiv1.Attempt, *apiv1.Diagnosis) {
 	if drills.HasKilledRank(a) {
 		c.Error = nil // The other ranks report the loss of their peer as a fault of the network.
+	} else {
+		c.Permit = permit.For(m.tx(), a)
 	}
 	d := diagnosis.Diagnose(c)
+	a = m.s.Attempt(a.JobId, a.Number) // It has the findings now.
 	if !drills.Explains(a, d) {
 		if d.Action == actionFail && drills.MayHaveCaused(&m.s.View, a, d.Failure) {
 			d.Action, d.ActionMessage = actionHold, "held instead of failed, because a drill has restarted it"
@@ -118,7 +137,7 @@ func (m *Machine) reviewDrilledResume(a *apiv1.Attempt) {
 		return
 	}
 	m.noteDrilledResume(drilled, answer)
-	if hasGoneBack {
+	if hasGoneBack && !drills.WasReleased(&m.s.View, lastStartedBefore(&m.s.View, a)) {
 		// The usual SIGTERM would make the program save its new weights over the trained ones.
 		m.holdAfterDrill(m.orderKill(a, &apiv1.SignalOrder{Full: true}), answer.Message)
 	}

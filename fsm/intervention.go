@@ -8,6 +8,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // JobStatus.intervention is the one place that says why a job waits for a person. Mail, events, metrics and commands all read it.
@@ -99,7 +100,7 @@ func (m *Machine) recordUnfencedNodes(a *apiv1.Attempt, nodes []uint32) {
 func (m *Machine) announceStoppedGroup(a *apiv1.Attempt, isHeld bool) {
 	job, group := m.s.Job(a.JobId), a.StoppedGroups[len(a.StoppedGroups)-1]
 	notify.GroupStopped(m.tx(), job, group)
-	if isHeld && job.Spec.Recovery.GetAutoResume() {
+	if isHeld && policy.Acts(job.Spec, policy.Crash) {
 		var stopped []int
 		for _, g := range a.StoppedGroups {
 			stopped = append(stopped, int(g.Index))

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/recovery"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // acceptLocalResume returns the local checkpoint that the nodes of a starting attempt offer, unless there is a doubt about it or the
@@ -34,7 +35,7 @@ func doubtAboutLocal(v *View, last *apiv1.Attempt, local, shared *apiv1.ResumePo
 	wasResumedFrom := from != nil && local.Attempt == from.Attempt && local.Branch == from.Branch && local.Step == from.Step
 	// Under --auto-resume the diagnosis decides, after it has tried another node.
 	hasCrashedFromIt := wasResumedFrom && last.Failure == classUserCode && last.Progress.GetStep() <= local.Step &&
-		v.Level() >= level.LocalBranches && !v.Job(last.JobId).Spec.Recovery.GetAutoResume()
+		v.Level() >= level.LocalBranches && !policy.Acts(v.Job(last.JobId).Spec, policy.UnloadableSave)
 	switch why := doubtAboutAllLocal(v, last); {
 	case why != "":
 		return why

@@ -12,10 +12,12 @@ import (
 	"github.com/muster-hpc/muster/proto/suspension"
 
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/permit"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // progressEveryS is the least time between two records of an attempt's progress in seconds. Every node of a job reports progress.
@@ -52,6 +54,9 @@ func (m *Machine) notice(a *apiv1.Attempt, n *apiv1.Notice) {
 		return
 	}
 	n.Saved, n.Interrupted, n.GraceS = NoticeOf(a).GetSaved(), a.Notice.GetInterrupted(), m.graceS(n)
+	if n.GraceS > 0 && m.s.Job(a.JobId).Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH {
+		a, _ = permit.Action(m.tx(), a, policy.Notice, n.Sentence) // The agents follow the same answer.
+	}
 	m.changeNotice(a, n)
 }
 
@@ -114,6 +119,10 @@ func (m *Machine) hung(node uint32, line *logv1.TaskReport, h *logv1.Hung) *apiv
 	sentence := h.Sentence
 	if sentence == "" || len(sentence) > bounds.MaxNameBytes {
 		sentence = fmt.Sprintf("no sign of progress for %d s", h.SilentS)
+	}
+	a, mayEnd := permit.Action(m.tx(), a, policy.Timeout, sentence)
+	if !mayEnd {
+		return nil
 	}
 	if m.s.Level() >= level.HangReports {
 		m.inspectHang(a, nil, sentence)

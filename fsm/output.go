@@ -7,8 +7,11 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/internal/permit"
+	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // This file takes in what an attempt's first node has read in the job's output.
@@ -37,7 +40,26 @@ func (m *Machine) takeBadOutput(node uint32, line *logv1.TaskReport, bad *apiv1.
 		return
 	}
 	if len(bad.Message) > bounds.MaxNameBytes || bad.GoodTime != nil && bad.GoodTime.CheckValid() != nil {
-		bad = &apiv1.BadOutput{GoodStep: bad.GoodStep, Message: "its output shows a failure"}
+		bad = &apiv1.BadOutput{GoodStep: bad.GoodStep, Message: "its output shows a failure", IsFailureLine: bad.IsFailureLine}
+	}
+	kind := policy.NaNLoss
+	if bad.IsFailureLine {
+		kind = policy.FailureLine
+	} else if m.endHopelessTraining(a, kind, trainings.Divergence{Output: bad}) {
+		return
+	}
+	m.endForBadOutput(a, kind, bad)
+}
+
+// endForBadOutput ends an attempt, or warns if the job's policy only allows that.
+func (m *Machine) endForBadOutput(a *apiv1.Attempt, kind apiv1.FindingKind, bad *apiv1.BadOutput) {
+	isNews := permit.IsDue(m.s.Job(a.JobId).Spec, a, kind)
+	a, mayEnd := permit.Action(m.tx(), a, kind, bad.Message)
+	if !mayEnd {
+		if isNews && a.State == attemptRunning {
+			m.writeWarning(m.s.Job(a.JobId), bad.Message+"; the job's policy lets it go on")
+		}
+		return
 	}
 	if a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.BadOutput = bad }); a.State == attemptRunning {
 		m.finishAttempt(a, ending{class: classUserCode, sentence: bad.Message, exit: exit{code: 1}})

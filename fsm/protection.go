@@ -5,6 +5,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/protection"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // ProtectionOf returns what a job would survive, as observed; nil if it asks for no recovery and shows no training.
@@ -33,7 +34,7 @@ func (w *progressWatcher) storeSign(step uint64, at *timestamppb.Timestamp) {
 	for _, warning := range warnings {
 		w.m.writeWarning(w.job, warning)
 	}
-	if slowdown != "" && w.job.Spec.Recovery.GetAutoResume() {
+	if slowdown != "" && policy.Applies(w.job.Spec) {
 		w.m.warn(w.m.s.Attempt(w.job.Id, w.attempt.Number), apiv1.AttemptWarning_KIND_SLOW_STEPS, slowdown)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
 	"github.com/muster-hpc/muster/fsm/internal/firsterrors"
+	"github.com/muster-hpc/muster/fsm/internal/permit"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
@@ -63,6 +64,12 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 			m.takeBadOutput(n.Number, line, event.BadOutput)
 		case *logv1.TaskReport_Warning:
 			m.takeWarning(m.attemptFrom(n.Number, line), event.Warning)
+		case *logv1.TaskReport_Finding:
+			permit.TakeReport(m.tx(), m.attemptFrom(n.Number, line), event.Finding)
+		case *logv1.TaskReport_TrainingEnd:
+			if a := m.attemptFrom(n.Number, line); a != nil {
+				m.changeAttempt(a, func(a *apiv1.Attempt) { a.TrainingEnd = event.TrainingEnd })
+			}
 		case *logv1.TaskReport_PairAnswer:
 			m.takePairAnswer(m.attemptFrom(n.Number, line), n.Number, event.PairAnswer)
 		case *logv1.TaskReport_LocalReplicated:

@@ -92,8 +92,8 @@ func (m *Machine) settleRestarts(id uint32) {
 // applyRestart changes the specification, which takes over the request's references to blobs, and rolls the ledger back.
 func (m *Machine) applyRestart(job *apiv1.Job, requested *apiv1.RequestedRestart) {
 	old, changed := job.Spec, restarts.Changed(job.Spec, requested.Pending)
-	if policy := requested.Pending.GetRecovery(); policy != nil {
-		chooseHangDetection(&m.s.View, changed, silence.HasOwnTimeout(policy))
+	if recovery := requested.Pending.GetRecovery(); recovery != nil {
+		chooseHangDetection(&m.s.View, changed, silence.HasOwnTimeout(&apiv1.JobSpec{Recovery: recovery}))
 	}
 	for _, a := range slices.Collect(m.s.Attempts(job.Id)) {
 		if a.ScriptBlob == "" && changed.ScriptBlob != old.ScriptBlob {

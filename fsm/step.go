@@ -80,6 +80,7 @@ func (m *Machine) createStep(c *logv1.CreateStep) *logv1.Result {
 	blobs.Hold(m.tx(), c.Spec.EnvironmentBlob)
 	m.s.PutStep(step)
 	m.touchPlacement(layout.Placement)
+	m.endDrillBeforeStep(m.s.Attempt(a.JobId, a.Number), step)
 	return &logv1.Result{StepId: id, Attempt: a.Number}
 }
 
@@ -269,7 +270,7 @@ func (m *Machine) stepOver(step *apiv1.Step, r stepResult) {
 		end.at = step.EndTime
 	}
 	if stepsDecide {
-		end = failForTraining(&m.s.View, a, end)
+		a, end = failForTraining(m.tx(), a, end)
 	}
 	failedOnNotice := end.class == apiv1.FailureClass_FAILURE_CLASS_USER_CODE && m.left(a) // Most programs save and exit with an error then.
 	if failedOnNotice || m.endsAsPreempted(a, end.class) {
@@ -279,7 +280,7 @@ func (m *Machine) stepOver(step *apiv1.Step, r stepResult) {
 	if isOwnExit && isNearTimeLimit(a, step.EndTime) {
 		end.class, end.sentence = classTimeLimit, "it exited after the notice of its time limit"
 	}
-	m.finishUnlessDrilled(a, end)
+	m.finishUnlessDrilled(continueUnfinished(m.tx(), a, end))
 }
 
 // classOf returns what the end of the first step means for the attempt.

@@ -20,6 +20,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 const (
@@ -122,10 +123,9 @@ func (m *Machine) admitJob(spec *apiv1.JobSpec, owner *apiv1.JobOwner) (job *api
 		return nil, nil, refusal
 	}
 	admission.FillAccount(&m.s.View, spec, m.cmd.Principal)
-	hasOwnTimeout := silence.HasOwnTimeout(spec.Recovery)
-	hasChosenAutoResume := spec.Recovery != nil && spec.Recovery.AutoResume != nil
+	hasOwnTimeout, takesDefault := silence.HasOwnTimeout(spec), policy.TakesDefault(spec)
 	diagnosis.FillAutoResume(spec, firstPartitionOf(&m.s.View, spec))
-	if m.s.Level() >= level.ContinuedRuns && !hasChosenAutoResume && spec.Recovery.GetAutoResume() {
+	if m.s.Level() >= level.ContinuedRuns && takesDefault && policy.Applies(spec) {
 		spec.Recovery.IsPartitionDefault = true
 	}
 	chooseHangDetection(&m.s.View, spec, hasOwnTimeout)

@@ -5,12 +5,14 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
+	"github.com/muster-hpc/muster/fsm/internal/permit"
 	"github.com/muster-hpc/muster/fsm/internal/resumes"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // This file carries out what the packages trainings and resumes find.
@@ -36,23 +38,16 @@ func (m *Machine) awaitLastSteps(a *apiv1.Attempt) bool {
 	return len(live) > 0
 }
 
-// failForTraining turns a script's success into the failure of its training, if that has failed and the script has not
-// submitted a successor.
-func failForTraining(v *View, a *apiv1.Attempt, end ending) ending {
-	if step := trainings.Failed(v, a); step != nil && trainings.FindSuccessor(v, a, step) == 0 {
-		end.class, end.exit = classOf(step.State), failIfTasksWereKilled(step, resultOf(step)).exit
-		end.sentence = fmt.Sprintf("its training, step %d.%d, failed, although the script exited with 0", a.JobId, step.Id)
-	}
-	return end
-}
-
 // warnOfFailedLastStep is for an attempt whose steps have all ended. It returns the attempt.
 func (m *Machine) warnOfFailedLastStep(a *apiv1.Attempt) *apiv1.Attempt {
 	if m.s.Level() < level.TrainingSteps || a.FinalState != jobCompleted {
 		return a
 	}
+	if spec := m.s.Job(a.JobId).Spec; trainings.IsScript(spec) && policy.ResponseTo(spec, policy.FailedStep) == policy.Warn {
+		a, _ = failForTraining(m.tx(), a, ending{})
+	}
 	last := m.s.LastStep(a.JobId, a.Number)
-	if !trainings.HasFailed(last) || m.s.Job(a.JobId).Spec.Kind != apiv1.JobKind_JOB_KIND_BATCH {
+	if !trainings.HasFailed(last) || last.Divergence != nil || m.s.Job(a.JobId).Spec.Kind != apiv1.JobKind_JOB_KIND_BATCH {
 		return a
 	}
 	return m.warn(a, apiv1.AttemptWarning_KIND_FAILED_STEP, fmt.Sprintf("the script exited with 0, but its last step, "+
@@ -76,8 +71,7 @@ func (m *Machine) noteTraining(a *apiv1.Attempt, p *logv1.Progressed) {
 	if len(p.FirstSteps) > 0 && (a.FirstTrainingStep == 0 || a.FirstTrainingStep == p.FirstSteps[0]) {
 		a = m.noteFirstStep(a, p.FirstSteps[0], resumes.CompareReported(&m.s.View, a, p.FirstSteps))
 		if bad := resumes.JudgeLoadedSave(&m.s.View, a, p.FirstSteps, ledger.IsRejected); bad != nil {
-			a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.BadOutput = bad })
-			m.finishAttempt(a, ending{class: classUserCode, sentence: bad.Message, exit: exit{code: 1}})
+			m.endForBadOutput(a, policy.LoadedBadSave, bad)
 		}
 	}
 }
@@ -119,6 +113,12 @@ func (m *Machine) holdIfCheckpointIsLost(starting *apiv1.Attempt) bool {
 	reason := resumes.ReasonToHold(&m.s.View, starting)
 	if reason == "" {
 		return false
+	}
+	if policy.Applies(m.s.Job(starting.JobId).Spec) && !resumes.IsRollingBack(&m.s.View, starting) {
+		stored, mayHold := permit.Action(m.tx(), starting, policy.LostSaves, "it had saved, and no save was left that it could load")
+		if starting.Findings = stored.Findings; !mayHold {
+			return false
+		}
 	}
 	a := m.changeAttempt(m.s.Attempt(starting.JobId, starting.Number), func(a *apiv1.Attempt) { a.LackedCheckpoint = true })
 	m.finishAttempt(a, ending{class: classRequeued, sentence: "the checkpoint to resume from was lost", hold: true})

@@ -112,6 +112,8 @@ func (m *Machine) update(r *apiv1.UpdateJobRequest, job *apiv1.Job) *apiv1.Error
 		return m.setThrottle(job, change.ArrayThrottle)
 	case *apiv1.UpdateJobRequest_Edit:
 		return m.editJob(job, change.Edit)
+	case *apiv1.UpdateJobRequest_Policy:
+		return m.changePolicy(job, change.Policy)
 	case *apiv1.UpdateJobRequest_StepTimeLimit:
 		return m.setStepTimeLimit(job, change.StepTimeLimit)
 	default:
@@ -235,6 +237,9 @@ func (m *Machine) requeue(job *apiv1.Job, r *apiv1.UpdateJobRequest) *apiv1.Erro
 	if records.IsLive(attempt) {
 		// Lightning answers a notice by requeueing its job. A drill must not cost the job its nodes.
 		isDrill := attempt.Drill != nil && !hold
+		if r.Attempt != 0 && !hold && mayHideFailure(&m.s.View, job, attempt) {
+			attempt = m.changeAttempt(attempt, func(a *apiv1.Attempt) { a.IsSelfRequeued = true })
+		}
 		m.finishAttempt(attempt, ending{class: classRequeued, sentence: sentence, hold: hold, notBefore: notBefore, isRestart: isDrill})
 		return nil
 	}

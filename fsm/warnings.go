@@ -8,6 +8,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // warn records the first warning of a kind with an attempt, and writes it into the output of a script that still runs.
@@ -27,6 +28,9 @@ func (m *Machine) warn(a *apiv1.Attempt, kind apiv1.AttemptWarning_Kind, message
 
 // writeWarning writes into the output of a running batch job, unless the job's failure pattern could match the text.
 func (m *Machine) writeWarning(job *apiv1.Job, message string) {
+	if policy.Observes(job.Spec) { // Its output is one of the files that are left alone.
+		return
+	}
 	if m.s.Level() >= level.ObservedProtection {
 		if job.Spec.Recovery.GetHang().GetFailurePattern() != "" {
 			return

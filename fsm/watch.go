@@ -11,12 +11,14 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/hangs"
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/notify"
+	"github.com/muster-hpc/muster/fsm/internal/permit"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/repair"
 	"github.com/muster-hpc/muster/fsm/internal/silence"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 	"github.com/muster-hpc/muster/proto/suspension"
 )
 
@@ -43,7 +45,7 @@ type progressWatcher struct {
 
 // chooseHangDetection is for a specification that has just got its defaults.
 func chooseHangDetection(v *View, spec *apiv1.JobSpec, hasOwnTimeout bool) {
-	if v.Level() >= level.WatchedSilences && spec.Recovery.GetAutoResume() && !hasOwnTimeout {
+	if v.Level() >= level.WatchedSilences && policy.Applies(spec) && !hasOwnTimeout {
 		spec.Recovery.Hang.NeedsTwoSignals = true
 	}
 }
@@ -93,7 +95,9 @@ func (m *Machine) watch(a *apiv1.Attempt) *progressWatcher {
 		return nil
 	}
 	job, now := m.s.Job(a.JobId), m.now().Seconds
-	judge := silence.Load(a.Watch, silence.RulesOf(job.Spec, m.s.Settings()), now)
+	rules := silence.RulesOf(job.Spec, m.s.Settings())
+	rules.SkipsStill, rules.SkipsBusy = !permit.IsDue(job.Spec, a, policy.Standstill), !permit.IsDue(job.Spec, a, policy.BusySilence)
+	judge := silence.Load(a.Watch, rules, now)
 	wasSuspended := suspension.Holds(a.Suspension) || a.Suspension.GetBeforeMs() != a.Watch.SuspendedMs
 	if wasSuspended || isInGrace(NoticeOf(a), now) {
 		judge.Excuse(now)
@@ -198,6 +202,14 @@ func (w *progressWatcher) review() {
 	w.store()
 }
 
+// reschedule follows a change of the job's policy.
+func (w *progressWatcher) reschedule() {
+	if w != nil {
+		w.judge.Reschedule()
+		w.store()
+	}
+}
+
 // takeAnswer takes in a node's part of the open inspection.
 func (w *progressWatcher) takeAnswer(n *apiv1.Node, part *logv1.HangInspected) {
 	if w == nil || w.inspection.GetNumber() != part.Number || !slices.Contains(w.inspection.GetUnanswered(), n.Number) {
@@ -236,6 +248,10 @@ func (w *progressWatcher) conclude() {
 		Steps:      slices.DeleteFunc(slices.Collect(w.m.s.AttemptSteps(w.job.Id, w.attempt.Number)), isScript),
 		Nodes:      len(presentNodes(w.attempt, w.attempt.Placement)),
 		Unanswered: len(report.Unanswered),
+		Permit: func(kind apiv1.FindingKind, evidence string) (mayEnd bool) {
+			w.attempt, mayEnd = permit.Action(w.m.tx(), w.attempt, kind, evidence)
+			return mayEnd
+		},
 	})
 	report.LastTime, report.Message = watch.LastSignTime, cmp.Or(verdict, watch.WarningMessage)
 	watch.Answers, w.inspection, w.lastInspection = nil, nil, report

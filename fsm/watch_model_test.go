@@ -19,6 +19,8 @@ type activity struct {
 	// works and isOpaque describe the second node. The others wait for it.
 	works, isOpaque bool
 	hasExited       bool
+	// showsError and isExcused describe the first node.
+	showsError, isExcused bool
 	// The first withoutStorage nodes cannot reach the job's storage.
 	withoutStorage uint32
 	// isAgentAway is about the last node. oldAgent is the number of a node with an older release.
@@ -137,6 +139,9 @@ func (w *watchedRun) answerInspection(doing activity) {
 			work.Verdict, work.Message = apiv1.WorkSigns_VERDICT_WORKING, "it writes"
 		case !doing.isOpaque:
 			work.Verdict, work.StillS = apiv1.WorkSigns_VERDICT_STILL, uint32(w.ms/1000-w.workedAt)/10*10
+		}
+		if work.ShowsError = doing.showsError && node == 1; doing.isExcused && node == 1 {
+			work.ExcuseMessage = "it waits for job 2"
 		}
 		if node <= doing.withoutStorage {
 			work.NodesWithoutStorage = 1

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/firsterrors"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 const (
@@ -61,12 +62,22 @@ func CheckSpec(spec *apiv1.JobSpec) *apiv1.ErrorDetail {
 	if wrong := checkExitRules(spec); wrong != "" {
 		return bad("recovery.exit_rules", "%s", wrong)
 	}
+	if err := policy.Check(r.GetPolicy().GetRules(), r.GetPolicy().GetLimits()); err != nil {
+		return bad("recovery.policy", "%v", err)
+	}
+	var errorRules []*apiv1.ErrorRule
+	for _, own := range r.GetErrorRules() {
+		errorRules = append(errorRules, &apiv1.ErrorRule{Name: own.Name, Contains: own.Contains, Kind: own.Kind})
+	}
+	if wrong := firsterrors.CheckRules(errorRules); wrong != "" {
+		return bad("recovery.error_rules", "%s", wrong)
+	}
 	restarts := func(r *apiv1.RecoveryRule) bool {
 		return r.Action != apiv1.RecoveryAction_RECOVERY_ACTION_UNSPECIFIED && r.Action != apiv1.RecoveryAction_RECOVERY_ACTION_FAIL
 	}
 	allocation := spec.GetKind() == apiv1.JobKind_JOB_KIND_ALLOCATION
 	switch {
-	case allocation && (r.GetAutoResume() || slices.ContainsFunc(r.GetRules(), restarts)):
+	case allocation && (policy.Applies(spec) || slices.ContainsFunc(r.GetRules(), restarts)):
 		return bad("recovery.rules", "an interactive allocation has no program that could begin again; submit a batch job to have it recover")
 	case r.GetStalledTries() > maxTries:
 		return bad("recovery.stalled_tries", "%d restarts without progress are allowed; at most %d are possible", r.GetStalledTries(), maxTries)
@@ -225,6 +236,9 @@ func CheckSettings(full *apiv1.Settings) *apiv1.ErrorDetail {
 	}
 	if wrong := firsterrors.CheckRules(full.ErrorRules); wrong != "" {
 		return bad("error_rules", "%s", wrong)
+	}
+	if err := policy.Check(full.Responses, nil); err != nil {
+		return bad("responses", "%v", err)
 	}
 	if wrong := checkExitCodes(full.RequeueExit); wrong != "" {
 		return bad("requeue_exit", "requeue_exit %s", wrong)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // This file has the rules of Decide. They are frozen with the levels that use them, and so share no code with package
@@ -30,7 +31,7 @@ func releasedRuleFor(spec *apiv1.JobSpec, settings *apiv1.Settings, class apiv1.
 	switch {
 	case !spec.Requeue:
 		rule.Action = actionFail
-	case spec.GetRecovery().GetAutoResume() && isProgramFailure:
+	case policy.Acts(spec, policy.Crash) && isProgramFailure:
 		rule.Action, rule.Tries = actionInPlace, own.GetTries()
 	case rule.Action != actionNone:
 	case class == hardware || class == hang:

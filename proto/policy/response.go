@@ -27,6 +27,8 @@ func ResponseTo(spec *apiv1.JobSpec, kind apiv1.FindingKind) apiv1.Response {
 		return chosen
 	case spec.Recovery.IsPartitionDefault: // Its owner has not asked for that, so the job's other options keep their effects.
 		return max(min(chosen, Warn), min(withoutPolicy(spec, kind), mostByOptions(spec, kind)))
+	case kind == SuspectNode || kind == LostSaves: // --requeue does as much, and that touches no file or process.
+		return min(chosen, max(Warn, withoutPolicy(spec, kind)))
 	}
 	return min(chosen, Warn)
 }

@@ -11,6 +11,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // failedStep is a step of which a task failed on one node, where that ends the step.
@@ -52,7 +53,7 @@ func needsEndOrder(v *fsm.View, step *apiv1.Step, node uint32) bool {
 		return false
 	}
 	runsElsewhere := slices.ContainsFunc(step.Unreported, func(n uint32) bool { return n != node })
-	return runsElsewhere || v.Job(step.JobId).GetSpec().GetRecovery().GetAutoResume()
+	return runsElsewhere || policy.Acts(v.Job(step.JobId).GetSpec(), policy.Crash)
 }
 
 // endFailed proposes the ends of those steps, side by side.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // This file has the general rows of the table of actions.
@@ -34,7 +35,7 @@ func (q *inquiry) leaveToSuccessor() {
 
 // loadsBadSave exists because every restart would load that save again.
 func (q *inquiry) loadsBadSave() bool {
-	return q.HasLoadedBadSave && q.isAutoResumed() && q.isUnexplained()
+	return q.HasLoadedBadSave && q.isUnexplained()
 }
 
 func (q *inquiry) stopAtBadSave() {
@@ -63,7 +64,7 @@ func (q *inquiry) restartExcused() {
 	q.restart("this does not count towards --stalled-tries, because the job has not blamed the node before")
 }
 
-func (q *inquiry) isAutoResumed() bool { return q.Spec.GetRecovery().GetAutoResume() }
+func (q *inquiry) isAutoResumed() bool { return policy.Acts(q.Spec, policy.Crash) }
 
 func (q *inquiry) isLastGroupToFail() bool {
 	return q.IsGroup && q.isAutoResumed() && q.isUnexplained() && !q.OthersRun
@@ -84,7 +85,8 @@ func (q *inquiry) stopUnsaved() {
 
 func (q *inquiry) cannotResume() bool {
 	keepsFailing := q.streak().FailedResumes >= min(resumesBeforeSkip, q.stalledTries()+1)
-	return q.isAutoResumed() && q.isUnexplained() && q.FailedToResume && keepsFailing && q.Older != nil && q.mayTryOlder()
+	mayBeSavesFault := q.isUnexplained() && q.FailedToResume && !q.failedAlikeBeforeLoading()
+	return mayBeSavesFault && keepsFailing && q.Older != nil && q.mayTryOlder()
 }
 
 func (q *inquiry) skipCheckpoint() {

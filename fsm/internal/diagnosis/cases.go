@@ -61,6 +61,9 @@ func OfAttempt(v *state.View, a *apiv1.Attempt, found *apiv1.Diagnosis) Case {
 	if prior := v.Attempt(job.Id, a.Number-1); prior.GetStartTime() != nil {
 		c.PriorRanS, c.PriorError = ranS(v, prior), prior.FirstError
 	}
+	if v.Level() >= level.Policies && c.FailedToResume {
+		c.SaverError = v.Attempt(job.Id, cmp.Or(a.LocalResume, a.Resume).Attempt).GetFirstError()
+	}
 	if IsOpen(found) { // Otherwise the attempt is only just ending, and the status has an earlier exit code.
 		failed := FailedStep(v, a)
 		c.Error = firsterrors.OfAttempt(v, a, failed)
@@ -70,6 +73,11 @@ func OfAttempt(v *state.View, a *apiv1.Attempt, found *apiv1.Diagnosis) Case {
 		c.describeStart(v, job, a)
 	}
 	return c
+}
+
+// HasProgressed reports whether an attempt that has ended has got its job further.
+func HasProgressed(v *state.View, a *apiv1.Attempt) bool {
+	return progressOfAttempt(v, v.Job(a.JobId), a) != NoProgress
 }
 
 func suspectsOfLate(v *state.View, found *apiv1.Diagnosis) map[string]bool {

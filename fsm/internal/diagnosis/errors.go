@@ -55,6 +55,13 @@ func (q *inquiry) stopBrokenScript() {
 	q.giveUp("failing twice with the same error before it ever trained (muster postmortem shows the error)")
 }
 
+// failedAlikeBeforeLoading reports whether the attempt that wrote the checkpoint raised the same error at the same line.
+// Loading that checkpoint is then not the cause, as with a bug in the code that follows the last save.
+func (q *inquiry) failedAlikeBeforeLoading() bool {
+	before := q.SaverError
+	return before.GetLocation() != "" && before.Location == q.Error.GetLocation() && before.Fingerprint == q.Error.Fingerprint
+}
+
 func (q *inquiry) hasServiceError() bool {
 	return !q.IsGroup && q.isUnexplained() && q.Error.GetKind() == apiv1.ErrorKind_ERROR_KIND_SERVICE
 }

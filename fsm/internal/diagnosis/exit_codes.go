@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // This file has the rules by exit code: a job's own, and Slurm's RequeueExit and RequeueExitHold. None exists below
@@ -24,7 +25,7 @@ func clusterActionFor(spec *apiv1.JobSpec, settings *apiv1.Settings, code uint32
 	switch {
 	case spec.Kind != apiv1.JobKind_JOB_KIND_BATCH || !spec.Requeue || hasOwnRule:
 	case slices.Contains(settings.GetRequeueExit(), code):
-		if !spec.GetRecovery().GetAutoResume() { // That restarts it anyway, and knows when to give up.
+		if !policy.Acts(spec, policy.Crash) { // That restarts it anyway, and knows when to give up.
 			return requeue
 		}
 	case slices.Contains(settings.GetRequeueExitHold(), code):

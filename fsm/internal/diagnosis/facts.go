@@ -59,6 +59,10 @@ type Case struct {
 	Successor uint32
 	// Error is the program's first error, and PriorError that of the attempt before. Both may be nil.
 	Error, PriorError *apiv1.ProgramError
+	// SaverError is the first error of the attempt that wrote the checkpoint from which this one failed to resume; it may be nil.
+	SaverError *apiv1.ProgramError
+	// Permit records a finding, and reports whether the policy acts on it. If it is nil, nothing is recorded.
+	Permit func(kind apiv1.FindingKind, evidence string) bool
 	// TaskExitCode is that of the task that failed first, and JobExitCode that of the script. 0 is none.
 	TaskExitCode, JobExitCode uint32
 	// IsThorough is set if the nodes have run their thorough checks.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // This file has the rows for a script that has trained and now fails at every start, or whose error says that storage
@@ -26,14 +27,18 @@ const (
 // IsPause reports whether the diagnosis of a case has the job wait for the end of an outage.
 func IsPause(c Case, d *apiv1.Diagnosis) bool { return d.Streak.GetPauses() > c.Streak.GetPauses() }
 
-// mayBeOutage is false for a job with its own --stalled-tries, whose owner has said when to give up.
 func (q *inquiry) mayBeOutage() bool {
-	isPatient := q.Level >= level.OutlastedOutages && q.isAutoResumed() && q.Spec.Recovery.StalledTries == 0
+	return policy.Acts(q.Spec, policy.Outage) && q.looksLikeOutage()
+}
+
+// looksLikeOutage is false for a job with its own --stalled-tries, whose owner has said when to give up.
+func (q *inquiry) looksLikeOutage() bool {
+	isPatient := q.Level >= level.OutlastedOutages && q.Spec.Recovery.StalledTries == 0
 	isWaiting := q.streak().Pauses > 0
 	hasNoOtherCause := q.isUnexplained() || q.isInferred || isWaiting
 	failsToStartAgain := q.HasTrained && q.FailedAtStart
-	looksLikeOutage := failsToStartAgain || q.hasServiceError()
-	return isPatient && looksLikeOutage && hasNoOtherCause && q.retryTimeLeftS() > 0
+	hasSymptoms := failsToStartAgain || q.hasServiceError()
+	return isPatient && hasSymptoms && hasNoOtherCause && q.retryTimeLeftS() > 0
 }
 
 func (q *inquiry) waitedS() int64 {
@@ -41,7 +46,8 @@ func (q *inquiry) waitedS() int64 {
 }
 
 func (q *inquiry) retryTimeLeftS() int64 {
-	return int64(cmp.Or(q.Settings.GetOutageRetryS(), defaultOutageRetryS)) - q.waitedS()
+	ownS := q.Spec.GetRecovery().GetPolicy().GetLimits().GetOutageRetryS()
+	return int64(cmp.Or(ownS, q.Settings.GetOutageRetryS(), defaultOutageRetryS)) - q.waitedS()
 }
 
 // nextPauseS is by default 1, 2, 4, 8 and then 10 minutes.
@@ -70,7 +76,7 @@ func (q *inquiry) pauseForOutage() {
 	s := q.streak()
 	s.Pauses++
 	s.FirstPauseTime = cmp.Or(s.FirstPauseTime, q.Now)
-	if s.Pauses%pausesPerReplacement == 0 && q.isUnexplained() && len(q.suspects()) > 0 {
+	if s.Pauses%pausesPerReplacement == 0 && q.isUnexplained() && len(q.suspects()) > 0 && q.permits(policy.SuspectNode) {
 		q.BlamedNodes, q.Remedy = q.suspects(), apiv1.Diagnosis_REMEDY_REPLACE_SUSPECT
 	}
 }

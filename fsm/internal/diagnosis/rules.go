@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 const (
@@ -48,7 +49,7 @@ func RuleFor(spec *apiv1.JobSpec, settings *apiv1.Settings, class apiv1.FailureC
 	switch {
 	case !spec.Requeue:
 		rule.Action = fail
-	case spec.GetRecovery().GetAutoResume() && isProgramFailure(class):
+	case policy.Acts(spec, policy.Crash) && isProgramFailure(class):
 		rule.Action, rule.Tries = inPlace, own.GetTries()
 	case rule.Action != noAction:
 	case class == hardware || class == hang:
@@ -85,19 +86,22 @@ func UsedTries(status *apiv1.JobStatus, class apiv1.FailureClass) (used uint32) 
 // it. PyTorch's collectives time out after as long, so a sound job has no longer pause.
 const autoResumeHangS = 600
 
-// FillAutoResume gives a submitted job its partition's default, and what auto_resume implies.
+// FillAutoResume gives a submitted job its partition's default, and what a policy implies.
 func FillAutoResume(spec *apiv1.JobSpec, partition *apiv1.Partition) {
-	hasChosen := spec.Recovery != nil && spec.Recovery.AutoResume != nil
-	mayGetDefault := spec.Kind == apiv1.JobKind_JOB_KIND_BATCH && spec.Requeue && !spec.NoKill
-	if !hasChosen && mayGetDefault && partition.GetAutoResume() {
+	if policy.TakesDefault(spec) && partition.GetAutoResume() {
 		spec.Recovery = cmp.Or(spec.Recovery, &apiv1.RecoveryPolicy{})
 		spec.Recovery.AutoResume = new(true)
 	}
-	if spec.Recovery.GetAutoResume() {
-		spec.Requeue, spec.AutomaticRecovery = true, true
-		spec.Recovery.Hang = cmp.Or(spec.Recovery.Hang, &apiv1.HangDetection{})
-		spec.Recovery.Hang.LeastTimeoutS = cmp.Or(spec.Recovery.Hang.LeastTimeoutS, autoResumeHangS)
+	if !policy.Applies(spec) {
+		return
 	}
+	if isUnasked := policy.Observes(spec) && spec.Recovery.IsPartitionDefault; !isUnasked {
+		spec.Requeue, spec.AutomaticRecovery = true, true
+	} else if spec.Recovery.Hang != nil {
+		return // The job keeps the hang detection that it has asked for.
+	}
+	spec.Recovery.Hang = cmp.Or(spec.Recovery.Hang, &apiv1.HangDetection{})
+	spec.Recovery.Hang.LeastTimeoutS = cmp.Or(spec.Recovery.Hang.LeastTimeoutS, autoResumeHangS)
 }
 
 // HasTimeLimitRule reports whether a job has a rule of its own for its time limit, or is restarted then by the cluster's.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // inquiry is a diagnosis in progress.
@@ -30,7 +31,7 @@ var causes = []row{
 	{(*inquiry).wasEndedOnPurpose, (*inquiry).acceptSymptom},
 	{(*inquiry).hasFailedNodes, (*inquiry).blameFailedNodes},
 	{found(apiv1.Evidence_KIND_OUTAGE), inferFrom(apiv1.Evidence_KIND_OUTAGE, controlPlane)},
-	{(*inquiry).showsNodeError, (*inquiry).blameByOutput},
+	{permitted(policy.SuspectNode, (*inquiry).showsNodeError), (*inquiry).blameByOutput},
 	{found(apiv1.Evidence_KIND_CHECK_FAILED), inferFrom(apiv1.Evidence_KIND_CHECK_FAILED, hardware)},
 	{found(apiv1.Evidence_KIND_CLUSTER_FAULT), inferFrom(apiv1.Evidence_KIND_CLUSTER_FAULT, hardware)},
 	{found(apiv1.Evidence_KIND_NO_ANSWER), inferFrom(apiv1.Evidence_KIND_NO_ANSWER, hardware)},
@@ -43,7 +44,7 @@ var actions = []row{
 	{(*inquiry).hasRuleToStop, (*inquiry).stopByRule},
 	{(*inquiry).isNotTheJobsFailure, (*inquiry).restartUncounted},
 	{(*inquiry).hasSuccessor, (*inquiry).leaveToSuccessor},
-	{(*inquiry).loadsBadSave, (*inquiry).stopAtBadSave},
+	{permitted(policy.LoadedBadSave, (*inquiry).loadsBadSave), (*inquiry).stopAtBadSave},
 	{(*inquiry).hasUsedAllTries, (*inquiry).stopAfterTries},
 	{(*inquiry).mayLeaveNamedNodes, (*inquiry).leaveNamedNodes},
 	{(*inquiry).blamesNewNode, (*inquiry).restartExcused},
@@ -52,10 +53,10 @@ var actions = []row{
 	{(*inquiry).keepsStartingOver, (*inquiry).stopUnsaved},
 	{(*inquiry).repeatsScriptError, (*inquiry).stopBrokenScript},
 	{(*inquiry).failsFromNewestAgain, (*inquiry).skipCheckpointForGood},
-	{(*inquiry).hasSuspect, (*inquiry).replaceSuspect},
-	{(*inquiry).cannotResume, (*inquiry).skipCheckpoint},
+	{permitted(policy.SuspectNode, (*inquiry).hasSuspect), (*inquiry).replaceSuspect},
+	{permitted(policy.UnloadableSave, (*inquiry).cannotResume), (*inquiry).skipCheckpoint},
 	{(*inquiry).hasStalledTriesLeft, (*inquiry).retry},
-	{(*inquiry).mayBeOutage, (*inquiry).pauseForOutage},
+	{permitted(policy.Outage, (*inquiry).looksLikeOutage), (*inquiry).pauseForOutage},
 	{always, (*inquiry).stopStalled},
 }
 
@@ -73,6 +74,7 @@ func Diagnose(c Case) *apiv1.Diagnosis {
 	q := &inquiry{Case: c, Diagnosis: &apiv1.Diagnosis{Symptom: c.Symptom, Evidence: c.Evidence}}
 	q.applyFirstMatch(causes)
 	q.chooseRule()
+	q.followPolicy()
 	q.Action = q.rule.Action
 	q.excuseRequestedExit()
 	q.countFailure()

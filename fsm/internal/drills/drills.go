@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 const (
@@ -42,7 +43,7 @@ func Check(tx txn.Tx, job *apiv1.Job, a *apiv1.Attempt, r *apiv1.RestartRequest)
 		return refuse("PERMISSION_DENIED", "only its owner "+job.Owner.User+" may do that")
 	case !proto.Equal(r, &apiv1.RestartRequest{Drill: r.Drill}):
 		return refuse("SPEC_INVALID", "a drill takes no other field of a restart")
-	case !job.Spec.Recovery.GetAutoResume():
+	case !policy.Acts(job.Spec, policy.Crash):
 		return refuse("RECOVERY_INVALID", fmt.Sprintf("it is not protected; run: muster restart %d --auto-resume", job.Id))
 	case job.Spec.Recovery.GroupSize > 0:
 		return refuse("RECOVERY_INVALID", "a replica group recovers from the other groups, not from a checkpoint")
@@ -144,6 +145,18 @@ func FindUnjudged(v *state.View, a *apiv1.Attempt) *apiv1.Attempt {
 		}
 	}
 	return nil
+}
+
+// WasReleased reports whether a person has let a job go on after a drill had stopped the attempt before. That wins over
+// the same verdict, which may be wrong: the log and the saves may count different things. A new script is judged anew.
+func WasReleased(v *state.View, before *apiv1.Attempt) bool {
+	return v.Level() >= level.Policies && wasStopped(v, before) && before.Number > v.Job(before.JobId).Status.OldCodeAttempt
+}
+
+// JudgeNextTraining returns Drill.crash for a script that has gone on to another training without its rank.
+func JudgeNextTraining() *apiv1.ProtectionCheck {
+	return answerNo("the script went on to its next srun, which after a real crash would build on an unfinished training",
+		"begin the script with: set -eo pipefail")
 }
 
 // wasStopped reports whether a drill has stopped an attempt. One that has diverged or was rolled back gets the same order.

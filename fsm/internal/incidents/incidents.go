@@ -22,6 +22,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 func keyOf(at *timestamppb.Timestamp, subject string) string {
@@ -77,7 +78,7 @@ func RecordAttempt(tx txn.Tx, a *apiv1.Attempt) {
 		return
 	}
 	blamesNode := len(a.Diagnosis.GetBlamedNodes()) > 0 && !isUnconfirmed(tx.View(), a.Diagnosis)
-	isLongRun := job.Spec.Recovery.GetAutoResume() && len(a.Placement.Epochs) > 1
+	isLongRun := policy.Acts(job.Spec, policy.Crash) && len(a.Placement.Epochs) > 1
 	if a.StartTime == nil || !isOfCluster && !isLongRun && !blamesNode {
 		return
 	}

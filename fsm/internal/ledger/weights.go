@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // This file records which checkpoints are sound and which have diverged. Below level.SampledWeights no command has weights or a finite
@@ -24,8 +25,7 @@ func HasDiverged(c *apiv1.Checkpoint) bool {
 // RejectsNaN reports whether NaN weights are a failure of an attempt, which may be nil, and not only worth a warning.
 // A restart that accepts them counts at once, because the program saves at its notice.
 func RejectsNaN(job *apiv1.Job, a *apiv1.Attempt) bool {
-	isAccepted := job.Spec.Checkpoint.GetAcceptNan() || a.GetRestart().GetPending().GetCheckpoint().GetAcceptNan()
-	return job.Spec.Recovery.GetAutoResume() && !isAccepted
+	return policy.Acts(job.Spec, policy.NaNWeights) && !a.GetRestart().GetPending().GetCheckpoint().GetAcceptNan()
 }
 
 // judgeWeights gives a checkpoint that is about to be entered what is known of the same files, and skips it if it has diverged.

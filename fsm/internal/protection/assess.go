@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 type (
@@ -75,7 +76,7 @@ var headlines = map[question]string{
 // Announce returns the warnings that are due in the output of a running job, and notes them in its memory.
 func Announce(v *state.View, job *apiv1.Job, memory *apiv1.ProgressMemory) (warnings []string) {
 	e := gatherEvidence(v, job)
-	if !job.Spec.Recovery.GetAutoResume() || e.totalTrainedS() < e.patienceS {
+	if !policy.Acts(job.Spec, policy.Crash) || e.totalTrainedS() < e.patienceS {
 		return nil
 	}
 	for _, c := range e.answerAll() {

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/silence"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 const (
@@ -109,9 +110,8 @@ func hasWarning(a *apiv1.Attempt, kind apiv1.AttemptWarning_Kind) bool {
 }
 
 func (e *evidence) readsOutput() bool {
-	policy := e.job.Spec.Recovery
-	if pattern := policy.GetHang().GetProgressPattern(); pattern != "" {
+	if pattern := e.job.Spec.Recovery.GetHang().GetProgressPattern(); pattern != "" {
 		return pattern != "none"
 	}
-	return policy.GetAutoResume() && policy.GroupSize == 0
+	return policy.Applies(e.job.Spec) && e.job.Spec.Recovery.GroupSize == 0
 }

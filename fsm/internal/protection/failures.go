@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // This file judges whether Muster would notice a hang, a NaN and a crash.
@@ -24,6 +25,10 @@ func (e *evidence) checkHangs() *check {
 	switch {
 	case hang == nil:
 		return noWithRemedy("the job has no hang detection", autoResumeRemedy)
+	case hang.NeedsTwoSignals && !policy.Acts(e.job.Spec, policy.Standstill):
+		return e.notByPolicy(policy.Standstill)
+	case !hang.NeedsTwoSignals && !policy.Acts(e.job.Spec, policy.Timeout):
+		return e.notByPolicy(policy.Timeout)
 	case hang.TimeoutS > 0:
 		return yes("by its timeout of %v", seconds(int64(hang.TimeoutS)))
 	case len(e.attempts) == 0:
@@ -46,6 +51,9 @@ func (e *evidence) checkHangs() *check {
 }
 
 func (e *evidence) checkNaNs() *check {
+	if spec := e.job.Spec; policy.Applies(spec) && !policy.Acts(spec, policy.NaNLoss) && !policy.Acts(spec, policy.NaNWeights) {
+		return e.notByPolicy(policy.NaNLoss)
+	}
 	var blindS int64
 	hasLoss := func(s *apiv1.ProgressSample) bool { return s.LossMicros != nil }
 	answer := e.askNewest(func(a *apiv1.Attempt) *check {
@@ -64,11 +72,18 @@ func (e *evidence) checkNaNs() *check {
 		}
 		return nil
 	})
-	mayFindWeights := e.job.Spec.Recovery.GetAutoResume() || len(e.job.Spec.Checkpoint.GetDirectories()) > 0
+	mayFindWeights := policy.Applies(e.job.Spec) || len(e.job.Spec.Checkpoint.GetDirectories()) > 0
 	if answer.Answer != apiv1.ProtectionCheck_ANSWER_YES && !e.readsOutput() && !mayFindWeights {
 		return noWithRemedy("Muster does not read its output", autoResumeRemedy)
 	}
 	return answer
+}
+
+func (e *evidence) notByPolicy(kind apiv1.FindingKind) *check {
+	if policy.Observes(e.job.Spec) {
+		return noWithRemedy("the job only observes", fmt.Sprintf("run: muster policy set %d --act", e.job.Id))
+	}
+	return noWithRemedy("its policy does not act on "+policy.RowOf(kind).Name, fmt.Sprintf("see: muster policy show %d", e.job.Id))
 }
 
 // noneInOutput blames the program only if Muster reads what it prints.
@@ -84,7 +99,9 @@ func (e *evidence) checkCrash() *check {
 	spec := e.job.Spec
 	rule := diagnosis.RuleFor(spec, e.view.Settings(), userCode)
 	switch {
-	case !isRestart(rule.Action) && !spec.Recovery.GetAutoResume():
+	case !isRestart(rule.Action) && policy.Applies(spec) && !policy.Acts(spec, policy.Crash):
+		return e.notByPolicy(policy.Crash)
+	case !isRestart(rule.Action) && !policy.Acts(spec, policy.Crash):
 		return noWithRemedy("the job has no rule that restarts it after every crash", autoResumeRemedy)
 	case !isRestart(rule.Action):
 		return noWithRemedy("its rule for user-code stops it", "give --on-failure=user-code:in-place")

@@ -7,6 +7,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // announceTimeOf returns Reservation.announce_time for a reservation that is created, or replaces an old one.
@@ -23,7 +24,7 @@ func announceTimeOf(v *state.View, r, old *apiv1.Reservation) *timestamppb.Times
 // LeavesRunning reports whether a reservation lets an attempt run on beyond its start because of IGNORE_JOBS. The exception is an
 // attempt that was placed across maintenance after its announcement, on the condition that it gets a notice.
 func LeavesRunning(v *state.View, r *apiv1.Reservation, a *apiv1.Attempt) bool {
-	mayCross := v.Level() >= level.IgnoredJobs && r.Maintenance && v.Job(a.JobId).GetSpec().GetRecovery().GetAutoResume()
+	mayCross := v.Level() >= level.IgnoredJobs && r.Maintenance && policy.Acts(v.Job(a.JobId).GetSpec(), policy.Crash)
 	isLater := r.AnnounceTime == nil || records.Later(a.PlaceTime, r.AnnounceTime)
 	return r.IgnoreJobs && !(mayCross && isLater)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // ReasonToHold is for an attempt that has its resume point and is about to start. It returns the cause and the remedy
@@ -33,7 +34,7 @@ func ReasonToHold(v *state.View, a *apiv1.Attempt) string {
 	case a.Resume != nil || a.LocalResume != nil || mayFindItsOwn(v, job):
 	case fromJob != 0 && lastRun == nil:
 		cause = fmt.Sprintf("job %d, which it continues, has left no checkpoint to resume from", fromJob)
-	case (fromJob != 0 || job.Spec.Recovery.GetAutoResume()) && hadCheckpoints(v, lastRun):
+	case policy.Watches(job.Spec, policy.LostSaves) && hadCheckpoints(v, lastRun):
 		if slices.ContainsFunc(v.Ledger(job.Id), hasSpare) {
 			return fmt.Sprintf("held: %s, and run: muster release %d", describeSpare(job.Id), job.Id)
 		}
@@ -47,6 +48,12 @@ func ReasonToHold(v *state.View, a *apiv1.Attempt) string {
 		return fmt.Sprintf("held: %s; to %s, run: muster release %d", cause, describeResume(a.Resume.Step), job.Id)
 	}
 	return fmt.Sprintf("held: %s; to start from the beginning, run: muster release %d", cause, job.Id)
+}
+
+// IsRollingBack reports whether a person has asked for the checkpoint from which an attempt is to start.
+func IsRollingBack(v *state.View, a *apiv1.Attempt) bool {
+	_, rollback, _ := sinceLastRun(v, a)
+	return rollback != nil
 }
 
 // describeResume takes step 0 for a step that is not known.

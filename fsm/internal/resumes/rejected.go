@@ -7,6 +7,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // This file finds a program that has loaded a save which Muster rejected, but could not set aside.
@@ -14,7 +15,7 @@ import (
 // JudgeLoadedSave returns the failure of an attempt whose first two steps follow directly on such a save; otherwise nil.
 // isRejected tells a save that is bad from one that is only skipped for a try.
 func JudgeLoadedSave(v *state.View, a *apiv1.Attempt, steps []uint64, isRejected func(*apiv1.Checkpoint) bool) *apiv1.BadOutput {
-	isWatched := v.Level() >= level.RejectedSaves && v.Job(a.JobId).Spec.Recovery.GetAutoResume()
+	isWatched := v.Level() >= level.RejectedSaves && policy.Watches(v.Job(a.JobId).Spec, policy.LoadedBadSave)
 	if !isWatched || len(steps) < 2 || steps[1] <= steps[0] || !hasResumedLater(a) || wasReleasedAt(v, a, steps[0]) {
 		return nil
 	}

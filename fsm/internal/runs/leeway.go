@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 const (
@@ -22,7 +23,7 @@ const (
 
 // Continues reports whether a job goes on after it has been stopped for a bound in time.
 func Continues(v *state.View, spec *apiv1.JobSpec) bool {
-	if v.Level() < level.ContinuedRuns || !spec.Recovery.GetAutoResume() {
+	if v.Level() < level.ContinuedRuns || !policy.Acts(spec, policy.Crash) {
 		return false
 	}
 	return restartsAfter(v, spec, apiv1.FailureClass_FAILURE_CLASS_PREEMPTION)
@@ -77,7 +78,7 @@ func LastStarted(v *state.View, job *apiv1.Job) *apiv1.Attempt {
 
 // IsRun reports whether a job has work that a restart would continue.
 func IsRun(v *state.View, job *apiv1.Job) bool {
-	return job.Spec.Recovery.GetAutoResume() || hasCheckpoints(v, job)
+	return policy.Acts(job.Spec, policy.Crash) || hasCheckpoints(v, job)
 }
 
 func hasCheckpoints(v *state.View, job *apiv1.Job) bool { return len(v.Ledger(job.Id)) > 0 }

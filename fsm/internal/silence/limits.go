@@ -53,6 +53,9 @@ func (m *Machine) limits() limits {
 	if m.hasSigns() {
 		l.usualStillS = 2 * int64(memory.LongestStillS)
 	}
+	if !m.Watch.Work.GetShowsError() {
+		baseS, l.stillS = max(baseS, m.rules.AloneS), max(l.stillS, m.rules.AloneS)
+	}
 	l.standstillS = max(baseS*4/7, l.usualStillS)
 	return l
 }

@@ -2,12 +2,14 @@ package silence
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 const (
@@ -124,13 +126,19 @@ type Inspection struct {
 	Nodes, Unanswered int
 	// Steps are those that srun has created in the attempt.
 	Steps []*apiv1.Step
+	// Permit is asked whether a verdict ends the attempt.
+	Permit func(kind apiv1.FindingKind, evidence string) bool
 }
 
 // Judge takes in a complete inspection. It returns why the attempt is to be ended as hung; empty if it is not.
 func (m *Machine) Judge(found Inspection) (verdict string) {
 	w := m.Watch
+	defer m.muteIfAsked()
 	if found.LastSign > w.LastSignTime.GetSeconds() {
 		m.hear(found.LastSign)
+	}
+	if found.Work.GetExcuseMessage() != "" {
+		m.Excuse(m.now)
 	}
 	defer m.scheduleReview()
 	limits := m.limits()
@@ -144,7 +152,7 @@ func (m *Machine) Judge(found Inspection) (verdict string) {
 		return ""
 	}
 	w.Phase = quiet
-	if wasWarned && m.rules.Decides && m.untilVerdictS(limits) <= 0 {
+	if wasWarned && m.rules.Decides && m.isEnded(found, limits) {
 		m.rememberVerdict(limits)
 		return m.describeSilence()
 	}
@@ -153,6 +161,32 @@ func (m *Machine) Judge(found Inspection) (verdict string) {
 	w.WarningMessage = m.describeSilence() + m.describeLimits(limits) + m.describeNow()
 	return ""
 }
+
+// isEnded puts each limit that has run out before the job's policy.
+func (m *Machine) isEnded(found Inspection, limits limits) bool {
+	if !m.rules.SkipsStill && m.untilStillVerdictS(limits) <= 0 {
+		if found.Permit(policy.Standstill, m.describeSilence()) {
+			return true
+		}
+		m.rules.SkipsStill = true
+	}
+	if !m.rules.SkipsBusy && m.watchedS() >= limits.workingS {
+		if found.Permit(policy.BusySilence, m.describeSilence()) {
+			return true
+		}
+		m.rules.SkipsBusy = true
+	}
+	return false
+}
+
+func (m *Machine) muteIfAsked() {
+	if m.rules.IsMute {
+		m.Watch.IsAnnounced, m.Watch.NeedsPerson = false, false
+	}
+}
+
+// Reschedule is for rules that have changed.
+func (m *Machine) Reschedule() { m.scheduleReview() }
 
 // noteWork stores what the nodes show, unless the cluster itself may be the reason for the silence.
 func (m *Machine) noteWork(found Inspection) {
@@ -164,6 +198,9 @@ func (m *Machine) noteWork(found Inspection) {
 	w.Work, w.WatchedSince = found.Work, cmp.Or(w.WatchedSince, stamp(m.now))
 	if slices.ContainsFunc(found.Steps, m.isSlowToStart) {
 		w.Work = &apiv1.WorkSigns{Verdict: working, Message: "an srun is being prepared"}
+	}
+	if m.rules.AloneS > 0 && w.Work != nil && slices.ContainsFunc(found.Steps, hasLostTask) {
+		w.Work.ShowsError = true
 	}
 	w.LongestStillS = max(w.LongestStillS, uint32(m.stillS()))
 }
@@ -186,7 +223,14 @@ func (m *Machine) noteFinished(limits limits) {
 
 // untilVerdictS returns the least time after which the attempt can be found to hang.
 func (m *Machine) untilVerdictS(limits limits) int64 {
-	return min(m.untilStillVerdictS(limits), limits.workingS-m.watchedS())
+	untilS := int64(math.MaxInt64)
+	if !m.rules.SkipsStill {
+		untilS = m.untilStillVerdictS(limits)
+	}
+	if !m.rules.SkipsBusy {
+		untilS = min(untilS, limits.workingS-m.watchedS())
+	}
+	return untilS
 }
 
 func (m *Machine) untilStillVerdictS(limits limits) int64 {

@@ -31,10 +31,14 @@ func (m *Machine) describeSilence() string {
 
 func (m *Machine) describeLimits(l limits) string {
 	switch {
-	case !m.rules.Decides:
+	case !m.rules.Decides || m.rules.OnlyWarns:
 		return ""
 	case m.Watch.WatchedSince == nil:
 		return "; it is not ended meanwhile"
+	case m.rules.SkipsStill:
+		return "; the limit is " + formatSeconds(l.workingS)
+	case m.rules.SkipsBusy:
+		return "; the limit is " + formatSeconds(max(l.stillS, l.standstillS)) + " without work"
 	}
 	return fmt.Sprintf("; the limit is %s without work, and %s with it",
 		formatSeconds(min(max(l.stillS, l.standstillS), l.workingS)), formatSeconds(l.workingS))

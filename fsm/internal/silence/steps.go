@@ -30,3 +30,6 @@ func (m *Machine) hasCompletedTraining(steps []*apiv1.Step) bool {
 	}
 	return slices.ContainsFunc(steps, spansSigns) && !slices.ContainsFunc(steps, mayStillTrain)
 }
+
+// hasLostTask reports whether a step runs on after one of its tasks has failed.
+func hasLostTask(step *apiv1.Step) bool { return step.EndTime == nil && step.FirstFailure != nil }

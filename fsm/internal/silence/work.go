@@ -1,6 +1,7 @@
 package silence
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
@@ -24,6 +25,11 @@ func AddWork(sum *apiv1.WorkSigns, node string, answer *apiv1.WorkSigns) *apiv1.
 		HasLiveTrainers:     sum.GetHasLiveTrainers() || answer.HasLiveTrainers,
 		HasExitedTrainers:   sum.GetHasExitedTrainers() || answer.HasExitedTrainers,
 		NodesWithoutStorage: sum.GetNodesWithoutStorage() + min(answer.NodesWithoutStorage, 1),
+		ShowsError:          sum.GetShowsError() || answer.ShowsError,
+		ExcuseMessage:       sum.GetExcuseMessage(),
+	}
+	if len(answer.ExcuseMessage) <= bounds.MaxNameBytes {
+		next.ExcuseMessage = cmp.Or(next.ExcuseMessage, answer.ExcuseMessage)
 	}
 	isFirstToWork := answer.Verdict == working && sum.GetVerdict() != working
 	if sum == nil || sum.Verdict == still || isFirstToWork {

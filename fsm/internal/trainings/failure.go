@@ -1,11 +1,13 @@
 package trainings
 
 import (
+	"cmp"
 	"path"
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 const (
@@ -15,18 +17,37 @@ const (
 	reportLagNs = 90e9
 )
 
-// DecidesOutcome reports whether a job's steps can fail an attempt. Replica groups have diagnoses of their own.
+// DecidesOutcome reports whether a job's steps can fail an attempt.
 func DecidesOutcome(spec *apiv1.JobSpec) bool {
-	policy := spec.Recovery
-	isScript := spec.Kind == apiv1.JobKind_JOB_KIND_BATCH
-	return isScript && policy.GetAutoResume() && !policy.IgnoreStepFailures && policy.GroupSize == 0
+	return IsScript(spec) && policy.Acts(spec, policy.FailedStep)
+}
+
+// IsScript reports whether a job is a script whose steps may be trainings. Replica groups have diagnoses of their own.
+func IsScript(spec *apiv1.JobSpec) bool {
+	return spec.Kind == apiv1.JobKind_JOB_KIND_BATCH && spec.Recovery.GetGroupSize() == 0
+}
+
+// FindCrashedLast returns an attempt's failed training, or else its last step if a task of that has failed by itself; otherwise nil.
+func FindCrashedLast(v *state.View, a *apiv1.Attempt) *apiv1.Step {
+	last := v.LastStep(a.JobId, a.Number)
+	isOwnError := func(x *apiv1.TaskExit) bool { return !x.EndedBySupervisor && isOtherError(x) }
+	if last.GetDivergence() != nil || !slices.ContainsFunc(last.GetExits(), isOwnError) {
+		last = nil
+	}
+	return cmp.Or(Failed(v, a), last)
+}
+
+// FollowsKilledTraining reports whether a new step is another program than the failed one before it, and no smaller.
+func FollowsKilledTraining(v *state.View, a *apiv1.Attempt, killed, next *apiv1.Step) bool {
+	isRetry := newStep(v, a, next).likenessTo(newStep(v, a, killed)) >= sameCommand
+	return !isRetry && next.NumTasks >= killed.NumTasks
 }
 
 // Failed returns a training step of an attempt that has failed, and that the script has not made up for; nil if there
 // is none.
 func Failed(v *state.View, a *apiv1.Attempt) *apiv1.Step {
 	steps := stepsOf(v, a)
-	failed := slices.DeleteFunc(slices.Clone(steps), func(s *step) bool { return !HasFailed(s.Step) || s.mayBeServer() })
+	failed := slices.DeleteFunc(slices.Clone(steps), func(s *step) bool { return !HasFailed(s.Step) || s.mayBeServer() || s.Divergence != nil })
 	if len(failed) == 0 {
 		return nil
 	}

@@ -150,12 +150,14 @@ func (s *step) hasCompleted() bool { return s.State == apiv1.StepState_STEP_STAT
 
 // wasStopped reports whether the step seems to have been ended on purpose, as a script does with its server.
 func (s *step) wasStopped() bool {
-	const sigint, sigterm, shellOffset = 2, 15, 128
-	isOtherError := func(x *apiv1.TaskExit) bool {
-		isStop := slices.Contains([]uint32{sigint, sigterm}, cmp.Or(x.Signal, x.Code-shellOffset))
-		return x.Code+x.Signal > 0 && !isStop
-	}
 	return s.State == apiv1.StepState_STEP_STATE_CANCELLED || HasFailed(s.Step) && !slices.ContainsFunc(s.Exits, isOtherError)
+}
+
+// isOtherError reports whether tasks have failed, and not of a signal that asks them to stop.
+func isOtherError(x *apiv1.TaskExit) bool {
+	const sigint, sigterm, shellOffset = 2, 15, 128
+	isStop := slices.Contains([]uint32{sigint, sigterm}, cmp.Or(x.Signal, x.Code-shellOffset))
+	return x.Code+x.Signal > 0 && !isStop
 }
 
 // HasFailed reports whether a step, which may be nil, has ended by an error of its tasks.

@@ -8,6 +8,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 const (
@@ -22,7 +23,7 @@ const (
 // if no step is known to be one.
 func FindSuccessor(v *state.View, a *apiv1.Attempt, lastFailed *apiv1.Step) uint32 {
 	job := v.Job(a.JobId)
-	if v.Level() < level.Successors || !DecidesOutcome(job.Spec) {
+	if v.Level() < level.Successors || !IsScript(job.Spec) || !policy.Watches(job.Spec, policy.FailedStep) {
 		return 0
 	}
 	failed := cmp.Or(Failed(v, a), lastFailed)
@@ -46,8 +47,7 @@ func FindSuccessor(v *state.View, a *apiv1.Attempt, lastFailed *apiv1.Step) uint
 
 // mayContinue tells a successor from an evaluation or an upload, after which the training must still restart.
 func mayContinue(later, job *apiv1.Job) bool {
-	policy := later.Spec.Recovery
-	isRun := policy.GetAutoResume() && !policy.IsPartitionDefault
+	isRun := policy.Applies(later.Spec) && !later.Spec.Recovery.IsPartitionDefault
 	isAlike := later.Spec.ScriptBlob == job.Spec.ScriptBlob || later.Spec.Name == job.Spec.Name
 	isCancelled := later.Status.State == apiv1.JobState_JOB_STATE_CANCELLED
 	return later.Owner.GetUid() == job.Owner.GetUid() && later.Status.EvaluatedJobId == 0 && !isCancelled && (isRun || isAlike)

@@ -145,6 +145,9 @@ func (s *Service) prepare(ctx context.Context, view *fsm.View, newest func() (*f
 	if err := intake.CheckPatterns(spec.Recovery); err != nil {
 		return refuse(err)
 	}
+	if err := completePolicy(view, spec); err != nil {
+		return refuse(err)
+	}
 	blobs := []struct {
 		name    string
 		content []byte

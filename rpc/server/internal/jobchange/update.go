@@ -50,6 +50,9 @@ func (s *Service) reviewUpdate(ctx context.Context, request *apiv1.UpdateJobRequ
 	if err == nil {
 		request, err = s.uploadRestart(ctx, view, request)
 	}
+	if err == nil {
+		request, err = completeRestartPolicy(view, request)
+	}
 	if err != nil {
 		return nil, nil, err
 	}

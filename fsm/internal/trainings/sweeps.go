@@ -1,0 +1,124 @@
+package trainings
+
+import (
+	"cmp"
+	"slices"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// This file tells a trial of a sweep that always diverges from a training that another restart may save.
+
+// Divergence is what a log or a save has just shown of a running attempt.
+type Divergence struct {
+	Output *apiv1.BadOutput
+	// Save has the NaN weights; it is nil if the log has shown the divergence.
+	Save *apiv1.Checkpoint
+}
+
+// FindHopeless returns the step that has diverged, if another restart would not help it; otherwise nil. That holds if
+// the restart has not taken it past the same place, or the script has gone on after such a trial before.
+func FindHopeless(v *state.View, a, before *apiv1.Attempt, d Divergence) *apiv1.Step {
+	steps := stepsOf(v, a)
+	diverged := findWriter(steps, d.Save)
+	if d.Save == nil {
+		diverged = findPrinter(steps, d.Output, v.Now())
+	}
+	if diverged == nil {
+		return nil
+	}
+	isDivergedTrial := func(s *step) bool { return s.Divergence != nil && s.likenessTo(diverged) >= sameButForNumbers }
+	if slices.ContainsFunc(steps, isDivergedTrial) || before != nil && diverged.repeats(v, before, d.Output) {
+		return diverged.Step
+	}
+	return nil
+}
+
+// repeats reports whether the step's training has diverged in an earlier attempt too, and has got no further since.
+func (s *step) repeats(v *state.View, before *apiv1.Attempt, now *apiv1.BadOutput) bool {
+	steps := stepsOf(v, before)
+	var last *step
+	if before.BadOutput != nil && !before.BadOutput.IsFailureLine {
+		last = findPrinter(steps, before.BadOutput, before.EndTime)
+	}
+	if i := slices.IndexFunc(steps, func(other *step) bool { return other.hasSavedNaN() }); i >= 0 && before.DivergedStep != nil {
+		last = steps[i] // Weights are sampled late, perhaps while the next trial runs.
+	}
+	return slices.ContainsFunc(steps, func(earlier *step) bool {
+		if earlier != last && earlier.Divergence == nil || earlier.likenessTo(s) < sameCommand {
+			return false
+		}
+		place := max(cmp.Or(earlier.Divergence, before.BadOutput).GetGoodStep(), before.GetDivergedStep())
+		isBeyond := func(c *apiv1.Checkpoint) bool { return c.Step > place && !c.Skipped }
+		// The saves' names may count something else than the log does.
+		isLoggedBeyond := now.GoodStep == 0 || now.GoodStep > place+place/samePlaceShare
+		return !isLoggedBeyond || !slices.ContainsFunc(s.saves, isBeyond)
+	})
+}
+
+// samePlaceShare lets a divergence come a twentieth later than before.
+const samePlaceShare = 20
+
+func (s *step) hasSavedNaN() bool {
+	return s.Divergence == nil && slices.ContainsFunc(s.saves, func(c *apiv1.Checkpoint) bool {
+		return c.Weights == apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_NAN
+	})
+}
+
+func findWriter(steps []*step, save *apiv1.Checkpoint) *step {
+	for _, s := range steps {
+		if slices.ContainsFunc(s.saves, func(c *apiv1.Checkpoint) bool { return c.Path == save.GetPath() }) {
+			return s
+		}
+	}
+	return nil
+}
+
+// findPrinter returns the step whose output a failure that was read at some time is most likely from; nil if none ran.
+func findPrinter(steps []*step, bad *apiv1.BadOutput, at *timestamppb.Timestamp) *step {
+	running := slices.DeleteFunc(slices.Clone(steps), func(s *step) bool {
+		return s.StartTime == nil || s.until < records.Nanos(at)-readLagNs
+	})
+	if len(running) == 0 {
+		return nil
+	}
+	hasGoodLine := func(s *step) bool { return bad.GoodTime != nil && s.from <= records.Nanos(bad.GoodTime) }
+	if slices.ContainsFunc(running, hasGoodLine) {
+		running = slices.DeleteFunc(running, func(s *step) bool { return !hasGoodLine(s) })
+	}
+	return slices.MaxFunc(running, func(a, b *step) int {
+		if !a.overlaps(b) {
+			return cmp.Compare(a.Id, b.Id)
+		}
+		return compareAsTrainings(a, b)
+	})
+}
+
+// FindLastDivergence returns the divergence of a step that was ended for it, unless the script has gone on to another
+// training, or has succeeded with other trials. It then concerns the whole attempt.
+func FindLastDivergence(v *state.View, a *apiv1.Attempt, hasSucceeded bool) *apiv1.BadOutput {
+	var last *apiv1.Step
+	for s := range v.AttemptSteps(a.JobId, a.Number) {
+		if s.Divergence != nil {
+			last = s
+		}
+	}
+	if last == nil {
+		return nil
+	}
+	steps := stepsOf(v, a)
+	at := slices.IndexFunc(steps, func(s *step) bool { return s.Id == last.Id })
+	isOtherTraining := func(s *step) bool {
+		likeness := s.likenessTo(steps[at])
+		isTrial := hasSucceeded && s.hasCompleted() && likeness >= sameButForNumbers
+		return s.Divergence == nil && (isTrial || s.Id > last.Id && s.hasTrained)
+	}
+	if at < 0 || slices.ContainsFunc(steps, isOtherTraining) {
+		return nil
+	}
+	return last.Divergence
+}

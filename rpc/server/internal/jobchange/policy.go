@@ -1,0 +1,40 @@
+package jobchange
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
+	"github.com/muster-hpc/muster/rpc/server/internal/intake"
+)
+
+// This file completes policies before they are proposed, so that Apply knows no defaults.
+
+func completePolicy(view *fsm.View, spec *apiv1.JobSpec) error {
+	if view.Level() < level.Policies {
+		return nil
+	}
+	partition := view.DefaultPartition()
+	if len(spec.Partitions) > 0 {
+		partition = view.Partition(spec.Partitions[0])
+	}
+	if err := policy.Complete(spec, partition, view.Settings()); err != nil {
+		return intake.Malformed("recovery.policy", "%v", err)
+	}
+	return nil
+}
+
+// completeRestartPolicy returns a restart with new recovery options with its whole policy, and any other request as it is.
+func completeRestartPolicy(view *fsm.View, request *apiv1.UpdateJobRequest) (*apiv1.UpdateJobRequest, error) {
+	if view.Level() < level.Policies || request.GetRestart().GetRecovery() == nil {
+		return request, nil
+	}
+	request = proto.CloneOf(request)
+	spec := &apiv1.JobSpec{Recovery: request.GetRestart().Recovery}
+	if !policy.Applies(spec) {
+		spec.Recovery.Policy = nil // The command line sends the job's former options back.
+	}
+	return request, completePolicy(view, spec)
+}
