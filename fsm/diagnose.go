@@ -36,7 +36,7 @@ const maxOtherFailedNodes = 64
 
 // diagnoseAttempt opens the diagnosis of an attempt that is ending, or makes it at once if no further evidence can change it.
 func (m *Machine) diagnoseAttempt(job *apiv1.Job, a *apiv1.Attempt, e ending) followUp {
-	d := diagnosis.With(&apiv1.Diagnosis{Symptom: cmp.Or(e.symptom, e.class)}, m.evidenceOfEnding(a, e), diagnosis.OfBadOutput(a))
+	d := diagnosis.With(&apiv1.Diagnosis{Symptom: cmp.Or(e.symptom, e.class)}, evidenceOfEnding(&m.s.View, a, e), diagnosis.OfBadOutput(a))
 	if e.class == classHang {
 		d = diagnosis.With(d, hangs.Evidence(a.Hang, len(a.Placement.Epochs))...)
 	}
@@ -73,10 +73,10 @@ func caseOf(v *View, a *apiv1.Attempt, found *apiv1.Diagnosis) diagnosis.Case {
 }
 
 // evidenceOfEnding returns what is known when an attempt ends; nil if nothing is.
-func (m *Machine) evidenceOfEnding(a *apiv1.Attempt, e ending) *apiv1.Evidence {
+func evidenceOfEnding(v *View, a *apiv1.Attempt, e ending) *apiv1.Evidence {
 	switch {
 	case e.class == classHardware && e.fault != 0:
-		return diagnosis.NodeFailed(m.s.Node(e.fault), e.sentence)
+		return diagnosis.NodeFailed(v.Node(e.fault), e.sentence)
 	case e.class == classHardware && (e.symptom != 0 || len(a.InfrastructureFaults) > 0):
 		return &apiv1.Evidence{Kind: apiv1.Evidence_KIND_CLUSTER_FAULT, Message: e.sentence}
 	case e.class == classControlPlane:
@@ -154,7 +154,7 @@ func (m *Machine) noteOtherFailedNodes(a *apiv1.Attempt) {
 		if len(failed) == maxOtherFailedNodes {
 			break
 		}
-		if n := m.s.Node(node); diagnosis.IsLost(n) && m.isUnheard(a, node) && !slices.Contains(failed, n.Spec.Name) {
+		if n := m.s.Node(node); diagnosis.IsLost(n) && isUnheard(&m.s.View, a, node) && !slices.Contains(failed, n.Spec.Name) {
 			failed = append(failed, n.Spec.Name)
 		}
 	}
@@ -198,13 +198,13 @@ func (m *Machine) diagnoseIfDue(a *apiv1.Attempt, enforcesDeadlines bool) {
 }
 
 func (m *Machine) awaitsEvidence(a *apiv1.Attempt) bool {
-	return slices.ContainsFunc(a.Unaccounted, func(node uint32) bool { return m.isUnheard(a, node) && !diagnosis.IsLost(m.s.Node(node)) })
+	return slices.ContainsFunc(a.Unaccounted, func(node uint32) bool { return isUnheard(&m.s.View, a, node) && !diagnosis.IsLost(m.s.Node(node)) })
 }
 
 // isUnheard reports whether a node that has not confirmed its cleanup has a part in the diagnosis, and is not known to have failed.
-func (m *Machine) isUnheard(a *apiv1.Attempt, node uint32) bool {
+func isUnheard(v *View, a *apiv1.Attempt, node uint32) bool {
 	hasLeft := slices.ContainsFunc(a.Leftovers, func(l *apiv1.Leftover) bool { return l.Node == node })
-	return !hasLeft && m.s.Node(node).Spec.Name != a.FaultNode
+	return !hasLeft && v.Node(node).Spec.Name != a.FaultNode
 }
 
 // concludeDiagnosis makes an open diagnosis with the evidence at hand, and carries it out.
@@ -216,7 +216,7 @@ func (m *Machine) concludeDiagnosis(a *apiv1.Attempt) {
 	}
 	ledger.SkipAfterBadOutput(m.tx(), a, trainings.SavedBeforeBadOutput(&m.s.View, a))
 	for _, node := range a.Unaccounted {
-		if m.isUnheard(a, node) {
+		if isUnheard(&m.s.View, a, node) {
 			more = append(more, diagnosis.OfUnheard(m.s.Node(node)))
 		}
 	}

@@ -76,7 +76,7 @@ func (m *Machine) openGroupDiagnoses() {
 		m.storeGroupDiagnosis(step, d)
 		m.changeAttempt(a, func(a *apiv1.Attempt) { a.UndiagnosedSteps = append(slices.Clone(a.UndiagnosedSteps), step.Id) })
 		m.dueForReview = append(m.dueForReview, state.PackAttempt(a.JobId, a.Number))
-		for _, n := range m.remainingNodesOf(step) {
+		for _, n := range remainingNodesOf(&m.s.View, step) {
 			if d.Symptom != classPreemption {
 				m.changeNode(n, func(n *apiv1.Node) { n.Untested = true })
 				m.s.Touch(n.Number)
@@ -94,25 +94,25 @@ func (m *Machine) changeAttempt(a *apiv1.Attempt, change func(*apiv1.Attempt)) *
 }
 
 // remainingNodesOf returns the nodes of a step that are still in its attempt.
-func (m *Machine) remainingNodesOf(step *apiv1.Step) (nodes []*apiv1.Node) {
-	a := m.s.Attempt(step.JobId, step.Attempt)
+func remainingNodesOf(v *View, step *apiv1.Step) (nodes []*apiv1.Node) {
+	a := v.Attempt(step.JobId, step.Attempt)
 	for _, number := range records.NodesOf(step.Placement) {
 		if _, index := holding(a, number); index >= 0 {
-			nodes = append(nodes, m.s.Node(number))
+			nodes = append(nodes, v.Node(number))
 		}
 	}
 	return nodes
 }
 
 func (m *Machine) awaitsChecks(step *apiv1.Step) bool {
-	return slices.ContainsFunc(m.remainingNodesOf(step), func(n *apiv1.Node) bool { return n.Untested && !diagnosis.IsLost(n) })
+	return slices.ContainsFunc(remainingNodesOf(&m.s.View, step), func(n *apiv1.Node) bool { return n.Untested && !diagnosis.IsLost(n) })
 }
 
 // concludeGroupDiagnosis makes an open diagnosis with the evidence at hand, and carries it out.
 func (m *Machine) concludeGroupDiagnosis(step *apiv1.Step) {
 	a := m.s.Attempt(step.JobId, step.Attempt)
 	var more []*apiv1.Evidence
-	for _, n := range m.remainingNodesOf(step) {
+	for _, n := range remainingNodesOf(&m.s.View, step) {
 		h, _ := holding(a, n.Number)
 		if n.Untested {
 			more = append(more, diagnosis.OfUnheard(n))
@@ -206,7 +206,7 @@ func (m *Machine) noteGroupProgress(a *apiv1.Attempt, node uint32, trainingStep 
 		if since == nil {
 			since, patienceS = other.StartTime, int64(max(cmp.Or(hang.TimeoutS, autoGroupStartS), leastGroupHangS))
 		}
-		if before == nil || before.LastTime.Seconds-since.GetSeconds() <= patienceS || other.Progress == nil && !m.reportsByGroup(next) {
+		if before == nil || before.LastTime.Seconds-since.GetSeconds() <= patienceS || other.Progress == nil && !reportsByGroup(&m.s.View, next) {
 			continue
 		}
 		message := fmt.Sprintf("group %d showed no progress for %d s while group %d went on",
@@ -222,8 +222,8 @@ func (m *Machine) noteGroupProgress(a *apiv1.Attempt, node uint32, trainingStep 
 }
 
 // reportsByGroup reports whether another group than a step's has shown progress. Otherwise one rank may be speaking for the whole job.
-func (m *Machine) reportsByGroup(step *apiv1.Step) bool {
-	for other := range m.s.AttemptSteps(step.JobId, step.Attempt) {
+func reportsByGroup(v *View, step *apiv1.Step) bool {
+	for other := range v.AttemptSteps(step.JobId, step.Attempt) {
 		if other.Progress != nil && other.Spec.GetGroup().GetIndex() != step.Spec.Group.Index {
 			return true
 		}

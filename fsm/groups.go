@@ -72,7 +72,7 @@ func (m *Machine) mayVacate(a *apiv1.Attempt, node uint32) bool {
 	if index <= 0 {
 		return false
 	}
-	for other, group := range m.groupsOf(a) {
+	for other, group := range groupsOf(&m.s.View, a) {
 		if other != index/size && canRun(a, other, group) {
 			return true
 		}
@@ -152,7 +152,7 @@ func (m *Machine) checkReplacement(a *apiv1.Attempt, c *logv1.ReplaceNodes) *api
 	for _, node := range c.Leaving {
 		index, isMember := indexes[node]
 		runsScript := index == 0
-		if !isMember || runsScript || !m.hasReasonToLeave(a, node) {
+		if !isMember || runsScript || !hasReasonToLeave(&m.s.View, a, node) {
 			return stale(fmt.Sprintf("node %d has no reason to leave", node))
 		}
 	}
@@ -176,11 +176,11 @@ func (m *Machine) checkReplacement(a *apiv1.Attempt, c *logv1.ReplaceNodes) *api
 	if channel, _ := gang.ChooseIMEXChannel(&m.s.View, job.Id, p); a.ImexChannel != 0 && channel != a.ImexChannel {
 		return stale("the job's IMEX channel is not free on a replacement")
 	}
-	return cmp.Or(gang.Check(&m.s.View, p, m.toleratingOwnNodes(job, a)), m.checkUse(a, next))
+	return cmp.Or(gang.Check(&m.s.View, p, toleratingOwnNodes(&m.s.View, job, a)), m.checkUse(a, next))
 }
 
-func (m *Machine) hasReasonToLeave(a *apiv1.Attempt, node uint32) bool {
-	return isVacant(a, node) || m.s.Node(node).Drain || reportOn(a, node) != nil
+func hasReasonToLeave(v *View, a *apiv1.Attempt, node uint32) bool {
+	return isVacant(a, node) || v.Node(node).Drain || reportOn(a, node) != nil
 }
 
 // indexesOf returns the slot of each node. It is only looked up.
@@ -238,8 +238,8 @@ func editChanges(changes []*apiv1.NodeChange, which func(*apiv1.NodeChange) bool
 }
 
 // sharesOfGroup returns those of an attempt's shares that belong to a group, or why it cannot take a step.
-func (m *Machine) sharesOfGroup(a *apiv1.Attempt, group uint32, shares []shape.Share) ([]shape.Share, *apiv1.ErrorDetail) {
-	size, nodes := groupSizeOf(m.s.Job(a.JobId)), records.NodesOf(a.Placement)
+func sharesOfGroup(v *View, a *apiv1.Attempt, group uint32, shares []shape.Share) ([]shape.Share, *apiv1.ErrorDetail) {
+	size, nodes := groupSizeOf(v.Job(a.JobId)), records.NodesOf(a.Placement)
 	if size == 0 || int(group) >= len(nodes)/size {
 		return nil, txn.Refuse("STEP_IMPOSSIBLE", txn.JobSubject(a.JobId), "job %d has no group %d", a.JobId, group)
 	}
@@ -306,8 +306,8 @@ func withoutDrainOf(drains []*apiv1.DrainDeadline, node uint32) []*apiv1.DrainDe
 
 // underAttemptFence returns a node's report as if the node had been in the attempt from the start; nil if it is from a time when the node
 // had another token.
-func (m *Machine) underAttemptFence(node uint32, line *logv1.TaskReport) *logv1.TaskReport {
-	a := m.s.Attempt(line.JobId, line.Fence.GetAttempt())
+func underAttemptFence(v *View, node uint32, line *logv1.TaskReport) *logv1.TaskReport {
+	a := v.Attempt(line.JobId, line.Fence.GetAttempt())
 	joined := recovery.JoinedNode(a, node)
 	switch {
 	case joined == nil:

@@ -41,7 +41,7 @@ func (m *Machine) moveNodes(a *apiv1.Attempt, c *logv1.ReplaceNodes) *logv1.Resu
 	}
 	next := state.CopyAttempt(a)
 	next.Placement, next.Membership = placementOf(slots), members
-	if refusal := gang.Check(&m.s.View, &logv1.Place{JobId: job.Id, Attempt: a.Number, Placement: next.Placement}, m.toleratingOwnNodes(job, a)); refusal != nil {
+	if refusal := gang.Check(&m.s.View, &logv1.Place{JobId: job.Id, Attempt: a.Number, Placement: next.Placement}, toleratingOwnNodes(&m.s.View, job, a)); refusal != nil {
 		return txn.Refused(refusal)
 	}
 	m.storeMembers(next, latest)
@@ -51,7 +51,7 @@ func (m *Machine) moveNodes(a *apiv1.Attempt, c *logv1.ReplaceNodes) *logv1.Resu
 // idleNodesOfStoppedGroups returns the nodes without tasks of the groups that cannot run, except for the script's node.
 func (m *Machine) idleNodesOfStoppedGroups(a *apiv1.Attempt) map[uint32]bool {
 	idle := map[uint32]bool{}
-	for index, group := range m.groupsOf(a) {
+	for index, group := range groupsOf(&m.s.View, a) {
 		for _, node := range group {
 			idle[node] = !isVacant(a, node) && !canRun(a, index, group)
 		}
@@ -65,8 +65,8 @@ func (m *Machine) idleNodesOfStoppedGroups(a *apiv1.Attempt) map[uint32]bool {
 }
 
 // groupsOf returns the nodes of each replica group.
-func (m *Machine) groupsOf(a *apiv1.Attempt) [][]uint32 {
-	return slices.Collect(slices.Chunk(records.NodesOf(a.Placement), groupSizeOf(m.s.Job(a.JobId))))
+func groupsOf(v *View, a *apiv1.Attempt) [][]uint32 {
+	return slices.Collect(slices.Chunk(records.NodesOf(a.Placement), groupSizeOf(v.Job(a.JobId))))
 }
 
 // canRun reports whether a group has all its nodes, and was not given up.

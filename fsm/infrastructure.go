@@ -118,15 +118,15 @@ func (m *Machine) restartAfterFault(a *apiv1.Attempt, f *apiv1.InfrastructureFau
 		return
 	}
 	if m.s.Job(a.JobId).Spec.AutomaticRecovery && a.State == attemptRunning && NoticeOf(a) == nil {
-		m.finishAttempt(a, ending{class: m.classOfFault(a, f), sentence: f.Message})
+		m.finishAttempt(a, ending{class: classOfFault(&m.s.View, a, f), sentence: f.Message})
 	}
 }
 
 // classOfFault is control-plane only if the state itself has recorded an outage during the attempt: that class uses no restart
 // budget, so a job's word is not enough.
-func (m *Machine) classOfFault(a *apiv1.Attempt, f *apiv1.InfrastructureFault) apiv1.FailureClass {
+func classOfFault(v *View, a *apiv1.Attempt, f *apiv1.InfrastructureFault) apiv1.FailureClass {
 	needsControllers := f.Kind == faultNoController || f.Kind == faultNotPrepared
-	if needsControllers && hadOutageSince(&m.s.View, a.StartTime) && isWithinFaultWindow(m.s.Outage().EndTime, f.Time) {
+	if needsControllers && hadOutageSince(v, a.StartTime) && isWithinFaultWindow(v.Outage().EndTime, f.Time) {
 		return classControlPlane
 	}
 	return classHardware
@@ -144,7 +144,7 @@ func (m *Machine) weighInfrastructureFaults(a *apiv1.Attempt, e ending) ending {
 	lastStep := m.s.LastStep(a.JobId, a.Number)
 	for _, f := range slices.Backward(a.InfrastructureFaults) {
 		if explainsFailure(f, lastStep, cmp.Or(e.at, m.now())) {
-			e.symptom, e.class, e.sentence = e.class, m.classOfFault(a, f), "the job failed after a fault of the cluster: "+f.Message
+			e.symptom, e.class, e.sentence = e.class, classOfFault(&m.s.View, a, f), "the job failed after a fault of the cluster: "+f.Message
 			e.survived = m.s.Job(a.JobId).Spec.NoKill
 			break
 		}

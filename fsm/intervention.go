@@ -45,7 +45,7 @@ func (m *Machine) followIntervention(s *apiv1.JobStatus) {
 	if isRunning := s.State == jobRunning && !s.Completing; !isRunning && s.Intervention.GetKind() == interventionNoProgress {
 		s.Intervention = nil
 	}
-	m.followFullStorage(s)
+	followFullStorage(&m.s.View, s)
 	lacksNodes := s.State == jobPending && s.Restarts > 0 && s.Reason == apiv1.WaitReason_WAIT_REASON_REQ_NODE_NOT_AVAIL
 	isRetrying := s.Streak.GetPauses() > 0 && s.Held == 0 && s.EndTime == nil && !lacksNodes
 	if s.Intervention.GetKind() == interventionFailingStarts && !isRetrying {
@@ -67,7 +67,7 @@ func (m *Machine) followIntervention(s *apiv1.JobStatus) {
 		}
 		s.Intervention = &apiv1.Intervention{Kind: interventionTooFewNodes, Message: message, Time: m.now()}
 	}
-	m.followRemedies(s)
+	followRemedies(&m.s.View, s)
 }
 
 // recordUnfencedNodes records for which nodes an attempt needs proof that its tasks have ended there.

@@ -19,7 +19,7 @@ import (
 // JobStatus.review_time, because a program may report nothing. Below feature level 11 nothing is followed.
 
 // followRemedies keeps the review time in step with a changed status.
-func (m *Machine) followRemedies(s *apiv1.JobStatus) {
+func followRemedies(v *View, s *apiv1.JobStatus) {
 	hasSuspects := slices.ContainsFunc(s.AvoidedNodes, hasSuspicion)
 	if hasSuspects && (s.Held != 0 || s.StorageFailures > 0) { // What ends such a wait may also be what cures the job.
 		closeSuspicions(s, hasSuspicion)
@@ -29,7 +29,7 @@ func (m *Machine) followRemedies(s *apiv1.JobStatus) {
 		s.ReviewTime = nil
 	}
 	if hasSuspects || s.CheckpointTrial != nil || s.Intervention.GetKind() == interventionFailingStarts {
-		s.ReviewTime = cmp.Or(s.ReviewTime, m.now())
+		s.ReviewTime = cmp.Or(s.ReviewTime, v.Now())
 	} else {
 		s.ReviewTime = nil
 	}

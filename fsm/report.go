@@ -38,7 +38,7 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 	}
 	result := &logv1.Result{}
 	for _, line := range r.Reports {
-		if line = m.underAttemptFence(n.Number, line); line == nil {
+		if line = underAttemptFence(&m.s.View, n.Number, line); line == nil {
 			continue
 		}
 		var refusal *apiv1.ErrorDetail

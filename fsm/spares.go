@@ -97,7 +97,7 @@ func (m *Machine) checkJoining(a *apiv1.Attempt, joining *apiv1.Placement, spare
 		return refusal
 	}
 	members := records.NodesOf(a.Placement)
-	staying := slices.DeleteFunc(slices.Clone(members), func(node uint32) bool { return m.hasReasonToLeave(a, node) })
+	staying := slices.DeleteFunc(slices.Clone(members), func(node uint32) bool { return hasReasonToLeave(&m.s.View, a, node) })
 	return gang.CheckJoiningNetwork(&m.s.View, job, members, staying, shape.Nodes(joining))
 }
 

@@ -29,7 +29,7 @@ func (m *Machine) layStep(spec *apiv1.StepSpec, a *apiv1.Attempt) (*shape.Layout
 	}
 	if spec.Group != nil {
 		var refusal *apiv1.ErrorDetail
-		if shares, refusal = m.sharesOfGroup(a, spec.Group.Index, shares); refusal != nil {
+		if shares, refusal = sharesOfGroup(&m.s.View, a, spec.Group.Index, shares); refusal != nil {
 			return nil, refusal
 		}
 	}

@@ -20,14 +20,14 @@ const (
 func isShortage(fault *apiv1.StorageFault) bool { return fault.GetNeededBytes() > 0 }
 
 // countShortagesBefore counts the earlier attempts that have run out of space since the job last saved.
-func (m *Machine) countShortagesBefore(a *apiv1.Attempt) (count int) {
+func countShortagesBefore(v *View, a *apiv1.Attempt) (count int) {
 	var lastSaving uint32
-	for _, c := range m.s.Ledger(a.JobId) {
+	for _, c := range v.Ledger(a.JobId) {
 		if c.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE {
 			lastSaving = max(lastSaving, c.Fence.GetAttempt())
 		}
 	}
-	for before := range m.s.Attempts(a.JobId) {
+	for before := range v.Attempts(a.JobId) {
 		if before.Number >= lastSaving && isShortage(before.StorageFault) {
 			count++
 		}
@@ -38,7 +38,7 @@ func (m *Machine) countShortagesBefore(a *apiv1.Attempt) (count int) {
 // pauseForSpace returns the seconds that a job waits at least after an attempt has run out of space. isBelieved is false
 // if the failure is to count as the program's own.
 func (m *Machine) pauseForSpace(a *apiv1.Attempt, fault *apiv1.StorageFault) (pauseS int64, isBelieved bool) {
-	earlier, isConfirmed := m.countShortagesBefore(a), fault.Code != ""
+	earlier, isConfirmed := countShortagesBefore(&m.s.View, a), fault.Code != ""
 	if isConfirmed && earlier == 0 {
 		return 0, true // The node tells when there is space.
 	}
@@ -48,14 +48,14 @@ func (m *Machine) pauseForSpace(a *apiv1.Attempt, fault *apiv1.StorageFault) (pa
 
 // followFullStorage asks for a person while a job waits for space, which seldom comes by itself. It does so only after
 // the cleanup, which may need a person for another reason.
-func (m *Machine) followFullStorage(s *apiv1.JobStatus) {
+func followFullStorage(v *View, s *apiv1.JobStatus) {
 	waitsForSpace := isShortage(s.StorageFault) && s.StorageFailures > 0 && s.Held == 0 && s.EndTime == nil
 	switch {
 	case !waitsForSpace && s.Intervention.GetKind() == interventionFullStorage:
 		s.Intervention = nil
 	case waitsForSpace && s.Intervention == nil && s.State == jobPending && !s.Completing:
 		s.Intervention = &apiv1.Intervention{
-			Kind: interventionFullStorage, Time: m.now(),
+			Kind: interventionFullStorage, Time: v.Now(),
 			Message: "stopped because " + s.StorageFault.Message + "; free some space or raise the quota, and it restarts by itself",
 		}
 	}

@@ -108,11 +108,11 @@ func withExcluded(old *apiv1.ResourceRequest, names []string) *apiv1.ResourceReq
 }
 
 // toleratingOwnNodes returns a copy of a job with groups that does not exclude the nodes of its attempt, because those leave in turn.
-func (m *Machine) toleratingOwnNodes(job *apiv1.Job, a *apiv1.Attempt) *apiv1.Job {
+func toleratingOwnNodes(v *View, job *apiv1.Job, a *apiv1.Attempt) *apiv1.Job {
 	tolerant, has := state.CopyJob(job), setOf(records.NodesOf(a.Placement))
 	tolerant.Spec = state.CopyJobSpec(job.Spec)
 	request := proto.CloneOf(job.Spec.Resources)
-	request.Exclude = slices.DeleteFunc(request.Exclude, func(name string) bool { return has[m.s.NodeByName(name).GetNumber()] })
+	request.Exclude = slices.DeleteFunc(request.Exclude, func(name string) bool { return has[v.NodeByName(name).GetNumber()] })
 	tolerant.Spec.Resources = request
 	return tolerant
 }

@@ -166,7 +166,7 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 		d.Publications, d.Committed = attempt.Publications, bestCommitted(view, job.Id)
 		lookAfter(view, d, attempt)
 	}
-	restrainOlderAgent(d, view.Node(number))
+	restrainOlderAgent(view, d, number)
 	if d.Want == nodev1.WorkState_WORK_STATE_ENDED {
 		return d // whatever steps there are end with it
 	}

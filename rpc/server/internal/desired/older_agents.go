@@ -3,16 +3,15 @@ package desired
 import (
 	"google.golang.org/protobuf/proto"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // restrainOlderAgent keeps an agent of release 0.11 or before, which reads no policy, from doing what the job's policy
 // forbids. It gets the options that turn those actions off. Only later agents delay fencing.
-func restrainOlderAgent(d *nodev1.DesiredAttempt, node *apiv1.Node) {
+func restrainOlderAgent(view desiredView, d *nodev1.DesiredAttempt, node uint32) {
 	spec := d.Job.Spec
-	if spec.GetRecovery().GetPolicy() == nil || node.GetSpec().GetDelaysFencing() {
+	if spec.GetRecovery().GetPolicy() == nil || view.Node(node).GetSpec().GetDelaysFencing() {
 		return
 	}
 	isUnderstood := spec.Checkpoint.GetLayout() == nil
