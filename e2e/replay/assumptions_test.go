@@ -43,6 +43,7 @@ var (
 	livePercent  = flag.Int("live", 40, "percent of hardware faults that show as a silent node or in a live check, half each")
 	crashPercent = flag.Int("crash", 35, "percent that show as a crash which the failure check explains")
 	hangPercent  = flag.Int("hang", 15, "percent that show as a hang")
+	standstill   = flag.Duration("standstill", 210*time.Second, "the limit that the job declares for a standstill; Muster's default is 540s")
 	// hangFoundPercent and lemonLife have no published source.
 	hangFoundPercent = flag.Int("hang-found", 50, "percent of those hangs whose culprit the failure check finds")
 	lemonLife        = flag.Duration("lemon", 10*time.Minute, "mean training time until a node that keeps failing crashes its rank again")

@@ -11,11 +11,11 @@ import (
 )
 
 // The controllers' own hang detection needs a report every minute, which would make the replay far slower. So the job
-// has a timeout that never runs out, and the model reports each hang when the default settings would end it.
+// has a timeout that never runs out, and the model reports each hang when the controllers would end it.
 const (
 	unreachedTimeout = 7 * 24 * time.Hour
-	// stillLimit ends a training with steps of a second whose nodes show no work.
-	stillLimit = 220 * time.Second
+	// inspectionLag is how much later than its limit a hang is ended.
+	inspectionLag = 10 * time.Second
 	// A hang at the same place as the last one gets limitGrowth times as long, up to workingLimit.
 	limitGrowth  = 5
 	workingLimit = 4 * time.Hour
@@ -50,6 +50,7 @@ func (w *world) judgeHang(r *run) hangVerdict {
 	if !w.searchesHangs() {
 		return hangVerdict{silence: hangTimeout}
 	}
+	stillLimit := *standstill + inspectionLag
 	now, last := hangVerdict{r.step, r.step - r.attempt.Resume.GetStep(), stillLimit}, w.training.lastHang
 	shorterS, longerS := min(now.trainedS, last.trainedS), max(now.trainedS, last.trainedS)
 	if isSamePlace := now.step == last.step || longerS-shorterS <= longerS/20+2; isSamePlace {
