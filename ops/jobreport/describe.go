@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // Name returns a job's id as people write it: "17", "17_3", "17_[5-999]". width bounds the list of indexes.
@@ -80,8 +81,12 @@ func Restarts(st *apiv1.JobStatus) string {
 func Recovery(sp *apiv1.JobSpec, formatTime func(uint32) string) string {
 	text := "never restarts"
 	switch {
-	case sp.Recovery.GetAutoResume():
+	case policy.Acts(sp, policy.Crash):
 		text = "auto-resume: restarts after any failure, and is held only if that does not help"
+	case policy.Observes(sp):
+		text = "observing: requeued after a node failure or preemption, and records what auto-resume would do"
+	case policy.Applies(sp):
+		text = "auto-resume, but its policy does not restart it after a crash"
 	case sp.AutomaticRecovery && sp.Requeue:
 		text = "automatic: self-fences on a node that loses contact, restarts elsewhere"
 	case sp.Requeue:

@@ -47,12 +47,4 @@ func FormatTime(seconds uint32) string {
 }
 
 // FormatMemory writes MiB with the largest unit that leaves a whole number.
-func FormatMemory(mb uint64) string {
-	switch {
-	case mb > 0 && mb%(1<<20) == 0:
-		return fmt.Sprintf("%dT", mb>>20)
-	case mb > 0 && mb%(1<<10) == 0:
-		return fmt.Sprintf("%dG", mb>>10)
-	}
-	return fmt.Sprintf("%dM", mb)
-}
+func FormatMemory(mb uint64) string { return value.WholeSize(mb) }

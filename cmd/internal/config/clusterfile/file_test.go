@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
@@ -143,5 +144,19 @@ func TestTimesAreReadAsDatePrintsThemAndABadOneIsOneError(t *testing.T) {
 	}
 	if _, err := parse("soon"); err == nil || strings.Contains(err.Error(), "\n") {
 		t.Errorf("want one error, got %v", err)
+	}
+}
+
+func TestResponsesMayBeWrittenAsInAPolicyFile(t *testing.T) {
+	want := &apiv1.Settings{Responses: []*apiv1.FindingRule{{Finding: policy.NaNLoss, Response: policy.Off}}}
+	for _, responses := range []string{"{nan-loss: off}", "[{finding: nan_loss, response: off}]"} {
+		f, err := Parse("c.yaml", "settings:\n  responses: "+responses)
+		if err != nil || !proto.Equal(f.content.Settings, want) {
+			t.Errorf("%s reads as %v (%v)", responses, f, err)
+		}
+	}
+	_, err := Parse("c.yaml", "settings:\n  responses:\n    nan-los: off")
+	if err == nil || !strings.Contains(err.Error(), `c.yaml:3: finding: "nan-los" is unknown; did you mean "nan_loss"?`) {
+		t.Errorf("a misspelt finding: %v", err)
 	}
 }

@@ -147,6 +147,14 @@ func (d *Document) decodeScalar(field protoreflect.FieldDescriptor, key string, 
 // decodeEntries reads a list of messages.
 func (d *Document) decodeEntries(list protoreflect.List, descriptor protoreflect.MessageDescriptor, n *yaml.Node) {
 	nameField := NameField(descriptor)
+	if isRule := descriptor.Name() == "FindingRule"; isRule && n.Kind == yaml.MappingNode {
+		for _, pair := range d.Pairs(n, Fold) {
+			rule, finding := list.AppendMutable().Message(), &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: pair.Key, Line: pair.Line}
+			d.decodeField(rule, descriptor.Fields().Get(0), Pair{Key: "finding", Line: pair.Line, Value: finding})
+			d.decodeField(rule, descriptor.Fields().Get(1), pair)
+		}
+		return
+	}
 	if nameField == nil {
 		for _, item := range d.Items(n) {
 			d.decodeMessage(list.AppendMutable().Message(), item)

@@ -8,6 +8,7 @@
 //   - An enum value is its name without the prefix, in any case.
 //   - The field's type decides how a scalar is read, never YAML's guess: "no" and "007" can be names.
 //   - A list of messages that begin with a name may be a mapping by name, and an entry may be just its name.
+//   - The rules for findings may be a mapping, as in a policy file: {nan-loss: warn}.
 //
 // Invariants: every error names the file and the line; an unknown or repeated key is an error; what Marshal writes reads back
 // to an equal message, apart from blanks around names.

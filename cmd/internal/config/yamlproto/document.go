@@ -6,6 +6,7 @@ import (
 	"io"
 	"regexp"
 	"strings"
+	"sync"
 
 	"go.yaml.in/yaml/v4"
 	"google.golang.org/protobuf/proto"
@@ -47,7 +48,7 @@ type position struct {
 func Parse(name, text string) (*Document, error) {
 	d := &Document{Name: name, text: text, lines: map[position]int{}, maxVisits: baseVisits + visitsPerByte*len(text)}
 	if strings.HasPrefix(strings.TrimSpace(text), "{") {
-		text = jsonIndent.ReplaceAllString(text, " ")
+		text = jsonIndent().ReplaceAllString(text, " ")
 	}
 	decoder := yaml.NewDecoder(strings.NewReader(text))
 	for {
@@ -73,11 +74,16 @@ func Parse(name, text string) (*Document, error) {
 	return d, nil
 }
 
+// lazyRegexp compiles an expression at its first use. sbatch links this package, and rarely reads a file with it.
+func lazyRegexp(expression string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expression) })
+}
+
 var (
 	// jsonIndent matches indentation with tabs, which JSON allows and YAML does not.
-	jsonIndent = regexp.MustCompile(`(?m)^[ \t]*\t`)
+	jsonIndent = lazyRegexp(`(?m)^[ \t]*\t`)
 	// unquotedHostList matches "n[1" after a key or at the start of a list entry.
-	unquotedHostList = regexp.MustCompile(`[:,\[] *[\w.-]+\[\d`)
+	unquotedHostList = lazyRegexp(`[:,\[] *[\w.-]+\[\d`)
 )
 
 func syntaxError(name, text string, err error) error {
@@ -100,7 +106,7 @@ func syntaxError(name, text string, err error) error {
 	switch {
 	case strings.Contains(indent, "\t"):
 		message += "; indent with spaces, not tabs"
-	case unquotedHostList.MatchString(line):
+	case unquotedHostList().MatchString(line):
 		message += `; inside {} or [], put a host list in quotes: "n[1-4]"`
 	}
 	return fmt.Errorf("%s:%d: invalid syntax: %s%s", name, number, message, textfile.DescribeHidden(text, 1, number))

@@ -3,7 +3,6 @@ package yamlproto
 import (
 	"encoding/base64"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -12,7 +11,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/cmd/internal/config"
+	slurm "github.com/muster-hpc/muster/cmd/internal/slurm/value"
 )
 
 func messageLines(message protoreflect.Message) []string {
@@ -91,16 +90,16 @@ func formatScalar(field protoreflect.FieldDescriptor, value protoreflect.Value, 
 	case milliseconds:
 		return formatDuration(value.Uint())
 	case mebibytes:
-		return config.FormatMemory(value.Uint())
+		return slurm.WholeSize(value.Uint())
 	default:
 		return value.String()
 	}
 }
 
 var (
-	plainWord = regexp.MustCompile(`^[A-Za-z/_]([\w./@+,\[\] -]*[\w./@+\]-])?$`)
+	plainWord = lazyRegexp(`^[A-Za-z/_]([\w./@+,\[\] -]*[\w./@+\]-])?$`)
 	// reservedWord is what other YAML tools would not read as text.
-	reservedWord = regexp.MustCompile(`^(?i:y|n|yes|no|on|off|true|false|null)$`)
+	reservedWord = lazyRegexp(`^(?i:y|n|yes|no|on|off|true|false|null)$`)
 )
 
 // Quote writes a string as a YAML scalar.
@@ -108,7 +107,7 @@ func Quote(text string) string { return quote(text, false) }
 
 func quote(text string, inList bool) string {
 	breaksList := inList && strings.ContainsAny(text, ",[]")
-	if plainWord.MatchString(text) && !reservedWord.MatchString(text) && !breaksList {
+	if plainWord().MatchString(text) && !reservedWord().MatchString(text) && !breaksList {
 		return text
 	}
 	return strconv.Quote(text) // YAML has all of Go's escapes.

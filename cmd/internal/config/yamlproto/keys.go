@@ -73,11 +73,11 @@ func Keys(message protoreflect.MessageDescriptor) []string {
 
 // UnknownKey records an error that suggests the nearest known key.
 func (d *Document) UnknownKey(pair Pair, known []string) {
-	d.ErrorAt(pair.Line, "unknown key %.60q; %s", pair.Key, suggest(pair.Key, known))
+	d.ErrorAt(pair.Line, "unknown key %.60q; %s", pair.Key, Suggest(pair.Key, known))
 }
 
-// suggest names the known word that is nearest to a wrong one, or all of them if none is near.
-func suggest(wrong string, known []string) string {
+// Suggest names the known word that is nearest to a wrong one, or all of them if none is near.
+func Suggest(wrong string, known []string) string {
 	folded := Fold(wrong)
 	best, bestDistance := "", min(len(folded)/3+1, 4)+1
 	for _, word := range known {

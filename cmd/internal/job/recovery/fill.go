@@ -43,6 +43,8 @@ type reader struct {
 	checkpoint *apiv1.CheckpointOptions
 	// replaces is set by the rule hardware:replace.
 	replaces bool
+	// isTurnedOff is set by --auto-resume=0.
+	isTurnedOff bool
 	// ruled has the classes for which a rule was read.
 	ruled []apiv1.FailureClass
 	// exitRules has the rules by exit code that were read.
@@ -52,27 +54,33 @@ type reader struct {
 // Fill reads the options into a specification that has its working directory. given returns the values of an option, one for each time that
 // it was given. A job of mode OnRequest whose rules let it begin again is made one that may. Who asks for a restart after a failure of
 // hardware, for spares, groups or an elastic size does not want to wait until a silent node is proven dead: that opts into automatic recovery.
-func Fill(spec *apiv1.JobSpec, mode Mode, given func(name string) []string) error {
-	return (&reader{spec: spec, policy: &apiv1.RecoveryPolicy{}, checkpoint: &apiv1.CheckpointOptions{}}).fill(mode, given)
+// file is that of --policy, or nil.
+func Fill(spec *apiv1.JobSpec, mode Mode, file *PolicyFile, given func(name string) []string) error {
+	return (&reader{spec: spec, policy: &apiv1.RecoveryPolicy{}, checkpoint: &apiv1.CheckpointOptions{}}).fill(mode, file, given)
 }
 
 // Change is Fill for a batch job that has such options already. It changes those that are given, and for --on-failure the given classes.
-func Change(spec *apiv1.JobSpec, given func(name string) []string) error {
+func Change(spec *apiv1.JobSpec, file *PolicyFile, given func(name string) []string) error {
 	r := &reader{spec: spec, policy: cmp.Or(spec.Recovery, &apiv1.RecoveryPolicy{}), checkpoint: cmp.Or(spec.Checkpoint, &apiv1.CheckpointOptions{})}
-	if len(given("checkpoint-dir")) > 0 {
-		r.checkpoint.Directories = nil
-	}
 	if len(given("checkpoint-accept")) > 0 {
 		r.checkpoint.AcceptOlder, r.checkpoint.AcceptUnknown, r.checkpoint.AcceptNan = false, false, false
 	}
 	if len(given("spares")) > 0 {
 		r.policy.Spares, r.policy.SparePercent = 0, 0
 	}
-	return r.fill(Usual, given)
+	return r.fill(Usual, file, given)
 }
 
-func (r *reader) fill(mode Mode, given func(name string) []string) error {
+func (r *reader) fill(mode Mode, file *PolicyFile, given func(name string) []string) error {
 	spec := r.spec
+	if file != nil {
+		if err := r.readFile(file, given); err != nil {
+			return err
+		}
+	}
+	if len(given("checkpoint-dir")) > 0 {
+		r.checkpoint.Directories = nil
+	}
 	for _, o := range Options {
 		for _, text := range given(o.Name) {
 			if err := o.read(r, text); err != nil {
@@ -90,7 +98,7 @@ func (r *reader) fill(mode Mode, given func(name string) []string) error {
 		spec.Checkpoint = r.checkpoint
 	}
 	spec.Requeue = spec.GetRequeue() || mode == OnRequest && r.restarts()
-	spec.AutomaticRecovery = spec.GetAutomaticRecovery() || r.policy.GetAutoResume() ||
+	spec.AutomaticRecovery = spec.GetAutomaticRecovery() || r.hasPolicy() ||
 		r.policy.Spares+r.policy.SparePercent+r.policy.GroupSize > 0 || r.policy.Elastic != nil ||
 		slices.ContainsFunc(r.policy.Rules, func(rule *apiv1.RecoveryRule) bool {
 			return rule.Failure == apiv1.FailureClass_FAILURE_CLASS_HARDWARE && rule.Action != apiv1.RecoveryAction_RECOVERY_ACTION_FAIL
@@ -100,12 +108,15 @@ func (r *reader) fill(mode Mode, given func(name string) []string) error {
 
 // check refuses options that together change nothing.
 func (r *reader) check(mode Mode, given func(name string) []string) error {
-	restarts := r.restarts()
+	restarts, asker := r.restarts(), "--auto-resume"
+	if len(given("auto-resume")) == 0 && len(given("policy")) > 0 {
+		asker = "--policy"
+	}
 	switch {
-	case r.policy.GetAutoResume() && mode == Never:
-		return errors.New("--auto-resume restarts the job, but --no-requeue forbids it: omit one of them")
-	case r.policy.GetAutoResume() && r.spec.GetNoKill():
-		return errors.New("--no-kill goes on without a failed node, but --auto-resume restarts after one: omit one of them")
+	case r.hasPolicy() && mode == Never:
+		return fmt.Errorf("%s restarts the job, but --no-requeue forbids it: omit one of them", asker)
+	case r.hasPolicy() && r.spec.GetNoKill():
+		return fmt.Errorf("--no-kill goes on without a failed node, but %s restarts after one: omit one of them", asker)
 	case mode == Never && restarts:
 		return errors.New("--on-failure restarts the job, but --no-requeue forbids it: omit one of them")
 	case mode != Usual && !restarts:
@@ -143,10 +154,13 @@ func (r *reader) check(mode Mode, given func(name string) []string) error {
 	return nil
 }
 
+// hasPolicy tells whether the job has --auto-resume, to act or to observe.
+func (r *reader) hasPolicy() bool { return r.policy.GetAutoResume() || r.policy.Policy.GetObserves() }
+
 // restarts tells whether a rule lets the job begin again.
 func (r *reader) restarts() bool {
 	restartsOnExit := func(rule *apiv1.ExitRule) bool { return rule.Action != apiv1.RecoveryAction_RECOVERY_ACTION_FAIL }
-	return r.policy.GetAutoResume() || slices.ContainsFunc(r.policy.ExitRules, restartsOnExit) ||
+	return r.hasPolicy() || slices.ContainsFunc(r.policy.ExitRules, restartsOnExit) ||
 		slices.ContainsFunc(r.policy.Rules, func(rule *apiv1.RecoveryRule) bool { return rule.Action != apiv1.RecoveryAction_RECOVERY_ACTION_FAIL })
 }
 
@@ -271,13 +285,41 @@ func (r *reader) growInterval(text string) (err error) {
 }
 
 func (r *reader) autoResume(text string) error {
-	on, err := ParseAutoResume(text)
-	r.policy.AutoResume = &on
+	acts, observes, err := ParseAutoResume(text)
+	r.policy.AutoResume, r.policy.IsPartitionDefault = &acts, false
+	r.isTurnedOff = !acts && !observes
+	switch {
+	case r.isTurnedOff:
+		r.policy.Policy = nil
+	case observes || r.policy.Policy != nil: // Other jobs must stay acceptable below feature level 12.
+		r.changePolicy(&apiv1.PolicyChange{Observes: &observes})
+	}
 	return err
 }
 
+// implyAutoResume is what --policy does besides naming its file.
+func (r *reader) implyAutoResume(string) error {
+	switch {
+	case r.isTurnedOff:
+		return errors.New("a policy does not apply with --auto-resume=0: omit one of them, or use --auto-resume=observe")
+	case r.policy.Policy.GetObserves():
+		return r.autoResume("observe")
+	}
+	return r.autoResume("1")
+}
+
 // ParseAutoResume reads the value of --auto-resume.
-func ParseAutoResume(text string) (bool, error) {
+func ParseAutoResume(text string) (acts, observes bool, err error) {
+	if strings.EqualFold(text, "observe") {
+		return false, true, nil
+	}
+	if acts, err = parseSwitch(text); err != nil {
+		err = errors.New("use 1, 0 or observe")
+	}
+	return acts, false, err
+}
+
+func parseSwitch(text string) (bool, error) {
 	switch strings.ToLower(text) {
 	case "", "1", "yes", "true":
 		return true, nil
@@ -335,7 +377,7 @@ func (r *reader) keep(text string) (err error) {
 }
 
 func (r *reader) aside(text string) error {
-	on, err := ParseAutoResume(text)
+	on, err := parseSwitch(text)
 	r.checkpoint.LeaveInPlace = !on
 	return err
 }
@@ -406,7 +448,7 @@ func (r *reader) hangTimeout(text string) error {
 		return fmt.Errorf("%w; or auto", err)
 	}
 	r.hang().TimeoutS, r.hang().NeedsTwoSignals = seconds, false
-	if seconds == 0 && r.policy.GetAutoResume() { // This tells the choice from the default, at every feature level.
+	if seconds == 0 && r.hasPolicy() { // This tells the choice from the default, at every feature level.
 		r.hang().LeastTimeoutS = autoResumeTimeoutS
 	}
 	return nil

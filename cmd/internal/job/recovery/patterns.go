@@ -23,8 +23,12 @@ func (r *reader) progressPattern(text string) error {
 	if isWord := strings.Trim(strings.ToLower(text), "abcdefghijklmnopqrstuvwxyz-_") == ""; isWord { // It is probably a misspelt name.
 		return fmt.Errorf(`use one of %s, or an expression such as 'step (?P<step>\d+) loss (?P<loss>\S+)'`, strings.Join(patternNames, ", "))
 	}
-	if groups := expression.SubexpNames(); slices.ContainsFunc(groups, func(g string) bool { return g != "" && g != "step" && g != "loss" }) {
-		return errors.New("only the groups step and loss are read: rename or remove the others")
+	isUnknown := func(group string) bool { return !slices.Contains([]string{"", "step", "total", "loss"}, group) }
+	if slices.ContainsFunc(expression.SubexpNames(), isUnknown) {
+		return errors.New("only the groups step, total and loss are read: rename or remove the others")
+	}
+	if expression.SubexpIndex("total") >= 0 && expression.SubexpIndex("step") < 0 {
+		return errors.New("the group total needs a step to compare it with: add (?P<step>...)")
 	}
 	if expression.NumSubexp() > 0 && expression.SubexpIndex("step") < 0 && expression.SubexpIndex("loss") < 0 {
 		return errors.New("its groups have no names: write (?P<step>...) and (?P<loss>...), or (?:...) for one that is not read")

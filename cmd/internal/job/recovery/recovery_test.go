@@ -53,7 +53,7 @@ func TestEveryOptionChangesTheSpecification(t *testing.T) {
 		"":                                                             ``,
 	} {
 		spec := &apiv1.JobSpec{WorkDir: "/home/u%1", Requeue: true}
-		if err := Fill(spec, Usual, given(strings.Fields(word)...)); err != nil {
+		if err := Fill(spec, Usual, nil, given(strings.Fields(word)...)); err != nil {
 			t.Errorf("%s: %v", word, err)
 			continue
 		}
@@ -102,7 +102,7 @@ func TestWrongValuesGetASentenceWithThePossibleOnes(t *testing.T) {
 		`--progress-pattern=step(\d+)`:                               "its groups have no names",
 		strings.TrimSpace(strings.Repeat("--checkpoint-dir=/a ", 9)): "at most 8 are scanned",
 	} {
-		err := Fill(&apiv1.JobSpec{WorkDir: "/w", Requeue: true}, Usual, given(strings.Fields(word)...))
+		err := Fill(&apiv1.JobSpec{WorkDir: "/w", Requeue: true}, Usual, nil, given(strings.Fields(word)...))
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, expected %q", word, err, want)
 		}
@@ -127,7 +127,7 @@ func TestAJobThatSomebodyWaitsForBeginsAgainOnlyOnRequest(t *testing.T) {
 		{Never, "--stalled-tries=2", false, "--no-requeue forbids it"},
 	} {
 		spec := &apiv1.JobSpec{WorkDir: "/w"}
-		err := Fill(spec, c.mode, given(strings.Fields(c.words)...))
+		err := Fill(spec, c.mode, nil, given(strings.Fields(c.words)...))
 		switch {
 		case c.refused == "" && (err != nil || spec.Requeue != c.requeue):
 			t.Errorf("mode %d %s: requeue %v, %v", c.mode, c.words, spec.Requeue, err)

@@ -19,6 +19,8 @@ type Option struct {
 
 	// IsFixed marks an option that a restart cannot change.
 	IsFixed bool
+	// IsForBatch marks an option that only batch jobs take.
+	IsForBatch bool
 	// IsFlag marks an option without a value.
 	IsFlag bool
 	// Implied is the value of an option that may be given without one.
@@ -29,8 +31,10 @@ type Option struct {
 
 // Options are all of them, in the order of help texts.
 var Options = []Option{
-	{Name: "auto-resume", Meta: "0|1", Implied: "1", Restarts: true, read: (*reader).autoResume,
-		Help: "restart after any failure: retry, replace a suspect node, go back one checkpoint, and only then hold; implies --requeue and hang detection"},
+	{Name: "auto-resume", Meta: "0|1|observe", Implied: "1", Restarts: true, read: (*reader).autoResume,
+		Help: "restart after any failure: retry, replace a suspect node, go back one checkpoint, and only then hold; implies --requeue and hang detection; with observe, only record what it would do"},
+	{Name: "policy", Meta: "FILE", IsForBatch: true, Restarts: true, read: (*reader).implyAutoResume,
+		Help: "YAML file that describes the program's log and saves, and says what Muster may do to the job; implies --auto-resume; other options override it"},
 	{Name: "step-failures", Meta: "training|ignore", Restarts: true, read: (*reader).stepFailures,
 		Help: "with --auto-resume, a failed training step fails the attempt (default); with ignore, only the script's exit code counts, as in Slurm"},
 	{Name: "on-failure", Meta: "CLASS:ACTION[:TRIES],...", Repeats: true, Restarts: true, read: (*reader).onFailure,
@@ -66,7 +70,7 @@ var Options = []Option{
 	{Name: "progress-file", Meta: "FILE", read: (*reader).progressFile,
 		Help: "file whose changes count as progress, in addition to muster heartbeat"},
 	{Name: "progress-pattern", Meta: "NAME|REGEX", read: (*reader).progressPattern,
-		Help: "read progress and the loss from the job's output: " + strings.Join(patternNames, ", ") + ", or a regular expression with the groups step and loss (default: auto with --auto-resume)"},
+		Help: "read progress and the loss from the job's output: " + strings.Join(patternNames, ", ") + ", or a regular expression with the groups step, total and loss (default: auto with --auto-resume)"},
 	{Name: "failure-pattern", Meta: "REGEX", read: (*reader).failurePattern,
 		Help: "fail the attempt when a line of its output matches, and resume from a checkpoint before that"},
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // vocabulary is how values of an enumeration are written, in the order in which they are listed.
@@ -75,6 +76,21 @@ var actions = vocabulary[apiv1.RecoveryAction]{
 
 // Action writes an action ("in-place"); empty for none.
 func Action(a apiv1.RecoveryAction) string { return actions.word(a) }
+
+var responses = vocabulary[apiv1.Response]{{"off", policy.Off}, {"warn", policy.Warn}, {"act", policy.Act}}
+
+// Response writes a response to a finding ("warn").
+func Response(r apiv1.Response) string { return responses.word(r) }
+
+var errorKinds = vocabulary[apiv1.ErrorKind]{
+	{"node", apiv1.ErrorKind_ERROR_KIND_NODE}, {"service", apiv1.ErrorKind_ERROR_KIND_SERVICE},
+	{"script", apiv1.ErrorKind_ERROR_KIND_SCRIPT}, {"unclear", apiv1.ErrorKind_ERROR_KIND_UNCLEAR},
+	{"timeout", apiv1.ErrorKind_ERROR_KIND_TIMEOUT}, {"secondary", apiv1.ErrorKind_ERROR_KIND_SECONDARY},
+	{"peer", apiv1.ErrorKind_ERROR_KIND_PEER}, {"ignore", apiv1.ErrorKind_ERROR_KIND_IGNORE},
+}
+
+// ErrorKind writes what an error points to ("node").
+func ErrorKind(k apiv1.ErrorKind) string { return errorKinds.word(k) }
 
 // formats are those that can be expected; DECLARED is what the training code says itself.
 var formats = vocabulary[apiv1.CheckpointFormat]{

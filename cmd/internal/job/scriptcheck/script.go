@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // script is a shell script with its job.
@@ -71,7 +72,7 @@ const pipedTraining = `(?:^|[\s/'"])(?:(?:torchrun|deepspeed|accelerate launch)\
 
 // checkPipes looks for a training whose exit code neither the script nor srun reports.
 func (s script) checkPipes() string {
-	if !s.spec.GetRecovery().GetAutoResume() || s.mentions(`(?i)PIPESTATUS|SHELLOPTS`) {
+	if !policy.Watches(s.spec, policy.Crash) || s.mentions(`(?i)PIPESTATUS|SHELLOPTS`) {
 		return ""
 	}
 	piped, hasPipefail := regexp.MustCompile(pipedTraining), s.mentions(`pipefail`)

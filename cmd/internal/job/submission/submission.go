@@ -12,6 +12,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 
+	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
 	"github.com/muster-hpc/muster/ops/mounts"
 	"github.com/muster-hpc/muster/rpc/errdetail"
 )
@@ -69,6 +70,10 @@ func Try(ctx context.Context, plan apiv1connect.PlanServiceClient, job *apiv1.Jo
 // them without. Such a controller takes a umask of 0 literally.
 func Send(ctx context.Context, jobs apiv1connect.JobServiceClient, in *apiv1.SubmitJobsRequest) (*apiv1.SubmitJobsResponse, error) {
 	answer, err := jobs.SubmitJobs(ctx, in)
+	if errdetail.NeedsUpgrade(err) && recovery.NeedsPolicies(in.Jobs[0].Spec) { // The jobs of a request are copies.
+		refusal := &apiv1.ErrorDetail{Reason: "LEVEL_NOT_RAISED", Subject: "cluster", Sentence: recovery.PoliciesNeedUpgrade}
+		return &apiv1.SubmitJobsResponse{Results: slices.Repeat([]*apiv1.SubmitResult{{Refusal: refusal}}, len(in.Jobs))}, nil
+	}
 	if errdetail.Reason(err) != "UNKNOWN_FIELD" {
 		return answer, err
 	}

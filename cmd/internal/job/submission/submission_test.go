@@ -2,6 +2,7 @@ package submission
 
 import (
 	"context"
+	"strings"
 	"testing"
 
 	"connectrpc.com/connect/v2"
@@ -27,5 +28,22 @@ func TestOldControllersGetTheJobWithoutMounts(t *testing.T) {
 	answer, err := Send(t.Context(), oldController{}, in)
 	if err != nil || answer.Results[0].JobId != 7 {
 		t.Errorf("%v, %v", answer, err)
+	}
+}
+
+// level11Controller has the new release, but the cluster's upgrade is not finished.
+type level11Controller struct{ apiv1connect.JobServiceClient }
+
+func (level11Controller) SubmitJobs(context.Context, *apiv1.SubmitJobsRequest) (*apiv1.SubmitJobsResponse, error) {
+	return nil, rpc.Refuse(connect.CodeFailedPrecondition, "LEVEL_NOT_RAISED", "level 12", "this needs feature level 12")
+}
+
+func TestAJobThatObservesIsRefusedByNameBeforeTheUpgrade(t *testing.T) {
+	spec := &apiv1.JobSpec{SubmitMounts: []string{"/data"}, Recovery: &apiv1.RecoveryPolicy{Policy: &apiv1.Policy{Observes: true}}}
+	for _, controller := range []apiv1connect.JobServiceClient{oldController{}, level11Controller{}} {
+		answer, err := Send(t.Context(), controller, &apiv1.SubmitJobsRequest{Jobs: []*apiv1.JobSubmission{{Spec: spec}}})
+		if err != nil || !strings.Contains(answer.Results[0].Refusal.GetSentence(), "--auto-resume=observe") {
+			t.Errorf("%T: %v, %v", controller, answer, err)
+		}
 	}
 }

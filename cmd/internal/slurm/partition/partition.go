@@ -94,7 +94,7 @@ func Set(p *apiv1.Partition, key, text string) error {
 	case "maxcpuspersocket":
 		return assign(&p.MaxCpusPerSocket, text, parseMaximum)
 	case "autoresume":
-		return assign(&p.AutoResume, text, ParseBool)
+		return setAutoResume(p, text)
 	case "containerimage":
 		if text != containerspec.ImageOfVersion(p, p.EnvironmentVersion) {
 			p.ContainerImage, p.EnvironmentVersion = text, 0
@@ -110,6 +110,16 @@ func Set(p *apiv1.Partition, key, text string) error {
 	default:
 		return ErrUnknownKey
 	}
+	return nil
+}
+
+func setAutoResume(p *apiv1.Partition, text string) error {
+	observes := strings.EqualFold(text, "OBSERVE")
+	acts, err := ParseBool(text)
+	if err != nil && !observes {
+		return errors.New("expected YES, NO or OBSERVE")
+	}
+	p.AutoResume, p.Observe = acts, observes
 	return nil
 }
 

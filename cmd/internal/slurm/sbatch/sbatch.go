@@ -147,7 +147,8 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	if err := outer.AdaptMainScript(table, o); err != nil {
 		return nil, err
 	}
-	stepAsksToResume := !o.Has("auto-resume") && o.Text("requeue") != "no" && !o.Has("no-kill") && autoResumedStep.Match(source.text)
+	hasChosen := o.Has("auto-resume") || o.Has("policy") || o.Text("requeue") == "no" || o.Has("no-kill")
+	stepAsksToResume := !hasChosen && autoResumedStep.Match(source.text)
 	if stepAsksToResume {
 		if err := o.Add(table, "auto-resume", "1"); err != nil {
 			return nil, err

@@ -413,6 +413,8 @@ func partitionLines(p *apiv1.Partition, members []*apiv1.Node, settings *apiv1.S
 	}
 	if p.GetAutoResume() {
 		lines = append(lines, "   AutoResume=YES")
+	} else if p.GetObserve() {
+		lines = append(lines, "   AutoResume=OBSERVE")
 	}
 	return append(lines, partitionContainerLines(p)...)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 	"github.com/muster-hpc/muster/rpc"
 )
 
@@ -101,11 +102,11 @@ func (r *run) newGroupSet(ctx context.Context, cluster session.Cluster, whole *a
 	if err != nil {
 		return nil, err
 	}
-	policy, settings := answer.GetJob().GetSpec().GetRecovery(), known.GetEffectiveSettings()
-	size := max(1, policy.GetGroupSize())
+	spec, settings := answer.GetJob().GetSpec(), known.GetEffectiveSettings()
+	size := max(1, spec.GetRecovery().GetGroupSize())
 	set := &groupSet{
 		run: r, cluster: cluster, spec: proto.CloneOf(whole), count: max(1, answer.GetJob().GetStatus().GetNumNodes()/size),
-		resumesAlone: policy.GetAutoResume(), rules: newLevel9Rules(policy, settings),
+		resumesAlone: policy.Acts(spec, policy.Crash), rules: newLevel9Rules(spec.GetRecovery(), settings),
 		stopped: make(chan struct{}), signalled: make(chan struct{}),
 	}
 	set.stop = sync.OnceFunc(func() { close(set.stopped) })

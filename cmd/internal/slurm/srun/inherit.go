@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // Names of options of which a step has its own or the job's, not both.
@@ -25,10 +26,14 @@ var (
 // the step's: a step that names its nodes or tasks does not get the job's other numbers on top.
 func (r *run) within(line, env *option.Set, program string) error {
 	if line.Has("auto-resume") {
-		var err error
-		if r.expectsAutoResume, err = recovery.ParseAutoResume(line.Text("auto-resume")); err != nil {
+		acts, observes, err := recovery.ParseAutoResume(line.Text("auto-resume"))
+		if err != nil {
 			return refused("--auto-resume=%s: %v", line.Text("auto-resume"), err)
 		}
+		if observes {
+			return refused("--auto-resume=observe is about a job, not about a step of it: give it to sbatch")
+		}
+		r.expectsAutoResume = acts
 		line.Drop("auto-resume")
 	}
 	for _, o := range recovery.Options {
@@ -252,7 +257,7 @@ func (r *run) fillFromJob(ctx context.Context, cluster session.Cluster) error {
 // warnWithoutAutoResume tells the caller of "srun --auto-resume" if the job lacks that option. A running job cannot take it on.
 func (r *run) warnWithoutAutoResume(ctx context.Context, cluster session.Cluster) {
 	answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: r.job})
-	if err == nil && !answer.GetJob().GetSpec().GetRecovery().GetAutoResume() {
+	if err == nil && !policy.Applies(answer.GetJob().GetSpec()) {
 		r.s.Line("warning: job %d does not resume by itself: give --auto-resume to sbatch", r.job)
 	}
 }

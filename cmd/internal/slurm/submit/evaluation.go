@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // evaluationRows are the options for evaluation jobs. The command reads the script that --evaluate names.
@@ -33,7 +34,7 @@ func checkEvaluation(j *job) error {
 		return refused("the evaluation has no script; name one with --evaluate=SCRIPT")
 	case j.caller.Remote:
 		return refused("--evaluate names a file that the controller cannot read; send it in JobSubmission.evaluation")
-	case len(j.Checkpoint.GetDirectories()) == 0 && !j.Recovery.GetAutoResume():
+	case len(j.Checkpoint.GetDirectories()) == 0 && !policy.Applies(j.JobSpec):
 		j.warn("--evaluate sees only what the job records with muster checkpoint commit; add --auto-resume or --checkpoint-dir")
 	}
 	return nil

@@ -57,6 +57,8 @@ func (f *Flag) Set(text string) error {
 func (f *Flag) setBoolean(text string) error {
 	on, err := strconv.ParseBool(text)
 	switch {
+	case err != nil && f.row.name == "auto-resume": // It has a third value, which package recovery checks.
+		return f.parsed.Add(f.table, f.row.name, text)
 	case err != nil:
 		return errNotBoolean
 	case on:

@@ -1,6 +1,7 @@
 package submit
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
@@ -219,7 +220,11 @@ func fillRecovery(j *job) error {
 			}
 		}
 	}
-	if err := recovery.Fill(j.JobSpec, mode, j.options.All); err != nil {
+	file, err := loadPolicy(j)
+	if err == nil {
+		err = recovery.Fill(j.JobSpec, mode, file, j.options.All)
+	}
+	if err != nil {
 		return refused("%v", err)
 	}
 	hang := j.Recovery.GetHang()
@@ -228,4 +233,15 @@ func fillRecovery(j *job) error {
 		return refused("patterns are read from a batch job's output files: use sbatch, or name a log with --progress-file")
 	}
 	return nil
+}
+
+// loadPolicy returns nil without --policy.
+func loadPolicy(j *job) (*recovery.PolicyFile, error) {
+	switch {
+	case !j.options.Has("policy"):
+		return nil, nil
+	case j.caller.Remote:
+		return nil, errors.New("--policy names a file that the controller cannot read; send its contents in JobSpec.recovery and checkpoint")
+	}
+	return recovery.LoadPolicy(j.caller.Dir, j.options.Text("policy"))
 }

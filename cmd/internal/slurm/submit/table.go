@@ -406,7 +406,9 @@ func recoveryRows() []row {
 		if o.Implied != "" {
 			r.optional, r.implied, r.muster = true, o.Implied, variant{boolean: true, off: "0"}
 		}
-		if o.Restarts {
+		if o.IsForBatch {
+			r.commands = batchCommands
+		} else if o.Restarts {
 			r.commands &^= Salloc
 			rows = append(rows, row{name: o.Name, meta: o.Meta, optional: r.optional, commands: Salloc,
 				unsupported: "an allocation is never restarted, because its command depends on its nodes; submit a script with sbatch"})

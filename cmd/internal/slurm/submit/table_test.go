@@ -26,7 +26,7 @@ var testNow = time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
 func workDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	for name, text := range map[string]string{"hosts.txt": "n1\nn2\n", "train.toml": `image = "debian"`} {
+	for name, text := range map[string]string{"hosts.txt": "n1\nn2\n", "train.toml": `image = "debian"`, "policy.yaml": "limits: {standstill: 2m}"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -80,6 +80,7 @@ var recoveryExamples = map[string]string{
 	"on-failure": "hang:requeue", "spares": "1", "group-size": "1", "grow-interval": "1h", "stalled-tries": "2", "step-failures": "ignore",
 	"checkpoint-aside": "0", "checkpoint-dir": "/more", "checkpoint-format": "nemo",
 	"checkpoint-keep": "2", "local-dir": "1G", "checkpoint-accept": "older", "resume-args": "{path}", "hang-timeout": "90s", "progress-file": "log",
+	"policy": "policy.yaml",
 }
 
 // exampleOf returns a use of the option, and the options without which that is refused.

@@ -262,6 +262,17 @@ func Size(mb uint64) string {
 	return strconv.FormatUint(mb, 10) + "M"
 }
 
+// WholeSize writes MiB with the largest unit that leaves a whole number.
+func WholeSize(mb uint64) string {
+	switch {
+	case mb > 0 && mb%(1<<20) == 0:
+		return strconv.FormatUint(mb>>20, 10) + "T"
+	case mb > 0 && mb%(1<<10) == 0:
+		return strconv.FormatUint(mb>>10, 10) + "G"
+	}
+	return strconv.FormatUint(mb, 10) + "M"
+}
+
 // ReadSize returns the MiB of a text that Size wrote.
 func ReadSize(text string) (uint64, error) {
 	whole, unit, hasHalf := strings.Cut(text, ".50")

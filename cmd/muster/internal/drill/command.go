@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
 	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -91,7 +92,7 @@ func (d *drill) checkJob(ctx context.Context) error {
 		return fmt.Errorf("only its owner %s may drill job %d", job.Owner.GetUser(), d.id)
 	case job.Spec.Kind != apiv1.JobKind_JOB_KIND_BATCH:
 		return fmt.Errorf("job %d is not a batch job, so nothing restarts it; submit it with sbatch --auto-resume", d.id)
-	case !job.Spec.Recovery.GetAutoResume():
+	case !policy.Acts(job.Spec, policy.Crash):
 		return fmt.Errorf("job %d is not protected; submit it with --auto-resume, or run: muster restart %[1]d --auto-resume", d.id)
 	case job.Spec.Recovery.GroupSize > 0:
 		return fmt.Errorf("job %d cannot be drilled: its replica groups recover from each other, not from a checkpoint", d.id)

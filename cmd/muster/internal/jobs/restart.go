@@ -3,6 +3,7 @@ package jobs
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -22,6 +23,7 @@ import (
 	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // restart has the flags of `muster restart`.
@@ -146,6 +148,9 @@ func (r *restart) send(ctx context.Context, api *client.Client, id uint32) error
 	answer, err := api.Jobs().UpdateJob(ctx, &apiv1.UpdateJobRequest{
 		RequestId: client.NewRequestID(), JobIds: []uint32{id}, Attempt: attempt, Change: &apiv1.UpdateJobRequest_Restart{Restart: &r.request},
 	})
+	if errdetail.NeedsUpgrade(err) && recovery.NeedsPolicies(spec) {
+		return errors.New(recovery.PoliciesNeedUpgrade)
+	}
 	if err != nil {
 		return err
 	}
@@ -175,7 +180,7 @@ func specAfterRestart(job *apiv1.GetJobResponse) *apiv1.JobSpec {
 }
 
 // changeOptions applies the recovery options of the flags and of the new script to spec, and puts the result into the request.
-func (r *restart) changeOptions(ctx context.Context, api *client.Client, id uint32, spec *apiv1.JobSpec) error {
+func (r *restart) changeOptions(ctx context.Context, api *client.Client, id uint32, spec *apiv1.JobSpec) (err error) {
 	options := &r.options
 	if directive.Present(r.request.Script) {
 		old, err := api.Cluster().GetBlob(ctx, &apiv1.GetBlobRequest{JobId: id, Sha256: spec.ScriptBlob})
@@ -200,8 +205,18 @@ func (r *restart) changeOptions(ctx context.Context, api *client.Client, id uint
 	if len(options.Names()) == 0 {
 		return nil
 	}
-	if err := recovery.Change(spec, options.All); err != nil {
+	var file *recovery.PolicyFile
+	if options.Has("policy") {
+		if file, err = recovery.LoadPolicy("", options.Text("policy")); err != nil {
+			return cli.Usagef("%v", err)
+		}
+	}
+	signal := spec.WarnSignal
+	if err := recovery.Change(spec, file, options.All); err != nil {
 		return cli.Usagef("%v", err)
+	}
+	if !proto.Equal(signal, spec.WarnSignal) {
+		fmt.Fprintf(r.app.ErrOut, "muster: note: a restart ignores the policy's signal; for that, submit a job with --from-job=%d\n", id)
 	}
 	r.request.Recovery, r.request.Checkpoint, r.request.AutomaticRecovery = spec.Recovery, spec.Checkpoint, spec.AutomaticRecovery
 	return nil
