@@ -23,6 +23,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/install"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobs"
 	"github.com/muster-hpc/muster/cmd/muster/internal/nodes"
+	"github.com/muster-hpc/muster/cmd/muster/internal/policies"
 	"github.com/muster-hpc/muster/cmd/muster/internal/reports"
 	"github.com/muster-hpc/muster/cmd/muster/internal/tools"
 	"github.com/muster-hpc/muster/fsm/replica"
@@ -69,7 +70,7 @@ func newRoot(a *cli.App) *cobra.Command {
 		jobs.CancelCommand, jobs.HoldCommand, jobs.ReleaseCommand, jobs.RequeueCommand, containers.Command)
 	group("recovery", "Checkpoints and recovery (for users):",
 		checkpoints.Command, checkpoints.HeartbeatCommand, checkpoints.NoticeCommand, jobs.RestartCommand, jobs.ReplaceCommand,
-		drill.Command, reports.GoodputCommand, reports.UsageCommand, reports.PostmortemCommand, reports.FailuresCommand)
+		policies.Command, drill.Command, reports.GoodputCommand, reports.UsageCommand, reports.PostmortemCommand, reports.FailuresCommand)
 	group("access", "Access from outside the cluster (for users):",
 		access.ConsoleCommand, access.TokenCommand, access.LoginCommand, access.LogoutCommand, access.WhoamiCommand)
 	group("slurm", "Inside a Slurm cluster (for users):", install.StartCommand, install.AttachCommand, install.BugReportCommand, install.StartMemberCommand)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 	"github.com/muster-hpc/muster/proto/resumecheck"
 )
 
@@ -54,6 +55,11 @@ func Warnings(attempt *apiv1.Attempt) (warnings []string) {
 	}
 	if silence := attempt.Watch.GetWarningMessage(); silence != "" {
 		warnings = append(warnings, silence)
+	}
+	for _, finding := range attempt.Findings {
+		if finding.Response == policy.Warn {
+			warnings = append(warnings, fmt.Sprintf("Muster has not acted on %s: %s", policy.RowOf(finding.Kind).Name, finding.Message))
+		}
 	}
 	if attempt.UnusedCheckpointStep != nil {
 		warnings = append(warnings, resumecheck.DescribeUnused(attempt.GetUnusedCheckpointStep()))

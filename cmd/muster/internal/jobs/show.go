@@ -23,6 +23,7 @@ import (
 	"github.com/muster-hpc/muster/proto/containerspec"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/policy"
 	"github.com/muster-hpc/muster/proto/suspension"
 	"github.com/muster-hpc/muster/proto/tracecontext"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -111,6 +112,7 @@ func printJob(ctx context.Context, a *cli.App, c *client.Client, text string, id
 		f.Add(label, "%s", line)
 		label = ""
 	}
+	f.Add("Findings", "%s", describeFindings(answer))
 	if checkpoint.IsSearched(answer.Job.Spec) {
 		ledger, _ := c.Checkpoints().ListCheckpoints(ctx, &apiv1.ListCheckpointsRequest{JobId: id}) // Other users may not see it.
 		f.Add("Saves in", "%s", strings.Join(checkpoint.FoundDirectories(ledger.GetCheckpoints()), ", "))
@@ -157,6 +159,26 @@ func printJob(ctx context.Context, a *cli.App, c *client.Client, text string, id
 		t.Write(a.Out, a.Colour)
 	}
 	return nil
+}
+
+// describeFindings names the kinds of finding in all attempts; empty if there are none.
+func describeFindings(job *apiv1.GetJobResponse) string {
+	var names []string
+	for _, at := range job.Attempts {
+		for _, finding := range at.Findings {
+			name := policy.RowOf(finding.Kind).Name
+			if finding.Response != policy.Act {
+				name += " (only recorded)"
+			}
+			if !slices.Contains(names, name) {
+				names = append(names, name)
+			}
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s; see muster policy show %d", strings.Join(names, ", "), job.Job.Id)
 }
 
 // writeNodeChanges lists the nodes that have left running attempts.

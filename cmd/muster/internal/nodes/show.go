@@ -137,6 +137,8 @@ func PrintPartition(ctx context.Context, a *cli.App, c *client.Client, name stri
 		}
 		if p.AutoResume {
 			f.Add("Auto-resume", "the default of its batch jobs")
+		} else if p.Observe {
+			f.Add("Auto-resume", "its batch jobs observe by default")
 		}
 		f.Add("Tier", "%d", p.PriorityTier)
 		if p.Exclusive {

@@ -1,0 +1,77 @@
+package policies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
+	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
+)
+
+// Command is `muster policy`.
+func Command(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use: "policy", Short: "Show, change or try what Muster may do to a job", Args: cli.NoArguments,
+		Long: `A job with --auto-resume has a policy: its limits, and the response to each kind of finding, such as a crash or a NaN.
+The response is act, warn (only record what Muster would do) or off.`,
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
+	}
+	c.AddCommand(showCommand(a), setCommand(a))
+	return c
+}
+
+func setCommand(a *cli.App) *cobra.Command {
+	var observes, acts bool
+	c := &cobra.Command{
+		Use: "set [flags] JOB [FINDING=RESPONSE…] [LIMIT=VALUE…]", Short: "Change the policy of your job, without a restart",
+		Long: `Change responses and limits at once; "muster policy show" lists their names. A response is act, warn or off, and a time
+needs a unit. To change how the program is described, use "muster restart --policy".`,
+		Example: `  muster policy set 4711 nan-loss=warn standstill=20m
+  muster policy set 4711 --act`,
+		RunE: func(c *cobra.Command, args []string) error {
+			switch {
+			case observes && acts:
+				return cli.Usagef("--observe and --act exclude each other; omit one of them")
+			case len(args) == 0 || len(args) == 1 && !observes && !acts:
+				return cli.Usagef("set takes a job and a change, for example: muster policy set 4711 nan-loss=warn")
+			}
+			change, err := recovery.ParseChange(args[1:])
+			if err != nil {
+				return cli.Usagef("%v", err)
+			}
+			if observes || acts {
+				change.Observes = &observes
+			}
+			return jobselect.WithJob(a, c, args[:1], func(ctx context.Context, api *client.Client, id uint32) error {
+				return sendChange(ctx, a, api, id, change)
+			})
+		},
+	}
+	c.Flags().BoolVar(&observes, "observe", false, "only record from now on, as with --auto-resume=observe")
+	c.Flags().BoolVar(&acts, "act", false, "act from now on, as with --auto-resume")
+	return c
+}
+
+func sendChange(ctx context.Context, a *cli.App, api *client.Client, id uint32, change *apiv1.PolicyChange) error {
+	answer, err := api.Jobs().UpdateJob(ctx, &apiv1.UpdateJobRequest{
+		RequestId: client.NewRequestID(), JobIds: []uint32{id}, Change: &apiv1.UpdateJobRequest_Policy{Policy: change},
+	})
+	if errdetail.NeedsUpgrade(err) {
+		return errors.New(recovery.PoliciesNeedUpgrade)
+	}
+	if err != nil {
+		return err
+	}
+	return a.ReportChange(answer, answer.Refusals, func() {
+		if len(answer.Refusals) == 0 {
+			fmt.Fprintf(a.Out, "Changed the policy of job %d\n", id)
+		}
+	})
+}
