@@ -9,6 +9,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // listHooks returns the features that follow attempts, in the order in which they get each event.
@@ -35,6 +36,7 @@ func (a *Agent) attend(ctx context.Context) {
 		for _, want := range order.GetSteps() {
 			if s := at.steps[want.GetStep().GetId()]; s != nil && !s.phase.over() {
 				event.Steps = append(event.Steps, s.record)
+				s.followPolicy(order.GetJob().GetSpec())
 			}
 		}
 		a.hooks.Ordered(ctx, event)
@@ -73,8 +75,8 @@ func (a *Agent) describeEnd(s *step, state *supervisorv1.StepState) hook.Step {
 	isJudged := func() bool {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		resumes := order.GetJob().GetSpec().GetRecovery().GetAutoResume()
-		return resumes && order.GetFeatureLevel() >= hook.TrainingStepsLevel && !at.ended && !at.reaping
+		hasPolicy := policy.Applies(order.GetJob().GetSpec())
+		return hasPolicy && order.GetFeatureLevel() >= hook.TrainingStepsLevel && !at.ended && !at.reaping
 	}
 	return hook.Step{
 		Attempt: at.describe(order, a.control.settings), ID: s.id, Record: s.record,

@@ -11,20 +11,23 @@ import (
 	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // This file shortens the time from a crash to the job's restart.
 
-// crashEndsStep reports whether the sruns of an --auto-resume job default to --kill-on-bad-exit. Without it, ranks that
+// crashEndsStep reports whether the sruns of a job default to --kill-on-bad-exit. Without it, ranks that
 // wait for the crashed one delay the restart until they count as hung.
 func crashEndsStep(spec *apiv1.JobSpec, settings *apiv1.Settings) bool {
-	policy := spec.GetRecovery()
-	hasOwnRules := policy.GetGroupSize() > 0 || policy.GetIgnoreStepFailures()
+	if !policy.Acts(spec, policy.FailedStep) {
+		return false
+	}
+	hasGroups := spec.GetRecovery().GetGroupSize() > 0
 	// At the job's own signal or exit code, ranks may exit with an error while another saves, outside any grace period.
-	mayExitOnPurpose := spec.GetWarnSignal() != nil || len(policy.GetExitRules()) > 0
+	mayExitOnPurpose := spec.GetWarnSignal() != nil || len(spec.GetRecovery().GetExitRules()) > 0
 	// The tasks that are ended would hide the exit code behind their signal's.
 	needsExitCode := len(settings.GetRequeueExit())+len(settings.GetRequeueExitHold()) > 0
-	return !hasOwnRules && !mayExitOnPurpose && !needsExitCode
+	return !hasGroups && !mayExitOnPurpose && !needsExitCode
 }
 
 // chooseGraceS returns the seconds between SIGTERM and SIGKILL for an ActionEnd. A rank that is stuck in a collective
@@ -33,7 +36,10 @@ func chooseGraceS(action Action, settings *apiv1.Settings) uint32 {
 	order, step := action.Order, action.StepOrder.GetStep()
 	spec := order.GetJob().GetSpec()
 	hasCrashed := step != nil && endsByFailure(step)
-	if !hasCrashed || !spec.GetRecovery().GetAutoResume() || spec.GetKillGraceS() != 0 {
+	// Before policies were stored, --step-failures=ignore did not restore the usual grace.
+	predatesPolicies := policy.Applies(spec) && spec.GetRecovery().GetPolicy() == nil
+	isHurried := policy.Acts(spec, policy.FailedStep) || predatesPolicies
+	if !hasCrashed || !isHurried || spec.GetKillGraceS() != 0 {
 		return action.GraceS
 	}
 	if mayBeSaving(order, step) {

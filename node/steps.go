@@ -61,6 +61,8 @@ type step struct {
 	newLimit bool
 	halt     halt
 	grace    graceOrder
+	// changedSpec is the job's specification if its policy for signals is no longer that of the record; else nil.
+	changedSpec *apiv1.JobSpec
 
 	// failure is that of a task here, for which the step ends on all nodes; nil if there was none.
 	failure *nodev1.StepFailure

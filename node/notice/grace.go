@@ -6,6 +6,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // graceBegin is when the grace period of a notice begins, by the controllers' clock.
@@ -46,7 +47,7 @@ func Grace(n *apiv1.Notice, job *apiv1.JobSpec, step *apiv1.Step, batch bool, no
 	grace.IsOwnEnd = n.Cause == apiv1.NoticeCause_NOTICE_CAUSE_RESTART || n.Cause == apiv1.NoticeCause_NOTICE_CAUSE_TIME_LIMIT
 	if !batch {
 		chooseSignal(grace, n, job.GetWarnSignal())
-	} else if job.GetRecovery().GetAutoResume() && !job.GetWarnSignal().GetBatchOnly() {
+	} else if policy.Acts(job, policy.Notice) && !job.GetWarnSignal().GetBatchOnly() {
 		chooseSignal(grace, n, job.GetWarnSignal())
 		grace.SignalsScript = grace.Signal != supervisorv1.GraceSignal_GRACE_SIGNAL_UNSPECIFIED
 		grace.Signal = supervisorv1.GraceSignal_GRACE_SIGNAL_UNSPECIFIED
