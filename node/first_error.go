@@ -15,6 +15,7 @@ import (
 	"github.com/muster-hpc/muster/ops/filepattern"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // This file tells package firsterror where the tasks of a step write.
@@ -22,14 +23,17 @@ import (
 // firstErrorsLevel is the feature level from which controllers take a step's first error.
 const firstErrorsLevel = 11
 
-// findFirstError is for a step that is over. One that has succeeded is read only under --auto-resume, where a pipe
-// must not hide a crash.
+// findFirstError is for a step that is over. One that has succeeded is read only under a policy, where a pipe must
+// not hide a crash.
 func (a *Agent) findFirstError(ctx context.Context, s *step) firsterror.Result {
 	a.mu.Lock()
 	order, files, final, dir, settings := s.record.GetOrder(), s.record.GetFiles(), s.final, s.dir, a.control.settings
 	a.mu.Unlock()
-	ended := firsterror.Step{Settings: settings, HasSucceeded: !slices.ContainsFunc(final.GetTasks(), hasBadExit)}
-	isWanted := !ended.HasSucceeded || order.GetJob().GetSpec().GetRecovery().GetAutoResume()
+	spec := order.GetJob().GetSpec()
+	ended := firsterror.Step{
+		Settings: settings, Recovery: spec.GetRecovery(), HasSucceeded: !slices.ContainsFunc(final.GetTasks(), hasBadExit),
+	}
+	isWanted := !ended.HasSucceeded || policy.Applies(spec)
 	if !isWanted || dir == "" || order.GetFeatureLevel() < firstErrorsLevel {
 		return firsterror.Result{}
 	}

@@ -39,6 +39,8 @@ type Rules struct {
 	Suspended bool
 	// Order is the node's part in the controllers' watch over the attempt; nil if they keep none.
 	Order *nodev1.DesiredWatch
+	// IsTimedElsewhere: another node measures the job's own timeout, and hears only of signs.
+	IsTimedElsewhere bool
 }
 
 // beats are the heartbeats of one attempt. It measures by the times that are passed in.
@@ -60,13 +62,14 @@ type beats struct {
 	known *apiv1.Progress
 	met   bool
 	// heardAt is the time of the last sign on this node; 0 if there was none. lossMicros is the last loss in the output; it may be nil.
-	heardAt    time.Duration
-	lossMicros *int64
-	lastStep   uint64
-	pace       pace
-	ranks      map[uint32]*beat
-	lap        lap
-	training   training
+	heardAt      time.Duration
+	lossMicros   *int64
+	lastStep     uint64
+	pace         pace
+	ranks        map[uint32]*beat
+	lap          lap
+	training     training
+	announcement announcement
 }
 
 // beat is the last sign of a rank.
@@ -184,8 +187,12 @@ func (b *beats) limit(r Rules) time.Duration {
 // due is what the controllers are to be told now; nil if nothing.
 func (b *beats) due(now time.Duration, r Rules) (*logv1.Progressed, *logv1.Hung) {
 	b.pass(now)
-	if r.Suspended {
+	isAnnounced := b.announcedFor() > 0
+	if r.Suspended || isAnnounced {
 		b.quiet, b.hung = 0, false
+	}
+	if isAnnounced && r.IsTimedElsewhere {
+		b.untold, b.isFlushed, b.heardAt = true, true, max(now, 1)
 	}
 	progressed := b.tell(now, r.Order)
 	limit := b.limit(r)

@@ -8,9 +8,10 @@
 //   - Only the attempt's first node measures a timeout. It hears of other nodes' signs and of saves through the controllers.
 //   - A job is judged by its own rhythm only once it has one, and begins a new one when the step that trained has ended.
 //   - A node does not report what another node reports already.
-//   - A heartbeat costs a map entry: nothing is written for it.
+//   - A heartbeat costs a map entry: nothing is written for it, unless it announces a silence or ends one.
 //
-// It is called by package jobwatch. It ends nothing: it reports, and the controllers decide.
+// It is called by package jobwatch. It ends nothing: it reports, and the controllers decide. TryLog is for
+// `muster policy try`.
 //
 // It is not meant for other programs.
 package progress

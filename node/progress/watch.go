@@ -49,7 +49,7 @@ type Attempt struct {
 type Config struct {
 	// Report puts a report into the journal; false if the context ended before.
 	Report func(ctx context.Context, report *logv1.TaskReport) (id uint64, ok bool)
-	// Remember keeps what is to outlive the agent. It is called when the controllers are told something.
+	// Remember keeps what is to outlive the agent. It is called when the controllers are told something, or a silence is announced.
 	Remember func(name string, memory *nodev1.ProgressRecord)
 	// Heard is called for each sign on this node, and must not block or call the Watch; may be nil.
 	Heard func(name string)
@@ -175,12 +175,17 @@ func (w *Watch) HearOutput(name string, step uint64, lossMicros *int64) {
 	w.Hear(name, nil, step)
 }
 
-// DescribeRanks returns how far an attempt's ranks on this node have come, and when.
+// DescribeRanks returns how far an attempt's ranks on this node have come, and when. During an announced silence,
+// Work has the excuse.
 func (w *Watch) DescribeRanks(name string) *logv1.HangInspected {
 	const maxListed = 16 // as the protocol says
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	part, a := &logv1.HangInspected{}, w.attempts[name]
+	if a != nil && a.announcedFor() > 0 {
+		until := time.Unix(a.memory.SilentUntilS, 0).UTC()
+		part.Work = &apiv1.WorkSigns{ExcuseMessage: until.Format("it has announced a silence until Jan 2 15:04 UTC")}
+	}
 	if a == nil || a.heardAt == 0 {
 		return part
 	}
@@ -237,7 +242,9 @@ func (w *Watch) look(ctx context.Context) bool {
 		progressed, hung := a.due(now, rules)
 		if progressed != nil {
 			reports = append(reports, &logv1.TaskReport{JobId: a.Job, Fence: a.Fence, Event: &logv1.TaskReport_Progressed{Progressed: progressed}})
-			memories[a.Name] = proto.CloneOf(a.memory)
+		}
+		if progressed != nil || a.announcement.isUnsaved {
+			memories[a.Name], a.announcement.isUnsaved = proto.CloneOf(a.memory), false
 		}
 		if hung != nil {
 			w.cfg.Log.Warn("a job hangs", "job", a.Job, "why", hung.GetSentence())

@@ -4,6 +4,7 @@
 //
 // The output is read once, when the step has ended, so every job is covered and a running one costs almost nothing.
 // While a step runs, only the sizes of its local spool files are noted, which tell later how old a line is.
+// A Detector (detector.go) tells package joblog of an uncaught exception in a step that has not ended.
 //
 // Invariants:
 //   - A user's file is read with the user's rights, and never before the offset at which the step began.

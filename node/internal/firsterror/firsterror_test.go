@@ -188,3 +188,16 @@ func BenchmarkFindInAFullTail(b *testing.B) {
 		find(b, file)
 	}
 }
+
+func TestAJobsRulesGoBeforeTheSites(t *testing.T) {
+	step := Step{
+		Files:    []File{failedFile(t, uncaught("ValueError: Shard is gone\n"))},
+		Settings: &apiv1.Settings{ErrorRules: []*apiv1.ErrorRule{{Name: "SITE", Kind: kindNode, Contains: []string{"is gone"}}}},
+	}
+	for phrase, want := range map[string]string{"SHARD is": "OWN", "another error": "SITE"} {
+		step.Recovery = &apiv1.RecoveryPolicy{ErrorRules: []*apiv1.OwnErrorRule{{Name: "OWN", Kind: kindService, Contains: []string{phrase}}}}
+		if got := new(Finder).Find(t.Context(), step).Error; got.GetName() != want {
+			t.Errorf("%q: %v", phrase, got)
+		}
+	}
+}

@@ -41,7 +41,9 @@ type Step struct {
 	Files []File
 	// HasSucceeded is set if all its tasks here have exited with 0.
 	HasSucceeded bool
-	Settings     *apiv1.Settings
+	// Recovery and Settings have the error rules of the job and of the site. Both may be nil.
+	Recovery *apiv1.RecoveryPolicy
+	Settings *apiv1.Settings
 }
 
 // mark says that a file had a size at a time.
@@ -91,10 +93,23 @@ func (f *Finder) marksOf(path string) []mark {
 
 // Find reads the ends of a step's files. It leaves out a file that cannot be read, such as a device.
 func (f *Finder) Find(ctx context.Context, step Step) Result {
-	streams, siteRules := f.read(ctx, step.Files), rulesOfSite(step.Settings)
+	return findIn(f.read(ctx, step.Files), step)
+}
+
+// TailBytes is how much of a file's end is searched.
+const TailBytes = maxFileBytes
+
+// FindInTail returns the first error in the end of a failed task's output; nil if there is none.
+func FindInTail(tail string, recovery *apiv1.RecoveryPolicy) *apiv1.ProgramError {
+	only := &stream{text: tail, modified: time.Now(), hasFailed: true, failedFirst: true}
+	return findIn([]*stream{only}, Step{Recovery: recovery}).Error
+}
+
+func findIn(streams []*stream, step Step) Result {
+	rules := listGivenRules(step.Recovery, step.Settings)
 	var found []*finding
 	for _, s := range streams {
-		found = append(found, scan(s, siteRules)...)
+		found = append(found, scan(s, rules)...)
 	}
 	return choose(withoutHarmless(withoutSurvived(found, streams, time.Now()), step.HasSucceeded))
 }

@@ -69,8 +69,8 @@ type traceback struct {
 
 // scanner reads the lines of a stream in their order.
 type scanner struct {
-	stream    *stream
-	siteRules []rule
+	stream     *stream
+	givenRules []rule
 	// tracebacks has an entry for each label, because the lines of processes are mixed.
 	tracebacks map[string]*traceback
 	found      []*finding
@@ -79,8 +79,8 @@ type scanner struct {
 }
 
 // scan returns the errors of a stream after which it shows no more training.
-func scan(s *stream, siteRules []rule) []*finding {
-	sc := &scanner{stream: s, siteRules: siteRules, tracebacks: map[string]*traceback{}, offset: s.begin}
+func scan(s *stream, givenRules []rule) []*finding {
+	sc := &scanner{stream: s, givenRules: givenRules, tracebacks: map[string]*traceback{}, offset: s.begin}
 	isSeen := map[uint64]bool{} // Several ranks may log each step. 0 stands for any step whose number is not known.
 	for line := range strings.Lines(strings.ReplaceAll(s.text, "\r", "\n")) {
 		sc.offset += int64(len(line))
@@ -155,7 +155,7 @@ func (sc *scanner) readException(f *finding, tb *traceback) {
 	ended := *tb
 	*tb = traceback{}
 	lower := strings.ToLower(f.message)
-	f.rule = cmp.Or(match(sc.siteRules, lower), match(lineRules, lower), match(exceptionRules, lower), otherException)
+	f.rule = cmp.Or(match(sc.givenRules, lower), match(lineRules, lower), match(exceptionRules, lower), otherException)
 	f.location, f.isFatal, f.isException = ended.location, !ended.isCaught, true
 	f.isUncaught = f.isFatal && ended.isOpen
 	if ended.isIgnored || f.kind == kindIgnore {
@@ -192,7 +192,7 @@ func (f *finding) explainsMoreThan(handled *finding) bool {
 
 func (sc *scanner) readOtherLine(f *finding) {
 	lower := strings.ToLower(f.message)
-	f.rule = match(sc.siteRules, lower)
+	f.rule = match(sc.givenRules, lower)
 	f.isFatal = f.rule != nil
 	if f.rule == nil && !f.readWorkerEnd() {
 		f.rule = builtInRuleFor(lower)

@@ -100,14 +100,20 @@ var (
 	workerExit = &rule{name: "WORKER_EXIT", kind: kindUnclear}
 )
 
-// rulesOfSite translates the cluster's error_rules.
-func rulesOfSite(settings *apiv1.Settings) (rules []rule) {
-	for _, r := range settings.GetErrorRules() {
-		translated := rule{name: r.Name, kind: r.Kind}
-		for _, phrase := range r.Contains {
+// listGivenRules translates a job's error rules, and after them the cluster's. Both arguments may be nil.
+func listGivenRules(recovery *apiv1.RecoveryPolicy, settings *apiv1.Settings) (rules []rule) {
+	add := func(name string, kind apiv1.ErrorKind, phrases []string) {
+		translated := rule{name: name, kind: kind}
+		for _, phrase := range phrases {
 			translated.phrases = append(translated.phrases, strings.ToLower(phrase))
 		}
 		rules = append(rules, translated)
+	}
+	for _, r := range recovery.GetErrorRules() {
+		add(r.Name, r.Kind, r.Contains)
+	}
+	for _, r := range settings.GetErrorRules() {
+		add(r.Name, r.Kind, r.Contains)
 	}
 	return rules
 }

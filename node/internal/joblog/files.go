@@ -8,8 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/firsterror"
 	"github.com/muster-hpc/muster/node/internal/trainlog"
 	"github.com/muster-hpc/muster/ops/clustertime"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 const (
@@ -31,6 +34,16 @@ type file struct {
 	found *foundFile
 	// scanner is shared by a program's standard output and standard error.
 	scanner *trainlog.Scanner
+	// namedBy is the step of a file that is known by name. The progress file and the heartbeats serve every step, and
+	// count as the script's.
+	namedBy       uint32
+	isForAllSteps bool
+	// hasReported is set once a failure has been reported while the file was followed.
+	hasReported bool
+	// errors finds uncaught errors. The last one was read at errorTime, after errorRises rises of the scanner.
+	errors     *firsterror.Detector
+	errorTime  time.Time
+	errorRises int
 
 	// start is where the attempt's output begins, and offset where the next line does. Both need isPlaced.
 	start, offset int64
@@ -50,6 +63,16 @@ type file struct {
 	isBusy atomic.Bool
 }
 
+// step returns the step that writes a file. That of the script may have copies of the lines of all steps.
+func (f *file) step() uint32 {
+	if f.found != nil {
+		return f.found.step
+	}
+	return f.namedBy
+}
+
+func (f *file) isScripts() bool { return f.step() == environ.BatchStep }
+
 // key names a file in the memory.
 func (f *file) key() string {
 	if f.found == nil {
@@ -61,11 +84,19 @@ func (f *file) key() string {
 // fileSet has the files of an attempt.
 type fileSet struct {
 	patterns trainlog.Patterns
+	recovery *apiv1.RecoveryPolicy
 	memory   memory
+	// heartbeats has only a scanner, and is not among all.
+	heartbeats *file
 	// all is in the order of addition, with a standard error before its standard output.
 	all []*file
 	// isFull is set once a file had to be left out.
 	isFull bool
+}
+
+func newFileSet(patterns trainlog.Patterns, recovery *apiv1.RecoveryPolicy, m memory) fileSet {
+	heartbeats := &file{scanner: trainlog.NewScanner(trainlog.Patterns{}), namedBy: environ.BatchStep, isForAllSteps: true}
+	return fileSet{patterns: patterns, recovery: recovery, memory: m, heartbeats: heartbeats}
 }
 
 // add gives a file the scanner of its sibling, which may be nil.
@@ -75,7 +106,7 @@ func (s *fileSet) add(f, sibling *file) {
 	} else {
 		f.scanner = trainlog.NewScanner(s.patterns)
 	}
-	f.readAt = clustertime.Now()
+	f.readAt, f.errors = clustertime.Now(), firsterror.NewDetector(s.recovery)
 	s.memory.restore(f)
 	s.all = append(s.all, f)
 }
@@ -88,23 +119,25 @@ func (s *fileSet) takeNames(steps map[uint32][]Task, progressFile string) {
 			named[f.Path], f.hasEnded = f, true
 		}
 	}
-	take := func(source Source, sibling *file) *file {
+	take := func(step uint32, source Source, sibling *file) *file {
 		switch {
 		case source.Path == "" || source.Path == os.DevNull:
 		case named[source.Path] != nil:
-			named[source.Path].hasEnded = false
+			if f := named[source.Path]; f.hasEnded {
+				f.hasEnded, f.namedBy = false, step
+			}
 		case len(named) == maxNamedFiles:
 			s.isFull = true
 		default:
-			named[source.Path] = &file{Source: source}
+			named[source.Path] = &file{Source: source, namedBy: step, isForAllSteps: source.Path == progressFile}
 			s.add(named[source.Path], sibling)
 		}
 		return named[source.Path]
 	}
-	take(Source{Path: progressFile}, nil)
+	take(environ.BatchStep, Source{Path: progressFile}, nil)
 	for _, step := range slices.Backward(slices.Sorted(maps.Keys(steps))) { // The script has the highest id.
 		for _, task := range steps[step] {
-			take(task.Stdout, take(task.Stderr, nil))
+			take(step, task.Stdout, take(step, task.Stderr, nil))
 		}
 	}
 }
@@ -185,6 +218,16 @@ func (s *fileSet) listLogs() map[uint32][]Log {
 		}
 	}
 	return logs
+}
+
+func (s *fileSet) findErrorTime() (latest time.Time) {
+	const stepsToSurvive = 2 // Another rank may still log one.
+	for _, f := range s.all {
+		if f.scanner.Rises()-f.errorRises < stepsToSurvive && f.errorTime.After(latest) {
+			latest = f.errorTime
+		}
+	}
+	return latest
 }
 
 func (s *fileSet) release() {

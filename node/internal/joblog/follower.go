@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/trainlog"
 	"github.com/muster-hpc/muster/node/rights"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -21,12 +22,14 @@ const (
 	catchUpBudget = 3 * time.Second
 	// patience keeps a hung file system from delaying a start, an end or the cleanup for longer.
 	patience = 5 * time.Second
+	// maxBeats bounds the heartbeats that wait for a round. The oldest are dropped.
+	maxBeats = 4096
 )
 
 // Config is the input of a Follower. Its functions are called by Run.
 type Config struct {
-	Policy *apiv1.RecoveryPolicy
-	User   func() (rights.User, error)
+	Spec *apiv1.JobSpec
+	User func() (rights.User, error)
 	// Memory is a file that tells the next agent how far the output was read.
 	Memory string
 	// ProgressFile is read beside the files of the steps. It may be empty.
@@ -49,6 +52,8 @@ type Config struct {
 	// FiniteLoss follows Trained if a loss shows that the training has not diverged.
 	FiniteLoss func(*apiv1.FiniteLoss)
 	Failed     func(context.Context, *apiv1.BadOutput)
+	// Ended is called before EndStep or EndScript returns, if the step has trained and there is a total to tell or to revoke.
+	Ended func(context.Context, *apiv1.TrainingEnd)
 	// Warn is called at most once for each kind.
 	Warn func(context.Context, *apiv1.AttemptWarning)
 }
@@ -89,6 +94,12 @@ type Follower struct {
 	mu    sync.Mutex
 	steps map[uint32][]Task
 	logs  map[uint32][]Log
+	// ended has the steps whose last lines the next round that catches up will read.
+	ended    []uint32
+	beats    []trainlog.Beat
+	nanLines int
+	// errorTime is when the latest uncaught error was read that its program has not got over; zero if there is none.
+	errorTime time.Time
 }
 
 // question asks Run for a round, after which it closes read.
@@ -96,23 +107,45 @@ type question struct {
 	read chan struct{}
 	// catchesUp asks for all that the files hold. isLast says that nothing writes them any more.
 	catchesUp, isLast bool
+	// begins is the step whose tasks start after the round; it may be nil.
+	begins *uint32
 }
 
-// New returns nil if the policy asks for no pattern.
+// New returns a Follower that has no files yet. If the job asks for no pattern, it judges only heartbeats.
 func New(cfg Config) (*Follower, error) {
-	name := cfg.Policy.GetHang().GetProgressPattern()
-	if name == "" && cfg.Policy.GetAutoResume() && cfg.Policy.GroupSize == 0 {
-		name = "auto"
-	}
-	patterns, err := trainlog.Compile(name, cfg.Policy.GetHang().GetFailurePattern())
-	if err != nil || patterns == (trainlog.Patterns{}) {
+	patterns, err := trainlog.CompileFor(cfg.Spec)
+	if err != nil {
 		return nil, err
 	}
-	cfg.IsSilenceFatal = cfg.IsSilenceFatal && name == "auto"
+	recovery := cfg.Spec.GetRecovery()
+	cfg.IsSilenceFatal = cfg.IsSilenceFatal && patterns.IsAuto()
 	f := &Follower{cfg: cfg, asked: make(chan question), done: make(chan struct{}), steps: map[uint32][]Task{}}
-	f.reporter = reporter{cfg: cfg, isMute: cfg.IsSilenceFatal && cfg.Policy.GetHang().GetProgressPattern() == ""}
-	f.files = fileSet{patterns: patterns, memory: memory{path: cfg.Memory, began: time.Now(), hadProgress: cfg.HadProgress}}
+	f.reporter = reporter{cfg: cfg, isMute: cfg.IsSilenceFatal && recovery.GetHang().GetProgressPattern() == ""}
+	f.files = newFileSet(patterns, recovery, memory{path: cfg.Memory, began: time.Now(), hadProgress: cfg.HadProgress})
+	f.SetLimits(recovery.GetPolicy().GetLimits())
 	return f, nil
+}
+
+// SetLimits takes in the job's latest limits, which may be nil.
+func (f *Follower) SetLimits(limits *apiv1.PolicyLimits) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.nanLines = int(limits.GetNanLines())
+}
+
+// Hear takes in a heartbeat for the next round. It does not block.
+func (f *Follower) Hear(beat trainlog.Beat) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.beats = append(f.beats[max(0, len(f.beats)-maxBeats+1):], beat)
+}
+
+// ErrorTime returns when the output last showed an uncaught error that no training in that file has followed; zero if
+// it has shown none since the last step began.
+func (f *Follower) ErrorTime() time.Time {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.errorTime
 }
 
 // AddStep names the files of a step's tasks. A file is read from where it ends at the next round.
@@ -122,17 +155,27 @@ func (f *Follower) AddStep(step uint32, tasks []Task) {
 	f.steps[step] = tasks
 }
 
-// MarkStart waits a while for a round, so that the first line of an added step is read.
-func (f *Follower) MarkStart(ctx context.Context) { f.ask(ctx, question{}) }
+// BeginStep waits a while for a round, so that the first line of an added step is read, and no earlier line is taken
+// for one of its own.
+func (f *Follower) BeginStep(ctx context.Context, step uint32) { f.ask(ctx, question{begins: &step}) }
 
 // EndStep waits a while until Run has read what all files hold now, and reported a failure in it. Those of the step
 // are then dropped.
 func (f *Follower) EndStep(ctx context.Context, step uint32) {
-	f.MarkStart(ctx) // A restarted agent may not have come to the step's files yet.
+	f.ask(ctx, question{}) // A restarted agent may not have come to the step's files yet.
 	f.mu.Lock()
 	delete(f.steps, step)
+	f.ended = append(f.ended, step)
 	f.mu.Unlock()
 	f.ask(ctx, question{catchesUp: true})
+}
+
+// EndScript is EndStep for the batch script.
+func (f *Follower) EndScript(ctx context.Context) {
+	f.mu.Lock()
+	f.ended = append(f.ended, environ.BatchStep)
+	f.mu.Unlock()
+	f.ReadToEnd(ctx)
 }
 
 // ReadToEnd catches up when nothing writes any more, so that a last line counts without its line break.
@@ -163,7 +206,7 @@ func (f *Follower) ask(ctx context.Context, q question) {
 	}
 }
 
-// Run reads until the first failure, or the end of ctx.
+// Run reads until the end of ctx.
 func (f *Follower) Run(ctx context.Context) {
 	defer close(f.done)
 	defer f.files.release()
@@ -179,42 +222,62 @@ func (f *Follower) Run(ctx context.Context) {
 		case <-time.After(pause):
 			pause = min(2*pause, interval)
 		}
-		if hasFailed := f.runRound(ctx, q); hasFailed {
-			return
-		}
+		f.runRound(ctx, q)
 		if q.read != nil {
 			close(q.read)
 		}
 	}
 }
 
-func (f *Follower) runRound(ctx context.Context, q question) (hasFailed bool) {
-	if !f.hasUser {
+func (f *Follower) runRound(ctx context.Context, q question) {
+	readsFiles := f.files.patterns != (trainlog.Patterns{})
+	if readsFiles && !f.hasUser {
 		user, err := f.cfg.User()
 		if err != nil { // The name service may come back.
-			return false
+			return
 		}
 		f.reader.user, f.hasUser = userThreads{user, make(chan func())}, true
 	}
+	var ended []uint32
 	f.mu.Lock()
-	f.files.takeNames(f.steps, f.cfg.ProgressFile)
+	if readsFiles {
+		f.files.takeNames(f.steps, f.cfg.ProgressFile)
+	}
+	if q.catchesUp {
+		ended, f.ended = f.ended, nil
+	}
+	beats, nanLines := f.beats, f.nanLines
+	f.beats = nil
 	f.mu.Unlock()
-	if isAwaited := q.read != nil; f.cfg.Processes != nil && !isAwaited {
+	if isAwaited := q.read != nil; readsFiles && f.cfg.Processes != nil && !isAwaited {
 		f.files.takeFindings(f.search.run(ctx, f.reader.user, f.cfg.Processes))
+	}
+	sources := append([]*file{f.files.heartbeats}, f.files.all...)
+	for _, source := range sources {
+		source.scanner.NaNLines = nanLines
+	}
+	for _, beat := range beats {
+		f.files.heartbeats.scanner.Hear(beat)
 	}
 	f.readFiles(ctx, q)
 	if f.files.isFull {
 		f.reporter.warnUnread(ctx, errTooManyFiles)
 	}
-	f.mu.Lock()
-	f.logs = f.files.listLogs()
-	f.mu.Unlock()
-	if ctx.Err() != nil || f.reporter.reportRound(ctx, f.files.all, f.reader.hasOutput, q.isLast) {
-		return true
+	if ctx.Err() != nil {
+		return
 	}
+	f.reporter.reportRound(ctx, sources, f.reader.hasOutput, q.isLast)
+	for _, step := range ended {
+		f.reporter.reportEnd(ctx, sources, step, f.reader.budget > 0)
+	}
+	if q.begins != nil {
+		f.reporter.beginStep(sources, *q.begins)
+	}
+	f.mu.Lock()
+	f.logs, f.errorTime = f.files.listLogs(), f.files.findErrorTime()
+	f.mu.Unlock()
 	f.files.dropEnded()
 	f.files.memory.save(f.files.all)
-	return false
 }
 
 func (f *Follower) readFiles(ctx context.Context, q question) {

@@ -25,7 +25,8 @@ type job struct {
 	events []string
 	bad    *apiv1.BadOutput
 
-	isSilenceFatal bool
+	isSilenceFatal  bool
+	progressPattern string
 }
 
 func newJob(t testing.TB) *job {
@@ -49,7 +50,9 @@ func (j *job) must(err error) {
 func (j *job) startAgent(failurePattern string) {
 	note := func(a ...any) { j.events = append(j.events, fmt.Sprint(a...)) }
 	f, err := New(Config{
-		Policy:     &apiv1.RecoveryPolicy{AutoResume: new(true), Hang: &apiv1.HangDetection{FailurePattern: failurePattern}},
+		Spec: &apiv1.JobSpec{Recovery: &apiv1.RecoveryPolicy{
+			AutoResume: new(true), Hang: &apiv1.HangDetection{ProgressPattern: j.progressPattern, FailurePattern: failurePattern},
+		}},
 		Memory:     j.path("memory"),
 		User:       func() (rights.User, error) { return j.user, nil },
 		Processes:  func() map[uint32][]int { return map[uint32][]int{0: j.pids} },
@@ -62,6 +65,7 @@ func (j *job) startAgent(failurePattern string) {
 		},
 		FiniteLoss: func(*apiv1.FiniteLoss) {},
 		Failed:     func(_ context.Context, bad *apiv1.BadOutput) { j.bad = bad; note("failed after ", bad.GoodStep) },
+		Ended:      func(_ context.Context, end *apiv1.TrainingEnd) { note("ended at ", end.Step, " of ", end.TotalSteps) },
 		Warn:       func(_ context.Context, w *apiv1.AttemptWarning) { note(w.Kind) },
 
 		IsSilenceFatal: j.isSilenceFatal,
@@ -205,10 +209,14 @@ func TestAnUpgradeStartsNoFatalTimeoutAndLetsNoneRunOut(t *testing.T) {
 }
 
 func TestNothingIsReadWithoutAPattern(t *testing.T) {
-	for _, policy := range []*apiv1.RecoveryPolicy{{}, {AutoResume: new(true), Hang: &apiv1.HangDetection{ProgressPattern: "none"}}} {
-		if f, err := New(Config{Policy: policy}); f != nil || err != nil {
-			t.Errorf("%v has its output read (%v)", policy, err)
-		}
+	j := newJob(t)
+	j.progressPattern = "none"
+	j.startAgent("")
+	out := j.name("out")
+	j.expect("")
+	train(out, 5, "1")
+	if j.expect(""); len(j.files.all) > 0 {
+		t.Error("a file is followed")
 	}
 }
 
@@ -230,7 +238,7 @@ func TestTheNextAgentRepeatsNoProgressAndMissesNoFailure(t *testing.T) {
 			j.expect("")
 			diverge(out, 6)
 			j.startAgent("")
-			j.expect("failed after 5")
+			j.expect("failed after 5, step 7")
 		})
 	}
 }
@@ -275,7 +283,7 @@ func TestABarInAnotherFileGivesALossNoLaterStep(t *testing.T) {
 	j.expect("worked")
 	fmt.Fprint(out, "{'loss': 0.4}\n{'loss': nan}\n{'loss': nan}\n")
 	fmt.Fprint(errs, " 70%|#| 1400/2000 [\r")
-	j.expect("failed after 1200")
+	j.expect("failed after 1200, first 1200, step 1400")
 }
 
 func TestTheLowestRanksAreReadAmongTooManyFiles(t *testing.T) {

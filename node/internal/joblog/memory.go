@@ -34,6 +34,8 @@ type mark struct {
 	ReadAt         time.Time
 	Good           trainlog.Good
 	HasNamedFormat bool
+	// HasReported says that the lines before Read may show a failure that was reported, and IsMuted that it goes on.
+	HasReported, IsMuted bool `json:",omitempty"`
 }
 
 func (m *memory) load() {
@@ -58,6 +60,12 @@ func (m *memory) restore(f *file) {
 	if f.found != nil && f.found.keepsContent { // Some of what was passed may be another job's.
 		f.offset = k.Read
 	}
+	if f.hasReported = k.HasReported; f.hasReported {
+		f.offset = k.Read
+	}
+	if k.IsMuted {
+		f.scanner.Mute(trainlog.Failure{})
+	}
 	if f.replayUntil > f.start {
 		f.scanner.Resume(k.Good)
 	}
@@ -67,6 +75,7 @@ func (m *memory) save(files []*file) {
 	marks := slices.Clone(m.unclaimed)
 	for _, f := range files {
 		k := mark{Offset: f.start, Key: f.key(), Read: max(f.offset, f.replayUntil), ReadAt: f.readAt, Good: f.scanner.Good()}
+		k.HasReported, k.IsMuted = f.hasReported, f.scanner.IsMuted()
 		if f.found == nil && !f.IsSpool {
 			k.Path, k.HasNamedFormat = f.Path, f.hasNamedFormat
 		}
@@ -74,7 +83,8 @@ func (m *memory) save(files []*file) {
 			marks = append(marks, k)
 		}
 	}
-	if slices.EqualFunc(marks, m.saved, func(a, b mark) bool { return a.Key == b.Key && a.Read == b.Read }) {
+	isSame := func(a, b mark) bool { return a.Key == b.Key && a.Read == b.Read && a.IsMuted == b.IsMuted }
+	if slices.EqualFunc(marks, m.saved, isSame) {
 		return
 	}
 	m.saved = marks

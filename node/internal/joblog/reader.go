@@ -177,6 +177,9 @@ func (r *reader) scanLine(f *file, line []byte) {
 		// A warning about a silence must not end that silence. It may follow an unfinished line of the program.
 		r.hasOutput = r.hasOutput || !bytes.Contains(line, []byte(notation.WarningPrefix))
 		f.scanner.Scan(line, f.readAt)
+		if f.errors.EndsUncaught(line) {
+			f.errorTime, f.errorRises = clustertime.Now(), f.scanner.Rises()
+		}
 	}
 	if f.found == nil && !f.IsSpool && f.scanner.WasNamedFormat() {
 		f.hasNamedFormat = true

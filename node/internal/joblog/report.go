@@ -2,9 +2,8 @@ package joblog
 
 import (
 	"context"
-	"fmt"
-	"math"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -26,6 +25,10 @@ type reporter struct {
 	// last has shown the latest progress.
 	last  reading
 	doubt doubt
+	// matchedAt is when a match of the failure pattern was last reported.
+	matchedAt time.Time
+	// toldEnd is the last end of a training that was reported.
+	toldEnd trainlog.Extent
 }
 
 // reading is a summary with a file of its scanner.
@@ -34,19 +37,24 @@ type reading struct {
 	file *file
 }
 
-func (r *reporter) reportRound(ctx context.Context, files []*file, hasOutput, isLast bool) (hasFailed bool) {
-	var stepped []reading
-	var failed reading
+// reportRound takes the heartbeats' source, and after it the files.
+func (r *reporter) reportRound(ctx context.Context, sources []*file, hasOutput, isLast bool) {
+	var all, stepped []reading
 	var warning string
-	for _, f := range slices.Backward(files) {
+	files := sources[1:]
+	for i, f := range slices.Backward(sources) {
 		s := reading{f.scanner.Summarize(), f} // A shared scanner has nothing to say the second time.
 		if isOver := isLast || f.hasEnded && f.isDone; isOver && s.Failure == nil {
 			s.Failure = f.scanner.UnhealedNaN()
 		}
 		if r.doubt.hold(s) {
-			continue
+			s.Summary = trainlog.Summary{Match: s.Match}
 		}
-		if s.HasStepped {
+		all = append(all, s)
+		switch isHeartbeats := i == 0; {
+		case isHeartbeats: // Each was a sign of progress when it came.
+			r.reportFiniteLoss(s)
+		case s.HasStepped:
 			stepped = append(stepped, s)
 		}
 		if s.HasOtherBar {
@@ -55,16 +63,12 @@ func (r *reporter) reportRound(ctx context.Context, files []*file, hasOutput, is
 		if s.Warning != "" {
 			warning = s.Warning
 		}
-		if s.provesFailure() && (failed.Failure == nil || s.Failure.Good.Step > failed.Failure.Good.Step) {
-			failed = s
-		}
 	}
-	if held, isDue := r.doubt.settle(files, isLast); isDue && failed.Failure == nil {
-		failed = held
+	if held, isDue := r.doubt.settle(sources, isLast); isDue {
+		all, r.doubt.held = append(all, held), reading{}
 	}
-	if failed.Failure != nil {
-		r.cfg.Failed(ctx, r.describeFailure(failed))
-		return true
+	if hasFailed := r.reportFailures(ctx, all); hasFailed {
+		warning = ""
 	}
 	if warning != "" {
 		r.warn(ctx, apiv1.AttemptWarning_KIND_LIKELY_DIVERGED, warning)
@@ -78,18 +82,11 @@ func (r *reporter) reportRound(ctx context.Context, files []*file, hasOutput, is
 		slices.Reverse(stepped) // The script's file has all streams in their order, so it wins a tie.
 		r.reportProgress(stepped)
 	case hasOutput && r.cfg.IsSilenceFatal && isTimed:
-		r.cfg.Progressed(r.last.Step, toMicros(r.last.Loss))
+		r.cfg.Progressed(r.last.Step, trainlog.ToMicros(r.last.Loss))
 	}
-	return false
 }
 
 func hasTrained(f *file) bool { return f.hasNamedFormat || f.scanner.HasTrained() }
-
-// provesFailure allows for another job's NaN among the sound lines of a file to which both append.
-func (s reading) provesFailure() bool {
-	mayBeShared := s.file.found != nil && s.file.found.keepsContent
-	return s.Failure != nil && !(mayBeShared && s.Failure.IsContradicted)
-}
 
 func (r *reporter) reportProgress(stepped []reading) {
 	best, finite, first := stepped[0], stepped[0], stepped[0].file.scanner
@@ -117,40 +114,18 @@ func (r *reporter) reportProgress(stepped []reading) {
 		return
 	}
 	r.cfg.Trained(0)
+	r.reportFiniteLoss(finite)
+	r.last = best
+	r.cfg.Progressed(best.Step, trainlog.ToMicros(best.Loss))
+}
+
+func (r *reporter) reportFiniteLoss(finite reading) {
 	if finite.FiniteStep > 0 {
 		r.cfg.FiniteLoss(&apiv1.FiniteLoss{Step: finite.FiniteStep, Time: timestamppb.New(clustertime.Now())})
 		for range min(finite.StepsWithoutLoss, 2) { // Two show that the losses have stopped.
 			r.cfg.Trained(0)
 		}
 	}
-	r.last = best
-	r.cfg.Progressed(best.Step, toMicros(best.Loss))
-}
-
-func toMicros(loss *float64) *int64 {
-	if loss == nil {
-		return nil
-	}
-	const maxLoss = 1e12 // Its millionths fit into 64 bits.
-	return new(int64(math.Round(max(-maxLoss, min(*loss, maxLoss)) * 1e6)))
-}
-
-func (r *reporter) describeFailure(s reading) *apiv1.BadOutput {
-	good := s.Failure.Good
-	if good.Time.IsZero() && r.last.file != nil && r.last.file.scanner != s.file.scanner {
-		good = r.last.file.scanner.Good()
-	}
-	if good.Time.IsZero() && s.Failure.IsMatch {
-		good.Time = s.file.lastReadAt
-	}
-	bad := &apiv1.BadOutput{GoodStep: good.Step, Message: s.Failure.Message}
-	if !good.Time.IsZero() {
-		bad.GoodTime = timestamppb.New(good.Time)
-	}
-	if good.Step > 0 {
-		bad.Message += fmt.Sprintf("; the last good step was %d", good.Step)
-	}
-	return bad
 }
 
 func (r *reporter) warnUnread(ctx context.Context, cause error) {

@@ -27,7 +27,7 @@ func TestAFreshLogIsReadFromItsFirstLineToItsLast(t *testing.T) {
 			j.expect("first 5, step 5")
 			diverge(out, 6)
 			kill()
-			j.expect("failed after 5")
+			j.expect("failed after 5, first 6, step 7")
 		})
 	}
 }
@@ -81,7 +81,7 @@ func TestWhatOthersAppendDoesNotCount(t *testing.T) {
 	train(own, 8, "nan")
 	j.expect("step 8")
 	train(own, 9, "nan")
-	j.expect("failed after 7")
+	j.expect("failed after 7, step 9")
 }
 
 func TestOfAProgramsOtherFilesOnlyTextLogsAreRead(t *testing.T) {

@@ -34,6 +34,8 @@ type gauge struct {
 	stopped     chan struct{}
 	// hasBarAdvanced is cleared by each sample.
 	hasBarAdvanced atomic.Bool
+	// countsCollectives follows the job's policy, which may change while it runs.
+	countsCollectives atomic.Bool
 
 	// run owns the rest.
 	meter meter
@@ -126,7 +128,7 @@ func (g *gauge) sample(ctx context.Context) {
 	if before.IsZero() { // There is nothing to compare with yet.
 		g.finding.Verdict, g.finding.Message = worksigns.Unknown, ""
 	}
-	if g.finding.Verdict == worksigns.Still {
+	if g.finding.Verdict == worksigns.Still && !g.finding.WaitsForJob {
 		g.still, g.busySamples = g.still+min(g.sampled.Sub(before), maxSampleSpan), 0
 	} else {
 		g.still, g.busySamples = 0, g.busySamples+1
@@ -138,6 +140,9 @@ func (g *gauge) describe() *apiv1.WorkSigns {
 		Message:           g.finding.Message,
 		HasLiveTrainers:   g.finding.SawTrainers && !g.finding.TrainersExited,
 		HasExitedTrainers: g.finding.TrainersExited,
+	}
+	if g.finding.WaitsForJob {
+		work.ExcuseMessage = "it waits for another job"
 	}
 	switch g.finding.Verdict {
 	case worksigns.Working:

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/stacks"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // inspections has the number of the last inspected hang of each attempt, and its probes.
@@ -46,32 +47,50 @@ func (w *Watcher) inspectHang(ctx context.Context, at hook.Attempt) {
 		part := w.progress.DescribeRanks(at.Name)
 		part.Number, part.NoStacksMessage = at.Order.GetInspectsHang(), "the job's user is unknown"
 		var measuring sync.WaitGroup // Each part may take most of the time that the controllers wait.
-		measuring.Go(func() { part.Work = w.describeWork(ctx, at) })
-		all, _ := w.cfg.Usage(at.Job, nil)
-		watch := at.Order.GetWatch()
-		isHung := !watch.GetMayBeSound()
-		looksHung := isHung || w.hasStoodStill(at)
-		isProbed := isHung || looksHung && probed.begin(watch.GetLastSignTime().AsTime(), time.Now())
-		if isProbed {
-			measuring.Go(func() { probed.lag.Store(findLag(ctx, at.Order, all)) })
-		}
-		isScript := func(t *nodev1.TaskUsage) bool { return t.StepId == environ.BatchStep }
-		tasks := slices.DeleteFunc(slices.Clone(all), isScript)
-		if len(tasks) == 0 {
-			tasks = all
-		}
-		if user, err := w.cfg.UserOf(at.Order.GetJob().GetOwner()); err == nil {
-			part.Stacks, part.NoStacksMessage = stacks.Collect(ctx, stacks.Request{
-				Tasks: tasks, Steps: w.cfg.Steps(at.Job, nil), User: user,
-				Program: at.Settings.GetStackProgram(), SkipsFlightRecorder: !isProbed,
-			})
+		measuring.Go(func() { part.Work = w.describeWork(ctx, at, part.Work, part.LastTime) })
+		if mayProbe(at.Order) {
+			w.probe(ctx, at, probed, part)
+		} else {
+			part.NoStacksMessage = "the job is only observed, so Muster leaves its processes alone"
 		}
 		measuring.Wait()
-		if looksHung {
-			part.Lag = probed.lag.Load()
-		}
 		w.report(ctx, at.Order, &logv1.TaskReport{Event: &logv1.TaskReport_HangInspected{HangInspected: part}})
 	})
+}
+
+// mayProbe reports whether an attempt's processes may be asked for their stacks and collectives. Those of a job that is
+// only observed may not, unless it has a timeout of its own that would have them asked anyway.
+func mayProbe(order *nodev1.DesiredAttempt) bool {
+	spec := order.GetJob().GetSpec()
+	return !policy.Observes(spec) || policy.Acts(spec, policy.Timeout)
+}
+
+// probe adds the stacks and NCCL's lag to the answer of an inspection.
+func (w *Watcher) probe(ctx context.Context, at hook.Attempt, probed *probes, part *logv1.HangInspected) {
+	var measuring sync.WaitGroup
+	all, _ := w.cfg.Usage(at.Job, nil)
+	watch := at.Order.GetWatch()
+	isHung := !watch.GetMayBeSound()
+	looksHung := isHung || w.hasStoodStill(at, part.LastTime)
+	isProbed := isHung || looksHung && probed.begin(watch.GetLastSignTime().AsTime(), time.Now())
+	if isProbed {
+		measuring.Go(func() { probed.lag.Store(findLag(ctx, at.Order, all)) })
+	}
+	isScript := func(t *nodev1.TaskUsage) bool { return t.StepId == environ.BatchStep }
+	tasks := slices.DeleteFunc(slices.Clone(all), isScript)
+	if len(tasks) == 0 {
+		tasks = all
+	}
+	if user, err := w.cfg.UserOf(at.Order.GetJob().GetOwner()); err == nil {
+		part.Stacks, part.NoStacksMessage = stacks.Collect(ctx, stacks.Request{
+			Tasks: tasks, Steps: w.cfg.Steps(at.Job, nil), User: user,
+			Program: at.Settings.GetStackProgram(), SkipsFlightRecorder: !isProbed,
+		})
+	}
+	measuring.Wait()
+	if looksHung {
+		part.Lag = probed.lag.Load()
+	}
 }
 
 func (w *Watcher) forgetInspections(at hook.Attempt) {

@@ -16,6 +16,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // outputPatternsLevel is the feature level from which controllers accept what is read from a job's output.
@@ -23,6 +24,9 @@ const outputPatternsLevel = 10
 
 // outputEverywhereLevel is the one from which every node reads the output of its own tasks and processes.
 const outputEverywhereLevel = 11
+
+// policiesLevel is the one from which controllers accept the kind of a failure, a training's end, and excuses.
+const policiesLevel = 12
 
 // OffsetsSuffix, after the name of an attempt's notice file, names the file that says where its output begins.
 const OffsetsSuffix = ".offsets"
@@ -48,6 +52,7 @@ func (w *Watcher) followOutput(ctx context.Context, at hook.Attempt) {
 	if follower == nil {
 		return
 	}
+	follower.SetLimits(at.Order.GetJob().GetSpec().GetRecovery().GetPolicy().GetLimits())
 	for _, step := range at.Steps {
 		follower.AddStep(w.listFiles(step))
 	}
@@ -56,8 +61,9 @@ func (w *Watcher) followOutput(ctx context.Context, at hook.Attempt) {
 // markOutputStart notes where the files of a prepared step end, so that its first line is read.
 func (w *Watcher) markOutputStart(ctx context.Context, step *nodev1.StepRecord) {
 	if follower := w.followerOf(ctx, step.GetOrder()); follower != nil {
-		follower.AddStep(w.listFiles(step))
-		follower.MarkStart(ctx)
+		id, tasks := w.listFiles(step)
+		follower.AddStep(id, tasks)
+		follower.BeginStep(ctx, id)
 	}
 }
 
@@ -139,7 +145,7 @@ func (w *Watcher) startFollower(ctx context.Context, name string, order *nodev1.
 	job := order.GetJob()
 	hang := job.GetSpec().GetRecovery().GetHang()
 	cfg := joblog.Config{
-		Policy:     job.GetSpec().GetRecovery(),
+		Spec:       job.GetSpec(),
 		Memory:     w.cfg.NoticeFile(job.GetId(), order.GetFence().GetAttempt()) + OffsetsSuffix,
 		User:       func() (rights.User, error) { return w.cfg.UserOf(job.GetOwner()) },
 		Progressed: func(step uint64, lossMicros *int64) { w.progress.HearOutput(name, step, lossMicros) },
@@ -155,7 +161,13 @@ func (w *Watcher) startFollower(ctx context.Context, name string, order *nodev1.
 			}
 		},
 		Failed: func(ctx context.Context, bad *apiv1.BadOutput) {
+			bad.IsFailureLine = bad.IsFailureLine && order.GetFeatureLevel() >= policiesLevel
 			w.report(ctx, order, &logv1.TaskReport{Event: &logv1.TaskReport_BadOutput{BadOutput: bad}})
+		},
+		Ended: func(ctx context.Context, end *apiv1.TrainingEnd) {
+			if order.GetFeatureLevel() >= policiesLevel && policy.Applies(job.GetSpec()) {
+				w.report(ctx, order, &logv1.TaskReport{Event: &logv1.TaskReport_TrainingEnd{TrainingEnd: end}})
+			}
 		},
 		Warn: func(ctx context.Context, warning *apiv1.AttemptWarning) {
 			if readsEverywhere(order) {
@@ -193,7 +205,7 @@ func (w *Watcher) readStepOutput(ctx context.Context, step hook.Step) {
 	}
 	follower.AddStep(w.listFiles(step.Record))
 	if step.IsScript() {
-		follower.ReadToEnd(ctx)
+		follower.EndScript(ctx)
 	} else {
 		follower.EndStep(ctx, step.ID)
 	}

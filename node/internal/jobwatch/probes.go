@@ -2,18 +2,21 @@ package jobwatch
 
 import (
 	"cmp"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/internal/nccl"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// defaultStandstillS is the shortest standstill that ends an attempt, unless the site sets hang_still_s. It is then
-// four sevenths of that; see fsm/internal/silence.
-const defaultStandstillS = 120
+// defaultStillS is the limit of a job without a stored policy, unless the site sets hang_still_s.
+const defaultStillS = 210
 
 // probes says when to ask NCCL and to trigger the flight recorder. Both make the ranks do something, so a job that was
 // probed at every inspection would never stand still for long. It is safe for concurrent use.
@@ -28,9 +31,16 @@ type probes struct {
 }
 
 // hasStoodStill reports whether an attempt has stood still for so long that this inspection may be its last.
-func (w *Watcher) hasStoodStill(at hook.Attempt) bool {
+func (w *Watcher) hasStoodStill(at hook.Attempt, heard *timestamppb.Timestamp) bool {
+	limits := at.Order.GetJob().GetSpec().GetRecovery().GetPolicy().GetLimits()
+	limitS := cmp.Or(limits.GetStandstillS(), at.Settings.GetHangStillS(), defaultStillS)
+	hasLostTask := func(s *nodev1.DesiredStep) bool { return s.GetStep().GetFirstFailure() != nil }
+	if isConfirmed := w.showsError(at, heard) || slices.ContainsFunc(at.Order.GetSteps(), hasLostTask); isConfirmed {
+		limitS = min(limitS, cmp.Or(limits.GetConfirmedStandstillS(), limitS))
+	}
+	// No node may have worked for four sevenths of the limit; see fsm/internal/silence.
 	g := w.gauges.find(at.Name)
-	return g.standsStill() && g.read().StillS >= cmp.Or(at.Settings.GetHangStillS()*4/7, defaultStandstillS)
+	return g.standsStill() && g.read().StillS >= limitS*4/7
 }
 
 // begin reports whether a probe is due, and remembers it. The pauses double, so they outgrow any standstill.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/hook"
+	"github.com/muster-hpc/muster/node/internal/trainlog"
 	"github.com/muster-hpc/muster/node/notice"
 	"github.com/muster-hpc/muster/node/progress"
 	"github.com/muster-hpc/muster/node/rights"
@@ -18,9 +19,13 @@ import (
 func (w *Watcher) Heartbeat(at hook.Attempt, request *nodev1.HeartbeatRequest) {
 	w.progress.Tend(w.describeProgress(at))
 	if at.Order.GetFeatureLevel() >= hook.TrainingStepsLevel {
+		w.progress.HearDetails(at.Name, request)
 		w.progress.HearTraining(at.Name, request.GetStep())
 	}
 	w.progress.Hear(at.Name, request.Rank, request.GetStep())
+	if follower := w.findFollower(at.Name); follower != nil {
+		follower.Hear(trainlog.Beat{Step: request.Step, Total: request.TotalSteps, Loss: request.Loss, Time: clustertime.Now()})
+	}
 }
 
 func (w *Watcher) tendProgress(at hook.Attempt) {
@@ -58,10 +63,11 @@ func (w *Watcher) describeProgress(at hook.Attempt) progress.Attempt {
 	order := at.Order
 	p := progress.Attempt{Name: at.Name, Job: at.Job, Fence: at.Fence, Told: order.GetProgress(), Memory: at.Progress}
 	p.Rules.Order = order.GetWatch()
+	hang := order.GetJob().GetSpec().GetRecovery().GetHang()
 	if !judgesHangs(order) || !at.IsStarted {
+		p.Rules.IsTimedElsewhere = hang != nil && (hang.TimeoutS > 0 || !hang.NeedsTwoSignals)
 		return p
 	}
-	hang := order.GetJob().GetSpec().GetRecovery().GetHang()
 	// A chosen pattern shows the progress of all nodes here, at once.
 	readsOutput := hang.GetProgressPattern() != "" && hang.GetProgressPattern() != "none"
 	p.Rules = progress.Rules{

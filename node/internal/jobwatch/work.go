@@ -1,9 +1,12 @@
 package jobwatch
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/internal/worksigns"
@@ -11,6 +14,9 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
+
+// lateSignS is how long after an error the last sign may be read, as from another rank or another node's buffer.
+const lateSignS = 10
 
 // gauges has the gauge of each attempt that the controllers watch. The zero value is ready for use.
 type gauges struct {
@@ -68,17 +74,19 @@ func (w *Watcher) tendGauge(ctx context.Context, at hook.Attempt) {
 	if order.LastSignTime != nil && !order.MeasuresWork {
 		g.noteSign(clustertime.ToLocal(order.LastSignTime.AsTime()))
 	}
+	g.countsCollectives.Store(at.Order.GetNodeIndex() == 0 && mayProbe(at.Order))
 	g.setMeasuring(order.MeasuresWork)
 }
 
 func (w *Watcher) startGauge(ctx context.Context, at hook.Attempt) *gauge {
-	g := newGauge(worksigns.NewMeter(worksigns.Config{
+	var g *gauge
+	g = newGauge(worksigns.NewMeter(worksigns.Config{
 		Tasks: func() []*nodev1.TaskUsage {
 			tasks, _ := w.cfg.Usage(at.Job, nil)
 			return tasks
 		},
 		FabricRoot:        w.cfg.FabricRoot,
-		CountsCollectives: at.Order.GetNodeIndex() == 0,
+		CountsCollectives: func() bool { return g.countsCollectives.Load() },
 	}))
 	ctx, stop := context.WithCancel(ctx)
 	w.cfg.Spawn(func() { g.run(ctx) })
@@ -92,8 +100,11 @@ func (w *Watcher) startGauge(ctx context.Context, at hook.Attempt) *gauge {
 	return g
 }
 
-// describeWork answers the inspection of a silence; nil for that of a hang.
-func (w *Watcher) describeWork(ctx context.Context, at hook.Attempt) *apiv1.WorkSigns {
+// describeWork answers the inspection of a silence; nil for that of a hang. announced has the excuse of a heartbeat, and
+// heard is the last sign on this node. Both may be nil.
+func (w *Watcher) describeWork(
+	ctx context.Context, at hook.Attempt, announced *apiv1.WorkSigns, heard *timestamppb.Timestamp,
+) *apiv1.WorkSigns {
 	if !at.Order.GetWatch().GetMayBeSound() {
 		return nil
 	}
@@ -104,5 +115,18 @@ func (w *Watcher) describeWork(ctx context.Context, at hook.Attempt) *apiv1.Work
 	if work.Verdict != apiv1.WorkSigns_VERDICT_WORKING && w.cfg.LacksStorage(ctx, at.Order) {
 		work.NodesWithoutStorage = 1
 	}
+	if at.Order.GetFeatureLevel() < policiesLevel {
+		work.ExcuseMessage = ""
+		return work
+	}
+	work.ExcuseMessage = cmp.Or(announced.GetExcuseMessage(), work.ExcuseMessage)
+	work.ShowsError = w.showsError(at, heard)
 	return work
+}
+
+// showsError reports whether this node's output has an uncaught error after the attempt's last sign. heard may be nil.
+func (w *Watcher) showsError(at hook.Attempt, heard *timestamppb.Timestamp) bool {
+	follower := w.findFollower(at.Name)
+	lastSignS := max(heard.GetSeconds(), at.Order.GetWatch().GetLastSignTime().GetSeconds())
+	return follower != nil && follower.ErrorTime().Unix()+lateSignS >= lastSignS
 }

@@ -2,7 +2,8 @@ package trainlog
 
 import "strings"
 
-// bar is one drawing of a progress bar of tqdm, such as "loading:  50%|##  | 4/8 [00:01<00:01]".
+// bar is one drawing of a progress bar of tqdm, such as "loading:  50%|##  | 4/8 [00:01<00:01]". With
+// ncols=0 it is only a meter: " 50% 4/8 [00:01<00:01]".
 type bar struct {
 	count, total uint64
 	// mayBeTraining is set unless its description names something else.
@@ -13,8 +14,7 @@ var trainingBarWords = setOf("train training step steps")
 
 // findBar returns the first bar of a line, and the index after it; 0 if there is none.
 func findBar(line string) (b bar, end int) {
-	before, rest, _ := strings.Cut(line, "%|")
-	_, rest, _ = strings.Cut(rest, "| ")
+	before, rest := cutAtCount(line)
 	f, length := readNumber(rest)
 	if length == 0 {
 		return bar{}, 0
@@ -26,6 +26,20 @@ func findBar(line string) (b bar, end int) {
 	b = bar{uint64(f.value), f.total, f.total > 0 && (!isDescribed || trainingBarWords[lastWord])}
 	_, after, _ := strings.Cut(rest, "]")
 	return b, len(line) - len(after)
+}
+
+// cutAtCount returns a line up to the percent sign of its first bar, and from that bar's count on.
+func cutAtCount(line string) (before, rest string) {
+	before, rest, hasBar := strings.Cut(line, "%|")
+	if hasBar {
+		_, rest, _ = strings.Cut(rest, "| ")
+		return before, rest
+	}
+	before, rest, _ = strings.Cut(line, "% ")
+	if f, length := readNumber(rest); f.total == 0 || !strings.HasPrefix(rest[length:], " [") {
+		return before, ""
+	}
+	return before, rest
 }
 
 // bars finds the training's bar among those without a loss: it is the one that is under way when losses are printed.

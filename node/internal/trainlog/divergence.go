@@ -1,6 +1,9 @@
 package trainlog
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 // symptom is how a line may show a divergence.
 type symptom uint8
@@ -61,7 +64,7 @@ func (d *divergence) findSymptom(e entry) symptom {
 		return missingLoss
 	case !isFinite(e.loss):
 		return nanLoss
-	case isZero && e.hasNaNGradient:
+	case isZero && (e.hasNaNGradient || e.mayMaskNaNGradient):
 		return hiddenNaN
 	case isZero && !e.hasReward && d.lastLoss > smallLoss:
 		return zeroLoss
@@ -98,27 +101,27 @@ func (d *divergence) takeTerms(e entry) {
 	}
 }
 
-// isSure reports whether the lines up to e prove a divergence.
-func (d *divergence) isSure(e entry, isWithinEpoch bool) bool {
+// isSure reports whether the lines up to e prove a divergence. nanLines is the job's own limit, or 0.
+func (d *divergence) isSure(e entry, isWithinEpoch bool, nanLines int) bool {
 	needed := symptoms[d.symptom].failAfter
 	switch d.symptom {
 	case hiddenNaN:
 		isZeroNormal := e.hasReward || d.hasFiniteLoss && d.lastLoss == 0
-		return d.lines >= needed && !isZeroNormal
+		return d.lines >= cmp.Or(nanLines, needed) && !isZeroNormal
 	case missingLoss:
 		// Such a line stands for all steps since the last one.
-		hasLasted := d.lines >= 3 && d.last.count >= d.first.count+uint64(needed)
+		hasLasted := d.lines >= max(3, nanLines) && d.last.count >= d.first.count+uint64(needed)
 		return hasLasted && e.lossScale > 0 && (d.hasFiniteLoss || e.hasNaNGradient)
 	case nanLoss:
 		if e.isFatalNaN() && !isWithinEpoch {
-			return true
+			return d.lines >= nanLines
 		}
 		if e.isBar || e.kind == countsEpochs {
 			needed = nanMeansToFail
 		}
 		mayBeEpochMean := isWithinEpoch && !e.format.isKnown() && e.epoch == d.first.epoch
 		// Some programs print NaN until they have a first loss.
-		return d.lines >= needed && d.isFiniteBeside[e.kind] && !e.isSkipped && !e.isMean && !mayBeEpochMean
+		return d.lines >= cmp.Or(nanLines, needed) && d.isFiniteBeside[e.kind] && !e.isSkipped && !e.isMean && !mayBeEpochMean
 	}
 	return false
 }

@@ -47,6 +47,15 @@ type counter struct {
 	kind counterKind
 	// mayRestart is set beside a whole epoch, with which the count may begin anew.
 	mayRestart bool
+	// total is the count at which the loop ends; 0 if it is not stated. isOfBar says that a training's bar states it.
+	total   uint64
+	isOfBar bool
+}
+
+// beginsAnew reports whether a count is too far below the last one to belong to the same loop.
+func beginsAnew(count, last uint64) bool {
+	const maxDisorder = 2 // Lines of several ranks arrive slightly out of order.
+	return count <= last/2 && count+maxDisorder < last
 }
 
 func (c counter) mayRestartWithEpoch() bool { return c.mayRestart && c.kind != countsGlobalSteps }
@@ -64,6 +73,8 @@ type entry struct {
 	// lossScale is that of mixed precision; 0 if the line has none.
 	lossScale      float64
 	hasNaNGradient bool
+	// mayMaskNaNGradient is set for the norm that DeepSpeed's ZeRO-3 gives instead of NaN.
+	mayMaskNaNGradient bool
 	// hasReward marks reinforcement learning, where a loss of 0 is normal.
 	hasReward bool
 	// isSkipped is set if the program says that it has left the step out.
@@ -92,6 +103,8 @@ func interpret(fields []field) entry {
 			e.takeLoss(f, likelyLoss)
 		case strings.HasSuffix(f.key, "grad_norm"), f.key == "gnorm", f.qualifier == "grad" && f.key == "norm":
 			e.hasNaNGradient = !isFinite(f.value)
+			// ZeRO-3 takes -1 for the norm of a group of parameters that has NaN, and Trainer makes two groups.
+			e.mayMaskNaNGradient = math.Abs(f.value-math.Sqrt2) < 0.0005
 		case strings.Contains(f.key, "reward"):
 			e.hasReward = true
 		default:
@@ -135,7 +148,7 @@ func (e *entry) takeCounter(f field) {
 	// Of several fractions, the first may be a date, a rank or the epoch.
 	isNearerToLoss := kind == countsUnnamed && e.kind == kind && e.lossKind == noLoss
 	if f.isInteger && (kind > e.kind || isNearerToLoss) {
-		e.kind, e.count = kind, uint64(f.value)
+		e.kind, e.count, e.total = kind, uint64(f.value), f.total
 	}
 }
 

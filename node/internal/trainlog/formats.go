@@ -39,8 +39,11 @@ type format struct {
 	traits     trait
 }
 
+// ownFormat is that of a job's own pattern, and of heartbeats.
+var ownFormat = format{name: "own", traits: fatalNaN}
+
 func (f format) has(t trait) bool { return f.traits&t != 0 }
-func (f format) isKnown() bool    { return f.expression != nil }
+func (f format) isKnown() bool    { return f.name != "" }
 
 // formats has only the frameworks that need more than the general rule. The first match applies.
 var formats = sync.OnceValue(func() []format {
@@ -57,6 +60,7 @@ var formats = sync.OnceValue(func() []format {
 		{"pytorch-tutorial", "] loss: ", re(`\[\d+, +(?P<step>\d+)\] loss: `), 0},
 		{"nanogpt", ": loss ", re(`\biter \d+: loss `), 0},
 		{"litgpt", "| loss train: ", re(`\| iter \d+ step \d+ \|`), globalStep},
+		{"fairseq", "num_updates=", re(`\bepoch \d+: +\d+ / \d+ loss=`), 0},
 		{"modded-nanogpt", "train_time:", re(`\bstep:\d+/\d+ `), optionalLoss},
 	}
 })

@@ -5,6 +5,9 @@ import (
 	"regexp/syntax"
 	"strconv"
 	"strings"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // Patterns says what is looked for in a job's output. The zero value looks for nothing.
@@ -17,6 +20,19 @@ type Patterns struct {
 }
 
 var patternNames = setOf("megatron torchtitan hf olmo")
+
+// CompileFor compiles the patterns of a job.
+func CompileFor(spec *apiv1.JobSpec) (Patterns, error) {
+	hang := spec.GetRecovery().GetHang()
+	progress := hang.GetProgressPattern()
+	if progress == "" && policy.Applies(spec) && spec.GetRecovery().GetGroupSize() == 0 {
+		progress = "auto"
+	}
+	return Compile(progress, hang.GetFailurePattern())
+}
+
+// IsAuto reports whether every format counts.
+func (p Patterns) IsAuto() bool { return p.recognises && p.framework == "" }
 
 // Compile takes the values of --progress-pattern and --failure-pattern. Both may be empty.
 func Compile(progress, failure string) (p Patterns, err error) {
@@ -60,7 +76,7 @@ func compileExpression(text string) (*expression, error) {
 
 func (x *expression) clip(line []byte) []byte { return line[:min(len(line), x.maxLine)] }
 
-// read returns what the groups "step" and "loss" have matched in a line.
+// read returns what the groups "step", "total" and "loss" have matched in a line.
 func (x *expression) read(line []byte) (e entry, isMatch bool) {
 	match := x.FindSubmatch(x.clip(line))
 	if match == nil {
@@ -72,12 +88,13 @@ func (x *expression) read(line []byte) (e entry, isMatch bool) {
 		}
 		return ""
 	}
-	e.format = format{expression: x.Regexp, traits: fatalNaN}
+	e.format = ownFormat
 	if x.SubexpIndex("step") < 0 {
 		e.format.traits |= coarseCounter
 	}
 	if step, err := strconv.ParseUint(group("step"), 10, 64); err == nil {
 		e.kind, e.count = countsGlobalSteps, step
+		e.total, _ = strconv.ParseUint(group("total"), 10, 64) // The group is optional.
 	}
 	text := strings.Replace(strings.TrimPrefix(group("loss"), "+"), "-nan", "nan", 1)
 	if loss, err := strconv.ParseFloat(text, 64); err == nil {

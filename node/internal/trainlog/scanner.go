@@ -25,15 +25,18 @@ type Summary struct {
 	StepsWithoutLoss int
 	// Warning describes a likely divergence; it may be empty.
 	Warning string
-	// Failure is the first one; it may be nil.
-	Failure *Failure
+	// Failure is the first divergence, and Match the first line with the failure pattern. Both may be nil.
+	Failure, Match *Failure
 }
 
 // Failure is a sure divergence, or a match of the failure pattern.
 type Failure struct {
 	Message string
 	Good    Good
-	IsMatch bool
+	// IsOver is set if another training has begun since.
+	IsOver bool
+	// at is the position of the line that has proved a divergence.
+	at position
 	// IsContradicted is set if a sound loss has followed a divergence.
 	IsContradicted bool
 	// MayBeQuoted is set for the first divergence if no sound loss has come before, so it may be from an older log.
@@ -49,6 +52,9 @@ type Good struct {
 
 // Scanner reads the lines of one program: a file, or a standard output and its standard error.
 type Scanner struct {
+	// NaNLines is PolicyLimits.nan_lines. It may be changed between lines.
+	NaNLines int
+
 	patterns Patterns
 	// fields is reused for every line.
 	fields []field
@@ -63,8 +69,14 @@ type Scanner struct {
 	sinceHeading int
 	lastOther    position
 
-	series       [counterKinds]series
-	divergence   divergence
+	series     [counterKinds]series
+	divergence divergence
+	muting     muting
+	extent     extent
+	// toldTotal is the last total of a heartbeat. hasNewTotal is set until a step has come with it or after it.
+	toldTotal    uint64
+	hasNewTotal  bool
+	rises        int
 	bestLossKind lossKind
 	hasTrained   bool
 	hasDiverged  bool
@@ -98,6 +110,9 @@ func (s *Scanner) Good() Good { return s.good }
 
 // HasTrained reports whether any line has shown progress.
 func (s *Scanner) HasTrained() bool { return s.hasTrained }
+
+// Rises counts the lines in which a counter has risen.
+func (s *Scanner) Rises() int { return s.rises }
 
 // EndsInStep reports whether the last line was one of the training.
 func (s *Scanner) EndsInStep() bool { return s.endsInStep }
@@ -155,9 +170,8 @@ func (s *Scanner) Summarize() Summary {
 
 // MatchFailure looks for the failure pattern in a line.
 func (s *Scanner) MatchFailure(line []byte) {
-	isOpen := s.summary.Failure == nil || s.summary.Failure.MayBeQuoted
-	if x := s.patterns.failure; x != nil && isOpen && x.Match(x.clip(line)) {
-		s.summary.Failure = &Failure{Message: "a line of its output matches its failure pattern", Good: s.good, IsMatch: true}
+	if x := s.patterns.failure; x != nil && s.summary.Match == nil && x.Match(x.clip(line)) {
+		s.summary.Match = &Failure{Message: "a line of its output matches its failure pattern", Good: s.good}
 	}
 }
 
@@ -193,6 +207,34 @@ func (s *Scanner) Replay(line []byte, printed time.Time) {
 		summary.Failure = nil
 	}
 	s.summary, s.risen, s.reportedSign = summary, risen, s.sign
+}
+
+// Beat is what a heartbeat tells. Step and Total are 0, and Loss is nil, if it does not tell them.
+type Beat struct {
+	Step, Total uint64
+	Loss        *float64
+	Time        time.Time
+}
+
+// Hear takes in a heartbeat as if it were a line that matches the job's own pattern.
+func (s *Scanner) Hear(b Beat) {
+	e := entry{counter: s.series[countsGlobalSteps].last, format: ownFormat}
+	if b.Step > 0 && beginsAnew(b.Step, e.count) && !s.hasNewTotal {
+		s.toldTotal = 0 // It was another training's.
+	}
+	s.toldTotal, s.hasNewTotal = cmp.Or(b.Total, s.toldTotal), b.Step == 0 && (b.Total > 0 || s.hasNewTotal)
+	switch {
+	case b.Step > 0:
+		e.counter = counter{position: position{count: b.Step}, kind: countsGlobalSteps, total: s.toldTotal}
+	case b.Loss == nil:
+		return
+	default:
+		e.format.traits |= coarseCounter
+	}
+	if b.Loss != nil {
+		e.lossKind, e.loss = mainLoss, *b.Loss
+	}
+	s.takeStep(e, b.Time)
 }
 
 func (s *Scanner) scanWithExpression(line []byte, printed time.Time) {
@@ -238,6 +280,10 @@ func saysSkipping(line string) bool { return strings.Contains(line, "skipping") 
 // recognise takes in a line in lower case. b is nil unless the line is a bar.
 func (s *Scanner) recognise(line string, b *bar, printed time.Time) {
 	e := s.parse(line, b != nil)
+	if b != nil {
+		e.isOfBar = b.mayBeTraining && e.kind == countsUnnamed && e.total == b.total
+		s.extent.takeBar(*b)
+	}
 	if s.sinceHeading++; s.sinceHeading > maxHeadingDistance || e.isEvaluation {
 		s.heading = entry{}
 	}
@@ -288,7 +334,7 @@ func (s *Scanner) findCounter(e *entry) {
 	case e.format.has(stepInBar) && e.kind < countsIterations:
 		e.counter = counter{}
 		if b := s.bars.chooseForLoss(); b.count > 0 {
-			e.kind, e.count = countsGlobalSteps, b.count
+			e.kind, e.count, e.total, e.isOfBar = countsGlobalSteps, b.count, b.total, true
 		}
 	case e.kind != noCounter:
 	case s.heading.format.isKnown():
@@ -298,7 +344,7 @@ func (s *Scanner) findCounter(e *entry) {
 		e.kind = min(e.kind, countsUnnamed) // That the two lines belong together is a guess.
 	default:
 		if b := s.bars.chooseForLoss(); b.count > 0 {
-			e.kind, e.count = countsUnnamed, b.count
+			e.kind, e.count, e.total, e.isOfBar = countsUnnamed, b.count, b.total, s.epoch == nil
 		}
 	}
 	if e.lossKind == mainLoss {
@@ -331,10 +377,16 @@ func (s *Scanner) takeStep(e entry, printed time.Time) {
 		return
 	}
 	before := series.globalStep()
-	if series.advance(e.counter, e.format.isKnown()) {
+	if !e.mayRestartWithEpoch() && beginsAnew(e.count, series.last.count) {
+		s.noteRestart()
+	}
+	hasRisen := series.advance(e.counter, e.format.isKnown())
+	if hasRisen {
 		s.risen, s.hasTrained = max(s.risen, e.kind), true
+		s.rises++
 		s.noteFirstSteps(before, series)
 	}
+	s.extent.takeStep(series, hasRisen)
 	s.summary.StepsWithoutLoss++
 	s.bestLossKind = max(s.bestLossKind, e.lossKind)
 	if e.lossKind < s.bestLossKind {
@@ -360,19 +412,21 @@ func (s *Scanner) noteFirstSteps(before uint64, series *series) {
 func (s *Scanner) judgeLoss(e entry, series *series, printed time.Time) {
 	d := &s.divergence
 	d.take(e)
-	isSure := d.isSure(e, series.isWithinEpoch())
+	s.muting.take(e, d.symptom)
+	isSure := d.isSure(e, series.isWithinEpoch(), s.NaNLines)
 	// A program may skip a bad batch, so a training that was sound gets until its next line.
-	mayHeal := d.symptom == nanLoss && d.lines == 1 && !s.good.Time.IsZero()
+	mayHeal := d.symptom == nanLoss && d.lines == 1 && !s.good.Time.IsZero() && s.NaNLines == 0
 	switch {
+	case s.muting.isOn:
 	case isSure && mayHeal:
-		s.firstNaN = &Failure{Message: symptoms[d.symptom].message, Good: s.good}
+		s.firstNaN = &Failure{Message: symptoms[d.symptom].message, Good: s.good, at: e.position}
 		s.summary.Warning = cmp.Or(s.summary.Warning, d.describeSuspicion(e))
 	case isSure:
 		s.firstNaN = nil
 		mayBeQuoted := s.good.Time.IsZero() && !s.hasDiverged && d.symptom == nanLoss
-		failure := &Failure{Message: symptoms[d.symptom].message, Good: s.good, MayBeQuoted: mayBeQuoted}
+		failure := &Failure{Message: symptoms[d.symptom].message, Good: s.good, MayBeQuoted: mayBeQuoted, at: e.position}
 		s.summary.Failure = cmp.Or(s.summary.Failure, failure)
-		s.summary.Failure.IsContradicted, s.hasDiverged = false, true
+		s.summary.Failure.IsContradicted, s.summary.Failure.IsOver, s.hasDiverged = false, false, true
 	case series.isTraining && s.summary.Warning == "":
 		s.summary.Warning = d.describeSuspicion(e)
 	}
@@ -402,8 +456,8 @@ func (s *Scanner) takeFiniteLoss(e entry, series *series, printed time.Time) {
 		s.summary.Failure = nil
 	}
 	if failure := s.summary.Failure; failure != nil {
-		failure.IsContradicted = !failure.IsMatch
-	} else if e.loss != 0 && first > 0 && series.isTraining {
+		failure.IsContradicted = true
+	} else if e.loss != 0 && first > 0 && series.isTraining && s.summary.Match == nil {
 		s.summary.FiniteStep, s.summary.StepsWithoutLoss = first, 0
 	}
 }

@@ -145,6 +145,8 @@ func TestOnlyASureDivergenceFails(t *testing.T) {
 		"a few lines without a loss": {megatron, steps(lossless, 10, 20, "1.0"), "warns"},
 		"a loss scale that adapts":   {megatron, adapting, ""},
 		"NaN printed as 0":           {trainer, steps(hidden, 10, 12, ""), "fails after 9"},
+		"NaN under ZeRO-3":           {trainer, steps("{'loss': '0', 'grad_norm': '1.414', 'epoch': '0.@'}", 10, 12, ""), "fails after 9"},
+		"that norm by chance":        {trainer, steps("{'loss': '0.7', 'grad_norm': '1.414', 'epoch': '0.@'}", 10, 40, ""), ""},
 		"two overflows":              {trainer, steps(hidden, 10, 11, ""), ""},
 		"a loss of 0 with a reward":  {trainer, steps(hidden, 10, 14, "'reward': 1.4, "), ""},
 		"a loss of 0 without a norm": {trainer, steps("{'loss': $}", 10, 40, "0.0"), "warns"},
@@ -269,8 +271,28 @@ func FuzzScanner(f *testing.F) {
 	})
 }
 
-func TestTheFirstLineOfNanoGPTCounts(t *testing.T) {
-	if got := scan(newScanner(t, "auto"), steps(nanoGPT, 10, 10, "2.1")); !got.HasStepped || got.Step != 10 {
-		t.Errorf("%+v", got)
+func TestTheFirstLineOfAKnownFormatCounts(t *testing.T) {
+	for text, want := range map[string]uint64{
+		steps(nanoGPT, 10, 10, "2.1"):                           10,
+		"epoch 003: 210 / 900 loss=4.12, num_updates=2000":      2000,
+		" 30% 90/300 [30:00<1:10:00, 20.00s/it]\n{'loss': 0.4}": 90,
+		"disk 30% 90/300 GB\n{'loss': 0.4}":                     0,
+	} {
+		if got := scan(newScanner(t, "auto"), text); !got.HasStepped || got.Step != want {
+			t.Errorf("%q: %+v", text, got)
+		}
+	}
+}
+
+func TestTheJobChoosesHowManyNaNLinesFail(t *testing.T) {
+	for _, template := range []string{torchtitan, nanoGPT, trainer} {
+		for _, limit := range []int{1, 40} {
+			s := newScanner(t, "auto")
+			s.NaNLines = limit
+			early := scan(s, steps(template, 1, 9, "2.5")+steps(template, 10, 8+limit, "nan"))
+			if early.Failure != nil || s.UnhealedNaN() != nil || scan(s, steps(template, 90, 90, "nan")).Failure == nil {
+				t.Errorf("%q does not fail at line %d", template, limit)
+			}
+		}
 	}
 }

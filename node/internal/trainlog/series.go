@@ -25,9 +25,7 @@ func (s *series) advance(c counter, isKnownFormat bool) bool {
 	if c.epoch > last.epoch {
 		s.spansEpochs = c.count > last.count
 	}
-	// Lines of several ranks arrive slightly out of order, which is no restart.
-	const maxDisorder = 2
-	if s.isTraining && c.count <= last.count/2 && c.count+maxDisorder < last.count {
+	if s.isTraining && beginsAnew(c.count, last.count) {
 		s.hasRestarted = true
 	}
 	hasRisen := c.isAfter(last.position)

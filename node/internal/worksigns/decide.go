@@ -72,6 +72,7 @@ func decide(r roles, before, now sample) Finding {
 	trainers := r.findTrainers(now)
 	finding.SawTrainers = len(trainers) > 0
 	finding.TrainersExited = finding.SawTrainers && now.countAlive(trainers) == 0
+	finding.WaitsForJob = now.waitsForJob
 	return finding
 }
 

@@ -44,6 +44,8 @@ type Finding struct {
 	Message string
 	// SawTrainers reports that processes trained on this node, and TrainersExited that all of them have exited.
 	SawTrainers, TrainersExited bool
+	// WaitsForJob reports that a command such as sbatch --wait waits for another job.
+	WaitsForJob bool
 }
 
 // Config connects a Meter to an attempt.
@@ -52,8 +54,8 @@ type Config struct {
 	Tasks func() []*nodev1.TaskUsage
 	// FabricRoot is links.SysfsRoot, or an imitation of it.
 	FabricRoot string
-	// CountsCollectives is set on one node of the attempt, because NCCL answers for all of them.
-	CountsCollectives bool
+	// CountsCollectives is true on at most one node of the attempt, because NCCL answers for all of them. It may be nil.
+	CountsCollectives func() bool
 }
 
 // Meter measures the work of one attempt on this node. It is not safe for concurrent use.
@@ -167,7 +169,7 @@ func (m *Meter) listPIDs() (pids []int) {
 
 // countCollectives returns the last count, unless a query is due and finds a higher one.
 func (m *Meter) countCollectives(ctx context.Context, pids []int, last uint64) uint64 {
-	if !m.cfg.CountsCollectives || time.Now().Before(m.nextCount) {
+	if m.cfg.CountsCollectives == nil || !m.cfg.CountsCollectives() || time.Now().Before(m.nextCount) {
 		return last
 	}
 	ctx, cancel := context.WithTimeout(ctx, countsLimit)

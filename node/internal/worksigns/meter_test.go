@@ -116,6 +116,21 @@ libc.pthread_spin_init(lock, 0); libc.pthread_spin_lock(lock); libc.pthread_spin
 	})
 }
 
+func TestOnlyALastingWaitForAnotherJobIsFound(t *testing.T) {
+	const named = `ln -s "$(command -v sh)" sbatch; ln -s sbatch muster; echo 'sleep 99; :' | tee wait >logs; ` + shellStep
+	runAtOnce(t, map[string]string{
+		"sbatch waits": named + "./sbatch wait",
+		"muster waits": named + "./muster -e wait 7",
+		"logs":         named + "./muster logs wait",
+		"submissions":  named + "while :; do ./sbatch -c 'sleep 0.5; :'; done",
+	}, func(t *testing.T, m *Meter) {
+		time.Sleep(submitTime)
+		if got := m.Sample(t.Context()); got.WaitsForJob != strings.HasSuffix(t.Name(), "waits") {
+			t.Errorf("%+v", got)
+		}
+	})
+}
+
 func TestSoundProcessesNeverStandStill(t *testing.T) {
 	runAtOnce(t, map[string]string{
 		"shell":       shellMonitor + shellStep + "while sleep 0.5; do date >> results; done",

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,10 +23,35 @@ const (
 	tick = time.Second / procstat.TicksPerSecond
 	// maxThreads keeps a sample well below a second. Eight ranks with their data loaders have about 2,000.
 	maxThreads = 20_000
+	// submitTime is more than a submission takes that does not wait.
+	submitTime = 3 * time.Second
 )
 
 // onlookers only start or watch other processes, which are sampled themselves. pt_elastic is torchrun.
 var onlookers = []string{"srun", "muster-srun", "muster-pmix", "pt_elastic", "py-spy"}
+
+// mayWaitForJob reports whether a command line, if it runs for long, waits for a job. Its options do not tell, because
+// --wait may also be in the submitted script or in the environment.
+func mayWaitForJob(commandLine string) bool {
+	program, arguments, _ := strings.Cut(commandLine, "\x00")
+	var verbs []string
+	switch filepath.Base(program) {
+	case "sbatch":
+		return true
+	case "muster":
+		verbs = []string{"wait", "submit"}
+	case "scontrol":
+		verbs = []string{"wait_job"}
+	default:
+		return false
+	}
+	for argument := range strings.SplitSeq(arguments, "\x00") {
+		if !strings.HasPrefix(argument, "-") {
+			return slices.Contains(verbs, argument)
+		}
+	}
+	return false
+}
 
 // readProc reads a short file with three system calls. os.ReadFile needs ten, which adds up over thousands of threads.
 func readProc(pid int, name string) (string, error) {
@@ -84,6 +110,9 @@ func readCounters(pids []int) sample {
 		}
 		mainIO, _ := readProc(pid, fmt.Sprintf("task/%d/io", pid)) // It fails like the other file.
 		command, _ := readProc(pid, "cmdline")                     // It may have exited.
+		if mayWaitForJob(command) && readUptime()-time.Duration(stat.StartTicks)*tick >= submitTime {
+			s.waitsForJob = true
+		}
 		parent := stats[stat.Parent]
 		s.processes[processID{pid, stat.StartTicks}] = process{
 			parent:        processID{parent.PID, parent.StartTicks},
@@ -105,10 +134,14 @@ func readCounters(pids []int) sample {
 	return s
 }
 
-func (s *sample) dropStartedAfter(at time.Time) {
+func readUptime() time.Duration {
 	var uptime unix.Timespec
 	_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &uptime) // Every kernel has this clock.
-	latest := time.Duration(uptime.Nano()) - time.Since(at)
+	return time.Duration(uptime.Nano())
+}
+
+func (s *sample) dropStartedAfter(at time.Time) {
+	latest := readUptime() - time.Since(at)
 	maps.DeleteFunc(s.processes, func(id processID, _ process) bool { return time.Duration(id.start)*tick > latest })
 }
 

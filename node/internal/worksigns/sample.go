@@ -12,6 +12,8 @@ type sample struct {
 	collectives uint64
 	// gap says what could not be read, and what helps.
 	gap string
+	// waitsForJob is set if a command waits for another job.
+	waitsForJob bool
 }
 
 // processID has the start time, because the kernel reuses numbers.

@@ -1,0 +1,61 @@
+package joblog
+
+import (
+	"context"
+
+	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/trainlog"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// reportEnd tells how far the training of a step that has ended has come. isRead is unset if lines had to be left unread.
+func (r *reporter) reportEnd(ctx context.Context, sources []*file, step uint32, isRead bool) {
+	isScript := step == environ.BatchStep
+	var extents []trainlog.Extent
+	for _, f := range sources {
+		if !isScript && f.step() != step && !f.isForAllSteps {
+			continue
+		}
+		if extent, hasTrained := f.scanner.TakeExtent(); hasTrained {
+			extents = append(extents, extent)
+		}
+		isRead = isRead && f.failures == 0 && (f.found == nil || f.found.sharedFor == 0)
+	}
+	if len(extents) == 0 {
+		return
+	}
+	for _, f := range sources {
+		if f.isScripts() { // What it has shown so far is a copy of this training, or an earlier one.
+			f.scanner.TakeExtent()
+		}
+	}
+	var end trainlog.Extent
+	if isRead {
+		end = findFurthest(extents)
+	}
+	// The script may have filtered its copy of an srun's lines.
+	mayBeCopy := isScript && end.Total == r.toldEnd.Total && end.Step <= r.toldEnd.Step
+	if hasNothingToRevoke := end.Total == 0 && r.toldEnd.Total == 0; hasNothingToRevoke || mayBeCopy {
+		return
+	}
+	r.toldEnd = end
+	r.cfg.Ended(ctx, &apiv1.TrainingEnd{Step: end.Step, TotalSteps: end.Total})
+}
+
+// findFurthest returns the extent that is nearest to its total; the zero value if no total can be trusted.
+func findFurthest(extents []trainlog.Extent) (furthest trainlog.Extent) {
+	share := func(x trainlog.Extent) float64 { return float64(x.Step) / float64(x.Total) }
+	var stepWithoutTotal uint64
+	for _, x := range extents {
+		switch {
+		case x.Total == 0:
+			stepWithoutTotal = max(stepWithoutTotal, x.Step)
+		case furthest.Total == 0 || share(x) > share(furthest):
+			furthest = x
+		}
+	}
+	if hasGoneOnElsewhere := stepWithoutTotal > furthest.Step; hasGoneOnElsewhere {
+		return trainlog.Extent{}
+	}
+	return furthest
+}
