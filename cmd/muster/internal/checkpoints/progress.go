@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"strings"
 	"time"
@@ -33,23 +34,32 @@ const (
 	noticeAskEvery  = 5 * time.Second
 )
 
-const maxBusy = 24 * time.Hour
+const (
+	maxBusy = 24 * time.Hour
+	// maxSilence is the longest --hang-timeout.
+	maxSilence = 7 * 24 * time.Hour
+)
 
 // HeartbeatCommand is `muster heartbeat`.
 func HeartbeatCommand(a *cli.App) *cobra.Command {
-	var step uint64
+	var step, totalSteps, loadedStep uint64
 	var rank uint32
-	var busyS float64
+	var busyS, loss float64
+	var silence time.Duration
 	c := &cobra.Command{
-		Use: "heartbeat [--step N] [--rank R] [--busy SECONDS]", Short: "Report progress from inside a job (resets the hang timer)", Args: cli.NoArguments,
+		Use:   "heartbeat [--step N] [--loss X]",
+		Short: "Report progress from inside a job (resets the hang timer)", Args: cli.NoArguments,
 		Long: `Report progress from inside a job, for example after each training step. A job submitted with --hang-timeout is restarted
 when its heartbeats stop. The call is cheap: it contacts only the local agent.
+
+Under --auto-resume, --loss is judged like a loss in the output, --loaded-step is compared with the checkpoint to resume from,
+and --total-steps shows whether the training has finished. --silence announces a long wait, which is then no hang.
 
 With --busy on every node, Muster compares the nodes and shows stragglers in "muster show job".
 
 If the job has a termination notice, the command prints it on stdout; otherwise it prints nothing.
 If the agent is unreachable, the command warns and exits 0: agent downtime does not count as a hang.`,
-		Example: "  muster heartbeat --step $step",
+		Example: "  muster heartbeat --step $step --loss $loss\n  muster heartbeat --silence 2h",
 		RunE: func(c *cobra.Command, _ []string) error {
 			in := recovery.Find(os.Getenv)
 			if in.Attempt == 0 {
@@ -58,7 +68,19 @@ If the agent is unreachable, the command warns and exits 0: agent downtime does 
 			if isValid := busyS >= 0 && busyS <= maxBusy.Seconds(); !isValid {
 				return cli.Usagef("--busy is the compute time of one training step in seconds, at most a day")
 			}
-			request := &nodev1.HeartbeatRequest{JobId: in.Job, Attempt: in.Attempt, Rank: in.Rank, Step: step, BusyUs: uint64(busyS * 1e6)}
+			if silence < 0 || silence > maxSilence {
+				return cli.Usagef("--silence is the time until the next heartbeat, such as 90m, and at most 168h")
+			}
+			request := &nodev1.HeartbeatRequest{
+				JobId: in.Job, Attempt: in.Attempt, Rank: in.Rank, Step: step, BusyUs: uint64(busyS * 1e6),
+				TotalSteps: totalSteps, SilenceS: uint32(math.Ceil(silence.Seconds())),
+			}
+			if c.Flags().Changed("loss") {
+				request.Loss = &loss
+			}
+			if c.Flags().Changed("loaded-step") {
+				request.LoadedStep = &loadedStep
+			}
 			if c.Flags().Changed("rank") {
 				request.Rank = &rank
 			}
@@ -80,6 +102,10 @@ If the agent is unreachable, the command warns and exits 0: agent downtime does 
 		},
 	}
 	c.Flags().Uint64Var(&step, "step", 0, "training `step` that was reached")
+	c.Flags().Float64Var(&loss, "loss", 0, "the step's loss: a `number`, or nan")
+	c.Flags().Uint64Var(&totalSteps, "total-steps", 0, "`step` at which the training is finished")
+	c.Flags().Uint64Var(&loadedStep, "loaded-step", 0, "`step` of the checkpoint that the program has loaded, or 0 if it has loaded none")
+	c.Flags().DurationVar(&silence, "silence", 0, "longest `time` until the next heartbeat, such as 90m")
 	c.Flags().Float64Var(&busyS, "busy", 0, "`seconds` for which this rank computed in the step, without waiting for other ranks")
 	c.Flags().Uint32Var(&rank, "rank", 0, "`rank` to report for (default: the rank of the calling task)")
 	return c
