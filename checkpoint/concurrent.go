@@ -66,7 +66,8 @@ func isInDoubt(c *apiv1.Checkpoint) bool {
 
 // mayNumberJobs reports whether the number that is read as the step may tell jobs apart instead.
 func mayNumberJobs(job *apiv1.Job, c *apiv1.Checkpoint, p position) bool {
-	if !p.numbered() || hasCounterLabel(p.root) || c.GetFormat() == apiv1.CheckpointFormat_CHECKPOINT_FORMAT_HF_TRAINER {
+	statesStep := c.GetFormat() == apiv1.CheckpointFormat_CHECKPOINT_FORMAT_HF_TRAINER || c.GetFormat() == described
+	if !p.numbered() || hasCounterLabel(p.root) || statesStep {
 		return false
 	}
 	return isElement(job) || isNamedFreely(c)

@@ -12,6 +12,8 @@ import (
 const (
 	complete = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE
 	unknown  = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNKNOWN
+
+	described = apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DESCRIBED
 )
 
 // usable tells whether the entry's files are there as they were entered and can be loaded, as far as the ledger knows.

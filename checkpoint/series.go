@@ -82,6 +82,11 @@ func locate(entries []*apiv1.Checkpoint) []position {
 // readPath returns the positions that an entry's path can mean, from the last name in the path upwards.
 func readPath(c *apiv1.Checkpoint, split map[string]bool) []position {
 	var readings []position
+	if c.GetFormat() == described {
+		if readings = readDescribedPath(c); len(readings) > 0 { // A commit may state a step that is not in its path.
+			return readings
+		}
+	}
 	own := c.GetPath()
 	for root := own; len(root) > 1; root = path.Dir(root) {
 		name := path.Base(root)
@@ -102,6 +107,23 @@ func readPath(c *apiv1.Checkpoint, split map[string]bool) []position {
 		if strings.Count(own, "/")-strings.Count(root, "/") == maxPartDepth {
 			break
 		}
+	}
+	return readings
+}
+
+// readDescribedPath is readPath for a save whose layout puts the step into its path, under whatever label. Each number of that value
+// gives a reading, and the last one wins a tie.
+func readDescribedPath(c *apiv1.Checkpoint) (readings []position) {
+	own := c.GetPath()
+	for _, at := range digits.FindAllStringIndex(own, -1) {
+		if number, err := strconv.ParseUint(own[at[0]:at[1]], 10, 64); err != nil || number != c.GetStep() {
+			continue
+		}
+		dir, before := path.Split(own[:at[0]])
+		after, _, _ := strings.Cut(own[at[1]:], "/")
+		root := own[:at[1]+len(after)]
+		name := maskMeasurements(stepNumber.ReplaceAllString(before+stepMark+after, "${1}"+stepMark))
+		readings = append(readings, position{series: dir + name + own[len(root):], step: c.GetStep(), root: root})
 	}
 	return readings
 }

@@ -69,6 +69,9 @@ type candidate struct {
 	step       uint64
 	stepKnown  bool
 	manifest   string
+	// marker is that of a described save, with an empty path if it has none. isFinished is set if the marker was written last.
+	marker     Stamp
+	isFinished bool
 }
 
 // judge gives the candidate a verdict.
@@ -92,7 +95,7 @@ func (c *candidate) judge() checkpoint.Found {
 		}
 	}
 	isTorn := d != nil && d.verdict == partial
-	if c.look.o.Writing && err == nil && c.look.o.Now.Sub(f.Last) < settle {
+	if c.look.o.Writing && err == nil && !c.isFinished && c.look.o.Now.Sub(f.Last) < settle {
 		f.Settling, d = d == nil || d.unconfirmed, torn("it is still being written")
 		if isTorn { // If the writer has just died, the files do not change again, and the ledger keeps this reason.
 			d = torn("its save has not finished")
@@ -102,7 +105,7 @@ func (c *candidate) judge() checkpoint.Found {
 		f.Verdict, f.Reason, f.Unread = d.verdict, d.reason, d.unread
 		f.Unconfirmed = d.unconfirmed
 	}
-	if isTorn && !c.dir && c.parent != nil {
+	if isTorn && !c.dir && c.parent != nil && f.Format != describedFormat {
 		f.Reason += c.describeSpare()
 	}
 	f.WeightsOnly = (d == nil || f.Settling || f.Unconfirmed) && c.weightsOnly()
@@ -156,7 +159,7 @@ func (c *candidate) mayBeEmpty(name string) bool {
 		// Outside the items lie markers whose name says everything, such as orbax.checkpoint.
 		return name == base || base == orbaxCommitted
 	}
-	return c.layout == declared || shardFile.MatchString(base)
+	return c.layout == declared || c.layout.format == describedFormat || shardFile.MatchString(base)
 }
 
 // temporary are names that a save gives up when it has ended: Orbax, Hugging Face Trainer, NeMo AutoModel.

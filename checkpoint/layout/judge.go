@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/checkpoint/internal/savename"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -37,6 +38,8 @@ type Options struct {
 	Declared []string
 	// Format is the layout to expect; unspecified means any. DECLARED takes the root, or Only, for a checkpoint and judges nothing.
 	Format apiv1.CheckpointFormat
+	// Layout, if set, describes the saves, and no other layout is looked for. With Format DESCRIBED, Only is a save whatever its name.
+	Layout *apiv1.SaveLayout
 	// Since leaves out checkpoints whose newest file is older; zero leaves out none.
 	Since time.Time
 	// IsShallow looks only at the directory's own entries, and not into directories that are older than Since.
@@ -73,6 +76,8 @@ type look struct {
 	found  []checkpoint.Found
 	full   bool // there is more than is listed in one look, and that is said
 	next   *Memory
+	// pattern is nil unless the options have a layout.
+	pattern *savename.Pattern
 }
 
 // each calls do for every number below n.
@@ -89,13 +94,17 @@ func (l *look) each(n int, do func(i int)) {
 // Judge finds the checkpoints below a directory and gives each a verdict, ordered by path. Paths are relative to the directory; that of the
 // directory itself is ".". What can't be read is reported as unknown, with Unread set.
 func Judge(fsys fs.FS, o Options) []checkpoint.Found {
-	l := &look{fsys: fsys, o: o, next: newMemory()}
+	l := &look{fsys: fsys, o: o, next: newMemory(), pattern: savename.Compile(o.Layout)}
 	root := &dir{look: l, path: ".", name: path.Base(o.Root)}
 	switch {
 	case o.Only != "":
 		l.only(root)
 	case o.Format == apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DECLARED && !l.holds("."):
 		l.add(&candidate{look: l, path: ".", name: root.name, dir: true, layout: declared})
+	case l.isDescribed(".") && !l.holds("."):
+		l.add(l.newDescribed(nil, ".", entry{name: root.name, dir: true}))
+	case l.followsPattern():
+		l.walkDescribed(root, 0)
 	default:
 		l.walk(root, 0)
 	}
@@ -118,6 +127,12 @@ func (l *look) only(root *dir) {
 	case l.o.Format == apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DECLARED:
 		e := root.entries[i]
 		l.add(&candidate{look: l, path: e.name, name: e.name, dir: e.dir, parent: root, layout: declared})
+	case l.isDescribed(l.o.Only):
+		l.add(l.newDescribed(root, l.o.Only, root.entries[i]))
+	case l.followsPattern():
+		if root.entries[i].dir {
+			l.walkDescribed(&dir{look: l, path: l.o.Only, name: l.o.Only, parent: root}, 0)
+		}
 	case root.entries[i].dir:
 		l.walk(&dir{look: l, path: l.o.Only, name: l.o.Only, parent: root}, 1)
 	default:

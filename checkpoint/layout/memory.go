@@ -59,6 +59,12 @@ func (l *look) remember(c *candidate, f checkpoint.Found) {
 		return
 	}
 	r := &Remembered{Found: f, Beside: c.beside()}
+	if c.marker.Path != "" {
+		if f.Verdict != complete { // Its marker may appear outside the directories that are compared.
+			return
+		}
+		r.Seen = append(r.Seen, c.marker)
+	}
 	dirs := map[string]bool{}
 	if c.dir {
 		dirs[""] = true

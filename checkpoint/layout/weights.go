@@ -32,9 +32,9 @@ var (
 )
 
 // weightsOnly reports whether a complete checkpoint has no state of an optimizer in any file that could show one. If a file cannot be read,
-// or the training code committed the checkpoint, it is not taken for weights only.
+// or the training code committed or described the checkpoint, it is not taken for weights only.
 func (c *candidate) weightsOnly() bool {
-	if c.layout == declared || optimizerPath.MatchString(c.name) {
+	if c.layout == declared || c.layout == described || optimizerPath.MatchString(c.name) {
 		return false
 	}
 	for _, f := range c.files {

@@ -48,7 +48,7 @@ func (o *order) asideJob() aside.Job {
 
 // judgeEntry returns what is at an entry's path now; nil if it is no checkpoint.
 func (o *order) judgeEntry(c *apiv1.Checkpoint) (*checkpoint.Found, error) {
-	o.Known.Format, o.Known.Since = c.GetFormat(), time.Time{}
+	o.Known.Format, o.Known.Since = formatToCheck(c), time.Time{}
 	entered := ""
 	if c.GetVerdict() == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE {
 		entered = c.GetManifestHash()

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/checkpoint/internal/savename"
 	"github.com/muster-hpc/muster/checkpoint/layout"
 	"github.com/muster-hpc/muster/checkpoint/store/internal/aside"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -66,6 +67,7 @@ type known struct {
 
 	SamplesWeights bool
 	IsShallow      bool
+	Layout         *apiv1.SaveLayout `json:",omitempty"`
 }
 
 // entered is an entry of the ledger.
@@ -164,7 +166,7 @@ func (o *order) carryOut() (a answer) {
 func (o *order) options(root string) layout.Options {
 	return layout.Options{
 		Each: several, Root: root, Format: o.Known.Format, Since: o.Known.Since, Spared: o.Known.Spared, Writing: o.Known.Writing, Ranks: o.Known.Ranks,
-		LikelyRanks: o.Known.LikelyRanks, SamplesWeights: o.Known.SamplesWeights, IsShallow: o.Known.IsShallow,
+		LikelyRanks: o.Known.LikelyRanks, SamplesWeights: o.Known.SamplesWeights, IsShallow: o.Known.IsShallow, Layout: o.Known.Layout,
 	}
 }
 
@@ -382,6 +384,9 @@ func (o *order) removeOne(r removal) error {
 	if err := o.isStill(r.entered); err != nil {
 		return err
 	}
+	if err := o.removeMarker(root, r); err != nil {
+		return err
+	}
 	above := filepath.Dir(path)
 	hidden := fmt.Sprintf("%s%s-%d", removing, filepath.Base(path), os.Getpid()) // an interrupted call may have left another
 	if err := root.Rename(path, filepath.Join(above, hidden)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -402,4 +407,21 @@ func (o *order) removeOne(r removal) error {
 		}
 	}
 	return err
+}
+
+// removeMarker removes the marker that lies beside a described save. Without its save it would mislead the program.
+func (o *order) removeMarker(root *os.Root, r removal) error {
+	info, err := os.Lstat(r.Path)
+	if err != nil {
+		return nil // The removal of the save reports that, if it matters.
+	}
+	marker := savename.Compile(o.Known.Layout).MarkerBeside(r.Path, info.IsDir())
+	relative, isBelow := strings.CutPrefix(marker, strings.TrimSuffix(r.Directory, "/")+"/")
+	if !isBelow {
+		return nil
+	}
+	if err := root.Remove(relative); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/content"
+	"github.com/muster-hpc/muster/checkpoint/internal/savename"
 	"github.com/muster-hpc/muster/checkpoint/store/internal/aside"
 )
 
@@ -71,10 +72,40 @@ func (o *order) findPointers() (map[string]string, error) {
 			return nil, fmt.Errorf("find references to the checkpoints in %s: %w", dir, err)
 		}
 	}
+	if err := s.followDeclared(savename.Compile(o.Known.Layout)); err != nil {
+		return nil, fmt.Errorf("read the pointers of the job's layout: %w", err)
+	}
 	if err := s.holdLastCopies(); err != nil {
 		return nil, fmt.Errorf("compare the parts of the checkpoints: %w", err)
 	}
 	return s.held, nil
+}
+
+// followDeclared holds what the pointers of a job's layout name, whatever they are called. The other pointers count too, because a
+// wrong guess here only keeps more.
+func (s *pointerSearch) followDeclared(pattern *savename.Pattern) error {
+	visited := map[string]bool{}
+	for _, c := range s.subjects {
+		dir := filepath.Dir(c.Root)
+		if visited[dir] {
+			continue
+		}
+		visited[dir] = true
+		for _, path := range pattern.Pointers(dir) {
+			info, err := os.Lstat(path)
+			switch {
+			case err != nil:
+			case info.Mode()&fs.ModeSymlink != 0:
+				s.followLink(path, "")
+			case info.Mode().IsRegular():
+				err = s.readPointerFile(path, dir)
+			}
+			if err != nil && !isAbsent(err) {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func isOtherUsers(path string) bool {

@@ -33,7 +33,7 @@ func Review(ctx context.Context, r Request, entries []*apiv1.Checkpoint) (map[st
 	if err != nil {
 		return nil, err
 	}
-	o := order{Verb: verbPointers, Declared: r.declared(), Subjects: subjectsOf(present, entries, r.Keep)}
+	o := order{Verb: verbPointers, Declared: r.declared(), Known: r.known(), Subjects: subjectsOf(present, entries, r.Keep)}
 	o.Path = o.Subjects[0].Path
 	a, err := r.run(ctx, o, lookLimit)
 	if err != nil {

@@ -31,6 +31,8 @@ type Request struct {
 	Groups   []uint32
 	// Format is the layout to expect; unspecified means any.
 	Format apiv1.CheckpointFormat
+	// Layout, if set, is the job's description of its saves, and has passed policy.CheckLayout. No other layout is then looked for.
+	Layout *apiv1.SaveLayout
 	// Since leaves out checkpoints that are older by the cluster's time; zero leaves out none.
 	Since time.Time
 	// IsShallow looks only for checkpoints that are directly in the directories.
@@ -150,7 +152,7 @@ func Remove(ctx context.Context, r Request, entries []*apiv1.Checkpoint) error {
 	if r.Keep > 0 {
 		return removeReviewed(ctx, r, entries)
 	}
-	o := order{Verb: verbRemove, Declared: r.declared()}
+	o := order{Verb: verbRemove, Declared: r.declared(), Known: known{Layout: r.Layout}}
 	for _, e := range checkpoint.InRemovalOrder(entries) {
 		path := filepath.Clean(e.GetPath())
 		if checkpoint.Holds(path, o.Declared) {
@@ -176,9 +178,17 @@ func Remove(ctx context.Context, r Request, entries []*apiv1.Checkpoint) error {
 
 func entry(e *apiv1.Checkpoint) entered {
 	return entered{
-		Path: filepath.Clean(e.GetPath()), Format: e.GetFormat(), Verdict: e.GetVerdict(), Manifest: e.GetManifestHash(),
+		Path: filepath.Clean(e.GetPath()), Format: formatToCheck(e), Verdict: e.GetVerdict(), Manifest: e.GetManifestHash(),
 		Bytes: e.GetBytes(), AsidePath: e.GetAsidePath(),
 	}
+}
+
+// formatToCheck returns the format by which an entry's files are judged again. A commit stands in for the marker of a described save.
+func formatToCheck(e *apiv1.Checkpoint) apiv1.CheckpointFormat {
+	if e.GetFormat() == apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DESCRIBED && checkpoint.IsCommitted(e) {
+		return apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DECLARED
+	}
+	return e.GetFormat()
 }
 
 // declared returns the directories in their shortest form.
@@ -192,6 +202,6 @@ func (r *Request) declared() (dirs []string) {
 func (r *Request) known() known {
 	return known{
 		Format: r.Format, Since: r.Since, Spared: slices.Collect(maps.Keys(r.Settled)), Writing: r.Writing, Ranks: r.Ranks, LikelyRanks: r.LikelyRanks,
-		SamplesWeights: r.SamplesWeights, IsShallow: r.IsShallow,
+		SamplesWeights: r.SamplesWeights, IsShallow: r.IsShallow, Layout: r.Layout,
 	}
 }

@@ -184,6 +184,9 @@ func checkCheckpoint(o *apiv1.CheckpointOptions, allocation bool) *apiv1.ErrorDe
 			return bad("directories", "a directory of checkpoints %s", wrong)
 		}
 	}
+	if err := checkLayout(o); err != nil {
+		return bad("layout", "%v", err)
+	}
 	size := 0
 	for _, a := range o.GetResumeArgs() {
 		size += len(a) + 1

@@ -94,7 +94,7 @@ func (a Attempt) options() *apiv1.CheckpointOptions {
 func (a Attempt) request() (store.Request, error) {
 	who, err := a.User()
 	r := store.Request{Directories: a.Directories, UID: who.UID, GID: who.GID, Groups: who.Groups, Format: a.options().GetFormat()}
-	r.LikelyRanks = a.likelyRanks()
+	r.Layout, r.LikelyRanks = a.options().GetLayout(), a.likelyRanks()
 	if submitted := a.Order.GetJob().GetStatus().GetSubmitTime(); submitted != nil && !a.options().GetAcceptOlder() {
 		r.Since = submitted.AsTime()
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/access"
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
@@ -44,6 +45,9 @@ func Enter(tx txn.Tx, job uint32, writer *apiv1.Fence, e *apiv1.Checkpoint, comm
 	}
 	e.Pinned, e.Torn, e.Pruned, e.Skipped, e.Abandoned, e.SkipMessage = false, false, false, false, false, ""
 	keepAside(tx, e)
+	if committed {
+		applyLayout(tx.State.Job(job), e)
+	}
 	keepEvaluation(tx.State.Ledger(job), e)
 	if tx.State.Level() >= level.Restarts {
 		keepPassedOver(tx.View(), e, committed)
@@ -61,6 +65,15 @@ func Enter(tx txn.Tx, job uint32, writer *apiv1.Fence, e *apiv1.Checkpoint, comm
 		putLedger(tx, job, next)
 	}
 	return entered == e
+}
+
+// applyLayout gives a commit the format that a scan gives the same save, so that both are of one series. No job has a layout below
+// level.Policies.
+func applyLayout(job *apiv1.Job, commit *apiv1.Checkpoint) {
+	hasLayout := job.Spec.Checkpoint.GetLayout() != nil && checkpoint.DeclaredAbove(job, commit.Path) != ""
+	if hasLayout && commit.Format == apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DECLARED {
+		commit.Format = apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DESCRIBED
+	}
 }
 
 // WriterOf returns the fence under which an attempt enters what it finds: its own. One that prepares has written nothing: what it finds was left by

@@ -111,10 +111,13 @@ func ParseFormat(word string) (apiv1.CheckpointFormat, error) {
 	return format, nil
 }
 
-// Format writes the name of a layout; "declared" is what the training code says itself.
+// Format writes the name of a layout; "declared" is a commit, and "described" the job's own layout.
 func Format(f apiv1.CheckpointFormat) string {
-	if f == apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DECLARED {
+	switch f {
+	case apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DECLARED:
 		return "declared"
+	case apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DESCRIBED:
+		return "described"
 	}
 	return formats.word(f)
 }

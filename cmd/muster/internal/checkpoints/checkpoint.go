@@ -306,7 +306,9 @@ func atLedger(a *cli.App, c *cobra.Command, args []string, f func(context.Contex
 
 // files is how the job's files are looked at: as its user.
 func (c *chosen) files(directories ...string) store.Request {
-	return store.Request{UID: c.job.Owner.GetUid(), GID: c.job.Owner.GetGid(), Directories: directories}
+	return store.Request{
+		UID: c.job.Owner.GetUid(), GID: c.job.Owner.GetGid(), Directories: directories, Layout: c.job.Spec.GetCheckpoint().GetLayout(),
+	}
 }
 
 // lastIs returns the words before the last, which names a checkpoint.
