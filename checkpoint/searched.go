@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // maxFoundDirectories is as many as a job may declare.
@@ -14,9 +15,9 @@ const maxFoundDirectories = 8
 // IsSearched reports whether Muster has to find out where a job saves. A job that wants to be told its checkpoint, or
 // keeps its state elsewhere, must declare or commit its saves.
 func IsSearched(spec *apiv1.JobSpec) bool {
-	options, policy := spec.GetCheckpoint(), spec.GetRecovery()
-	picksItsOwn := len(options.GetResumeArgs()) == 0 && options.GetLocalDirMb() == 0 && policy.GetGroupSize() == 0
-	return policy.GetAutoResume() && len(options.GetDirectories()) == 0 && picksItsOwn
+	options := spec.GetCheckpoint()
+	picksItsOwn := len(options.GetResumeArgs()) == 0 && options.GetLocalDirMb() == 0 && spec.GetRecovery().GetGroupSize() == 0
+	return policy.Applies(spec) && len(options.GetDirectories()) == 0 && picksItsOwn
 }
 
 // FoundDirectories returns the last few directories in which a job was found saving, the latest first.

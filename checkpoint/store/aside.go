@@ -25,25 +25,55 @@ const (
 // "latest". No attempt of the job may be able to write. It returns the entries whose aside_path or aside_message has changed, also
 // beside an error. An interrupted call is finished by the next one.
 func SetAside(ctx context.Context, r Request, ledger []*apiv1.Checkpoint) ([]*apiv1.Checkpoint, error) {
-	return r.move(ctx, verbSetAside, ledger)
+	moved, _, err := Arrange(ctx, r, ledger, Rules{})
+	return moved, err
+}
+
+// Rules are what Arrange may do, and what it knows of the job's past.
+type Rules = aside.Rules
+
+// Arrange is SetAside under a job's policy. It also returns one finding for each kind of change that it has made, or would have.
+func Arrange(ctx context.Context, r Request, ledger []*apiv1.Checkpoint, rules Rules) ([]*apiv1.Checkpoint, []*apiv1.Finding, error) {
+	a, err := r.move(ctx, order{Verb: verbSetAside, Ledger: ledger, Rules: rules})
+	return a.Moved, a.Findings, err
 }
 
 // BringBack undoes SetAside for the entries that can be resumed from again, and for those that are marked as restored. Its results are
 // those of SetAside.
 func BringBack(ctx context.Context, r Request, ledger []*apiv1.Checkpoint) ([]*apiv1.Checkpoint, error) {
-	return r.move(ctx, verbBringBack, ledger)
-}
-
-func (r *Request) move(ctx context.Context, verb string, ledger []*apiv1.Checkpoint) ([]*apiv1.Checkpoint, error) {
-	if len(ledger) == 0 || len(r.Directories) == 0 {
-		return nil, nil
-	}
-	a, err := r.run(ctx, order{Verb: verb, Path: r.declared()[0], Declared: r.declared(), Known: r.known(), Ledger: ledger}, verifyLimit)
+	a, err := r.move(ctx, order{Verb: verbBringBack, Ledger: ledger})
 	return a.Moved, err
 }
 
-func (o *order) asideJob() aside.Job {
-	return aside.Job{Directories: o.Declared, Ledger: o.Ledger, Judge: o.judgeEntry, Refresh: revalidatePath}
+func (r *Request) move(ctx context.Context, o order) (*answer, error) {
+	if len(o.Ledger) == 0 || len(r.Directories) == 0 {
+		return &answer{}, nil
+	}
+	o.Path, o.Declared, o.Known = r.declared()[0], r.declared(), r.known()
+	return r.run(ctx, o, verifyLimit)
+}
+
+func (o *order) asideJob(a *answer) aside.Job {
+	return aside.Job{
+		Directories: o.Declared, Ledger: o.Ledger, Judge: o.judgeEntry, Refresh: revalidatePath, Layout: o.Known.Layout, Rules: o.Rules,
+		Note: a.addFinding,
+	}
+}
+
+// maxEvidence is the protocol's bound on the message of a finding, in bytes.
+const maxEvidence = 1024
+
+// addFinding adds evidence to the finding of its kind, as far as that has room.
+func (a *answer) addFinding(kind apiv1.FindingKind, evidence string) {
+	at := slices.IndexFunc(a.Findings, func(f *apiv1.Finding) bool { return f.Kind == kind })
+	if at < 0 {
+		a.Findings = append(a.Findings, &apiv1.Finding{Kind: kind, Message: evidence})
+		return
+	}
+	f := a.Findings[at]
+	if longer := f.Message + "; " + evidence; len(longer) <= maxEvidence && !slices.Contains(strings.Split(f.Message, "; "), evidence) {
+		f.Message = longer
+	}
 }
 
 // judgeEntry returns what is at an entry's path now; nil if it is no checkpoint.
@@ -82,7 +112,7 @@ func (o *order) compareAside(e entered) (reason, manifest string, err error) {
 	}
 	isSame := uint64(info.Size()) == e.Bytes
 	if info.IsDir() {
-		found := judge(e.AsidePath, layout.Options{Each: several, Root: e.Path, Format: e.Format, Entered: e.Manifest}, o.ClockOffset)
+		found := o.judge(e.AsidePath, layout.Options{Each: several, Root: e.Path, Format: e.Format, Entered: e.Manifest})
 		isSame = len(found) == 1 && found[0].Manifest == e.Manifest
 	}
 	if !isSame {

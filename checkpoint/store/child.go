@@ -54,6 +54,7 @@ type order struct {
 	Places      []Place             `json:",omitempty"`
 	Subjects    []subject           `json:",omitempty"`
 	Ledger      []*apiv1.Checkpoint `json:",omitempty"`
+	Rules       Rules
 }
 
 // known is what is known about who writes.
@@ -67,6 +68,7 @@ type known struct {
 
 	SamplesWeights bool
 	IsShallow      bool
+	KeepsTimes     bool
 	Layout         *apiv1.SaveLayout `json:",omitempty"`
 }
 
@@ -88,12 +90,13 @@ type removal struct {
 
 // answer is what the child says.
 type answer struct {
-	Error  string              `json:",omitempty"`
-	Found  []checkpoint.Found  `json:",omitempty"`
-	Check  *Check              `json:",omitempty"`
-	Moved  []*apiv1.Checkpoint `json:",omitempty"`
-	Held   map[string]string   `json:",omitempty"`
-	Memory json.RawMessage     `json:",omitempty"`
+	Error    string              `json:",omitempty"`
+	Found    []checkpoint.Found  `json:",omitempty"`
+	Check    *Check              `json:",omitempty"`
+	Moved    []*apiv1.Checkpoint `json:",omitempty"`
+	Findings []*apiv1.Finding    `json:",omitempty"`
+	Held     map[string]string   `json:",omitempty"`
+	Memory   json.RawMessage     `json:",omitempty"`
 }
 
 // where names what the order is about, for sentences and to know a file system that hangs.
@@ -149,9 +152,9 @@ func (o *order) carryOut() (a answer) {
 	case verbPointers:
 		a.Held, err = o.findPointers()
 	case verbSetAside:
-		a.Moved, err = aside.SetAside(o.asideJob())
+		a.Moved, err = aside.SetAside(o.asideJob(&a))
 	case verbBringBack:
-		a.Moved, err = aside.BringBack(o.asideJob())
+		a.Moved, err = aside.BringBack(o.asideJob(&a))
 	case verbRemove:
 		err = o.remove()
 	default:
@@ -200,7 +203,7 @@ func (o *order) scan() (a answer, err error) {
 	if _, err := os.Stat(o.Path); errors.Is(err, fs.ErrNotExist) {
 		return a, nil
 	}
-	a.Found = judge(o.Path, options, o.ClockOffset)
+	a.Found = o.judge(o.Path, options)
 	if o.Remember {
 		a.Memory, err = json.Marshal(options.Memory)
 	}
@@ -219,7 +222,7 @@ func (o *order) inspect(path, manifest string) ([]checkpoint.Found, error) {
 	if _, err := os.ReadDir(above); err != nil || path == above { // only the path itself may be looked at
 		options.Only, options.Root, above = "", path, path
 	}
-	return judge(above, options, o.ClockOffset), nil
+	return o.judge(above, options), nil
 }
 
 // meant returns the path of a checkpoint that somebody named: where a link such as "latest" leads now.
@@ -233,7 +236,7 @@ func meant(path string) (string, error) {
 }
 
 // judge looks at what lies below a directory; no link leads out of it. The paths returned are absolute, and the times the cluster's.
-func judge(root string, o layout.Options, clockOffset time.Duration) []checkpoint.Found {
+func (o *order) judge(root string, options layout.Options) []checkpoint.Found {
 	var files fs.FS
 	if dir, err := os.OpenRoot(root); err != nil {
 		files = closed{err}
@@ -244,9 +247,12 @@ func judge(root string, o layout.Options, clockOffset time.Duration) []checkpoin
 			files = uncachedFS{files.(fs.ReadLinkFS), root}
 		}
 	}
-	clock := readFileClock(root, clockOffset)
-	o.Now, o.Since = clock.now(), clock.toFileTime(o.Since)
-	found := layout.Judge(files, o)
+	clock := fileClock{clusterNow: time.Now().Add(o.ClockOffset)}
+	if !o.Known.KeepsTimes || !isNFS(root) {
+		clock = readFileClock(root, o.ClockOffset)
+	}
+	options.Now, options.Since = clock.now(), clock.toFileTime(options.Since)
+	found := layout.Judge(files, options)
 	for i := range found {
 		clock.correct(&found[i])
 		found[i].Path = filepath.Join(root, found[i].Path)

@@ -12,7 +12,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// lab writes files into a new directory, a minute apart unless a "+" goes before the name. Each word is "NAME", "NAME=TEXT" or
+// lab writes files into a new directory, a minute apart. Each word is "NAME", "NAME=TEXT" or
 // "LINK>TARGET". It returns a request with a layout of the form "NAME,MARKER,POINTER...", or without one.
 func lab(t *testing.T, layout, files string) Request {
 	t.Helper()
@@ -21,10 +21,7 @@ func lab(t *testing.T, layout, files string) Request {
 		r.Layout = &apiv1.SaveLayout{Name: fields[0], Marker: fields[1], Pointers: fields[2:]}
 	}
 	for word := range strings.FieldsSeq(files) {
-		word, isSimultaneous := strings.CutPrefix(word, "+")
-		if !isSimultaneous {
-			age -= time.Minute
-		}
+		age -= time.Minute
 		if link, target, isLink := strings.Cut(word, ">"); isLink {
 			if err := os.Symlink(target, filepath.Join(r.Directories[0], link)); err != nil {
 				t.Fatal(err)

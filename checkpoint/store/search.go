@@ -65,7 +65,7 @@ func (o *order) search() (found []checkpoint.Found) {
 		if hasNews && !isSearched {
 			options := o.options(dir)
 			options.Declared = []string{dir}
-			for _, f := range judge(dir, options, o.ClockOffset) {
+			for _, f := range o.judge(dir, options) {
 				isState := f.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE && !f.WeightsOnly
 				isWhole[f.Path] = isState || f.Step > 0
 				found = append(found, f)

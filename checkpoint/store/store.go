@@ -49,6 +49,8 @@ type Request struct {
 	LikelyRanks int
 	// SamplesWeights has a few megabytes read of each checkpoint, to find out whether its weights are finite.
 	SamplesWeights bool
+	// KeepsTimes forbids setting an access time to read an NFS server's clock. That clock is then taken to be right.
+	KeepsTimes bool
 	// Keep is the number of steps of each series that Review spares. If it is not 0, Remove removes only what Review allows.
 	Keep uint32
 	// Limit is how long it may take; 0 means the default of the call.
@@ -202,6 +204,6 @@ func (r *Request) declared() (dirs []string) {
 func (r *Request) known() known {
 	return known{
 		Format: r.Format, Since: r.Since, Spared: slices.Collect(maps.Keys(r.Settled)), Writing: r.Writing, Ranks: r.Ranks, LikelyRanks: r.LikelyRanks,
-		SamplesWeights: r.SamplesWeights, IsShallow: r.IsShallow, Layout: r.Layout,
+		SamplesWeights: r.SamplesWeights, IsShallow: r.IsShallow, Layout: r.Layout, KeepsTimes: r.KeepsTimes,
 	}
 }

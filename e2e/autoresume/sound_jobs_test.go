@@ -68,7 +68,7 @@ func TestAutoResumeDoesTheseJobsNoHarm(t *testing.T) {
 	stages := s.submit("[ -e pre.done ] || srun ./stage two/pre 50 && touch pre.done && srun ./stage two/sft 9 7",
 		"--auto-resume", "--checkpoint-dir=two")
 	back := s.submit("srun ./stage back 40", "--auto-resume", "--checkpoint-dir=back")
-	own := s.submit(s.Script("own-format", ownFormat), "--auto-resume", "--checkpoint-dir=own")
+	own := s.submit(s.Script("own-format", ownFormat), "--auto-resume", "--checkpoint-dir=own", "--checkpoint-aside=0")
 	healed := s.submit(`for line in "5  loss: 2.5" "6  loss: nan" "7  loss: 2.4"; do echo "step: $line"; sleep 3; done`, "--auto-resume")
 	first := s.Must(s.Dir, "sbatch", "--parsable", s.Script("chain.sh", chain))
 	awaitCompletion := func(id string) { s.await(id, s.output("sacct", "-XnP", "-oState", "-j", id), "COMPLETED") }
@@ -93,7 +93,7 @@ func TestAutoResumeDoesTheseJobsNoHarm(t *testing.T) {
 		t.Errorf("the last save of the pre-training: %v", err)
 	}
 
-	t.Log("a program that loads its rejected save is held")
+	t.Log("a program that loads a rejected save that was left in place is held")
 	s.await(own, s.output("muster", "show", "job", own), "step 30, which was rejected", "muster release")
 
 	t.Log("one NaN that heals restarts nothing")

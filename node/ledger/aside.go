@@ -16,29 +16,40 @@ import (
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // mover is a Files that can also set checkpoints aside.
 type mover interface {
-	setAside(ctx context.Context, r store.Request, ledger []*apiv1.Checkpoint) ([]*apiv1.Checkpoint, error)
+	arrange(ctx context.Context, r store.Request, ledger []*apiv1.Checkpoint, rules store.Rules) ([]*apiv1.Checkpoint, []*apiv1.Finding, error)
 	bringBack(ctx context.Context, r store.Request, ledger []*apiv1.Checkpoint) ([]*apiv1.Checkpoint, error)
 }
 
-// moveFunc is one of the methods of mover.
-type moveFunc func(mover, context.Context, store.Request, []*apiv1.Checkpoint) ([]*apiv1.Checkpoint, error)
-
-func (Disk) setAside(ctx context.Context, r store.Request, ledger []*apiv1.Checkpoint) ([]*apiv1.Checkpoint, error) {
-	return store.SetAside(ctx, r, ledger)
+func (Disk) arrange(ctx context.Context, r store.Request, ledger []*apiv1.Checkpoint, rules store.Rules) (
+	[]*apiv1.Checkpoint, []*apiv1.Finding, error) {
+	return store.Arrange(ctx, r, ledger, rules)
 }
 
 func (Disk) bringBack(ctx context.Context, r store.Request, ledger []*apiv1.Checkpoint) ([]*apiv1.Checkpoint, error) {
 	return store.BringBack(ctx, r, ledger)
 }
 
-// setsAside reports whether checkpoints may be set aside now. Controllers send the ledger only from feature level 11, and only when
-// every earlier attempt is cleaned up.
-func (a Attempt) setsAside() bool {
-	return a.declared() && a.Order.GetLedger() != nil && !a.options().GetLeaveInPlace()
+// checksSaves reports whether it is time to look for saves and pointers that would mislead the program. Controllers send the ledger only
+// from feature level 11, and only when every earlier attempt is cleaned up.
+func (a Attempt) checksSaves() bool {
+	isWanted := policy.Watches(a.spec(), policy.BadSave) || policy.Watches(a.spec(), policy.StalePointer)
+	return a.declared() && a.Order.GetLedger() != nil && isWanted
+}
+
+func (a Attempt) rules() store.Rules {
+	rules := store.Rules{BadSave: policy.ResponseTo(a.spec(), policy.BadSave), StalePointer: policy.ResponseTo(a.spec(), policy.StalePointer)}
+	if a.Order.GetRestartClass() == apiv1.FailureClass_FAILURE_CLASS_USER_CODE {
+		rules.FailedAttempt = a.Order.GetFence().GetAttempt() - 1
+	}
+	if submitted := a.Order.GetJob().GetStatus().GetSubmitTime(); submitted != nil {
+		rules.Submitted = submitted.AsTime()
+	}
+	return rules
 }
 
 // recorded returns the entry of a path in the order's ledger, or nil.
@@ -67,7 +78,8 @@ func (a Attempt) mustRecord(c *apiv1.Checkpoint) bool {
 	case c.GetVerdict() == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNSPECIFIED:
 		return false
 	case recorded != nil:
-		return recorded.GetManifestHash() != c.GetManifestHash() && !checkpoint.IsCommitted(recorded)
+		isCommitInPlace := checkpoint.IsCommitted(recorded) && recorded.GetAsidePath() == ""
+		return recorded.GetManifestHash() != c.GetManifestHash() && !isCommitInPlace
 	case len(offered) == 0:
 		return true
 	}
@@ -75,16 +87,36 @@ func (a Attempt) mustRecord(c *apiv1.Checkpoint) bool {
 	return c.GetStep() >= offered[0].GetStep() || !c.GetModifyTime().AsTime().Before(offered[0].GetModifyTime().AsTime())
 }
 
-// setAside hides what the program must not load, including what the check has just found torn.
+// setAside hides what the program must not load, including what the check has just found torn. Where the policy only
+// warns, it reports that instead.
 func (b *book) setAside(ctx context.Context, a Attempt, check *logv1.ResumeCheck) error {
-	if !a.setsAside() {
+	if !a.checksSaves() {
 		return nil
 	}
 	ledger := proto.CloneOf(a.Order.GetLedger()).GetCheckpoints()
 	for _, c := range ledger {
 		c.Torn = c.Torn || slices.Contains(check.GetTorn(), c.Path)
 	}
-	return b.move(ctx, a, mover.setAside, ledger)
+	err := b.move(ctx, a, func(files mover, r store.Request) ([]*apiv1.Checkpoint, error) {
+		moved, findings, err := files.arrange(ctx, r, ledger, a.rules())
+		for _, finding := range findings {
+			b.tellFinding(ctx, a, finding)
+		}
+		return moved, err
+	})
+	onlyWarns := !policy.Acts(a.spec(), policy.BadSave) && !policy.Acts(a.spec(), policy.StalePointer)
+	if err != nil && onlyWarns { // The job must not wait for a warning.
+		b.k.cfg.Log.Warn("cannot check a job's saves and pointers", "job", a.job(), "err", err)
+		return nil
+	}
+	return err
+}
+
+// bringBack returns the saves that count again to their paths. No policy turns that off, because the job would lose them.
+func (b *book) bringBack(ctx context.Context, a Attempt) error {
+	return b.move(ctx, a, func(files mover, r store.Request) ([]*apiv1.Checkpoint, error) {
+		return files.bringBack(ctx, r, a.Order.GetLedger().GetCheckpoints())
+	})
 }
 
 // outlastRejectedSaves waits until the second is over in which a checkpoint that the job must not load was saved. A quick
@@ -102,9 +134,9 @@ func (a Attempt) outlastRejectedSaves(ctx context.Context) {
 }
 
 // move has files moved, and returns when the ledger says where they are. Its error is a storage fault, for which the job waits.
-func (b *book) move(ctx context.Context, a Attempt, how moveFunc, ledger []*apiv1.Checkpoint) error {
+func (b *book) move(ctx context.Context, a Attempt, how func(mover, store.Request) ([]*apiv1.Checkpoint, error)) error {
 	files, canMove := b.k.cfg.Files.(mover)
-	if !canMove || !a.declared() || len(ledger) == 0 {
+	if !canMove || !a.declared() || len(a.Order.GetLedger().GetCheckpoints()) == 0 {
 		return nil
 	}
 	for _, dir := range a.Directories {
@@ -117,7 +149,7 @@ func (b *book) move(ctx context.Context, a Attempt, how moveFunc, ledger []*apiv
 		return asFault(err)
 	}
 	r.Limit = checkTimeout
-	moved, err := how(files, ctx, r, ledger)
+	moved, err := how(files, r)
 	if err = errors.Join(err, b.tellMoved(ctx, a, moved)); err != nil {
 		message := fmt.Sprint("the job's checkpoints cannot be set aside or brought back on this node: ", err)
 		return &storage.Fault{Report: &apiv1.StorageFault{Message: storage.Printable(message)}}

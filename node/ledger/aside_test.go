@@ -22,14 +22,15 @@ type movingWorld struct {
 	moved []string
 }
 
-func (w *movingWorld) setAside(_ context.Context, _ store.Request, ledger []*apiv1.Checkpoint) (moved []*apiv1.Checkpoint, _ error) {
+func (w *movingWorld) arrange(_ context.Context, _ store.Request, ledger []*apiv1.Checkpoint, _ store.Rules) (
+	moved []*apiv1.Checkpoint, _ []*apiv1.Finding, _ error) {
 	for _, c := range ledger {
 		if c.Verdict == partial {
 			c.AsidePath = "/aside"
 			moved, w.moved = append(moved, c), append(w.moved, c.Path)
 		}
 	}
-	return moved, nil
+	return moved, nil, nil
 }
 
 func (w *movingWorld) bringBack(context.Context, store.Request, []*apiv1.Checkpoint) ([]*apiv1.Checkpoint, error) {

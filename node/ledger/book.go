@@ -54,8 +54,9 @@ type book struct {
 	// outpacesSettling is set once the program has replaced a file that only waited for late ranks.
 	outpacesSettling bool
 	// samples has, by path, the checkpoints whose weights were sampled.
-	samples map[string]checkpoint.Found
-	search  search
+	samples      map[string]checkpoint.Found
+	search       search
+	toldFindings map[findingKey]bool
 }
 
 // sight is a checkpoint as it was seen, and since when it has been so.
@@ -95,7 +96,7 @@ func (b *book) tend(ctx context.Context) {
 			b.lookNow(ctx, a)
 		}
 		if a.Started && a.isScanned() && started.IsZero() {
-			started, due = time.Now(), due || a.rejectsNaN()
+			started, due = time.Now(), due || a.racesNaN()
 			if a.declared() {
 				b.reportUnused(ctx, a)
 			} else {
@@ -139,7 +140,7 @@ func (b *book) look(ctx, limited context.Context, a Attempt, last bool) error {
 	changed := b.changes(found, time.Now(), last)
 	// A program may replace each save before it has settled. The controllers must know that it had one to lose.
 	first := slices.IndexFunc(found, func(c *apiv1.Checkpoint) bool { return b.settling[c.GetPath()] })
-	if first >= 0 && len(changed)+len(b.known) == 0 && a.Order.GetResume() == nil && a.rejectsNaN() {
+	if first >= 0 && len(changed)+len(b.known) == 0 && a.Order.GetResume() == nil && a.racesNaN() {
 		changed = found[first : first+1]
 	}
 	return errors.Join(err, b.tell(ctx, a, changed))

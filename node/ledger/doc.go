@@ -9,9 +9,10 @@
 //   - A change is told once, also if the agent is killed: what was told is on disk, and what still waits in the journal counts as told.
 //   - The last look is over, or its time is, before Last returns; the agent reports an attempt as reaped after that only.
 //   - A checkpoint that is being written is not told before it is complete, or nobody will write it any more. The exception is
-//     the first save of an --auto-resume job.
+//     the first save of a job that acts on NaN weights, or observes.
 //   - Nothing is removed that is not below a declared directory, that has changed since the controllers decided, or that they did not name.
 //   - Checkpoints are set aside only by an order that has the ledger. The attempt is prepared only when the controllers know where they are.
+//   - Files are renamed, linked or removed only where the job's policy acts. What was set aside before is brought back under any policy.
 //   - Absence proves a removal only where other checkpoints are still seen: a file system that is not mounted has lost nothing.
 //   - A directory that was found, and not declared, is only read. An attempt starts even if it cannot be read.
 //

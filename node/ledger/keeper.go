@@ -16,6 +16,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/policy"
 	"github.com/muster-hpc/muster/proto/resumecheck"
 )
 
@@ -95,6 +96,7 @@ func (a Attempt) request() (store.Request, error) {
 	who, err := a.User()
 	r := store.Request{Directories: a.Directories, UID: who.UID, GID: who.GID, Groups: who.Groups, Format: a.options().GetFormat()}
 	r.Layout, r.LikelyRanks = a.options().GetLayout(), a.likelyRanks()
+	r.KeepsTimes = policy.Observes(a.spec()) && !a.declared() // Without its policy, nothing would touch this job's directories.
 	if submitted := a.Order.GetJob().GetStatus().GetSubmitTime(); submitted != nil && !a.options().GetAcceptOlder() {
 		r.Since = submitted.AsTime()
 	}
@@ -200,7 +202,7 @@ func (k *Keeper) open(a Attempt) *book {
 	if b := k.books[a.Name]; b != nil {
 		return b
 	}
-	b := &book{k: k, now: a, news: wake.NewSignal(), before: map[string]sight{}, memory: new(store.Memory)}
+	b := &book{k: k, now: a, news: wake.NewSignal(), before: map[string]sight{}, memory: new(store.Memory), toldFindings: map[findingKey]bool{}}
 	b.known = k.load(a)
 	b.inheritMemory(k.forgotten)
 	k.books[a.Name] = b

@@ -3,6 +3,7 @@ package ledger
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -10,13 +11,27 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/store"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
+// reviewer is a Files that can tell what retention would keep.
+type reviewer interface {
+	review(ctx context.Context, r store.Request, entries []*apiv1.Checkpoint) (map[string]string, error)
+}
+
+func (Disk) review(ctx context.Context, r store.Request, entries []*apiv1.Checkpoint) (map[string]string, error) {
+	return store.Review(ctx, r, entries)
+}
+
 // prune removes the checkpoints that the controllers name, unless the files show a reason to keep them. What was kept is looked at again when
-// the directory's checkpoints have changed.
+// the directory's checkpoints have changed. Where the policy only warns, it reports the first that it would remove.
 func (b *book) prune(ctx context.Context, a Attempt) {
 	if ctx.Err() != nil || !b.looked {
 		return // what is there now is not known yet
+	}
+	acts := policy.Acts(a.spec(), policy.OldSave)
+	if !policy.Watches(a.spec(), policy.OldSave) || !acts && b.toldFindings[a.keyOf(policy.OldSave)] {
+		return
 	}
 	old := b.removable(a)
 	if !slices.ContainsFunc(old, func(c *apiv1.Checkpoint) bool { return !b.kept[c.GetPath()] }) {
@@ -39,6 +54,11 @@ func (b *book) prune(ctx context.Context, a Attempt) {
 				b.k.cfg.Log.Info("an old checkpoint is kept", "job", a.job(), "path", c.GetPath(), "why", why)
 			}
 			b.kept[c.GetPath()] = true
+			continue
+		}
+		evidence := fmt.Sprintf("the save of step %d is older than the %d that the job keeps", c.GetStep(), max(a.options().GetKeep(), 1))
+		b.tellFinding(ctx, a, &apiv1.Finding{Kind: policy.OldSave, Message: evidence})
+		if !acts {
 			continue
 		}
 		b.k.cfg.Log.Info("an old checkpoint was removed", "job", a.job(), "path", c.GetPath(), "step", c.GetStep())
@@ -84,7 +104,7 @@ func (b *book) certainlyOwn(a Attempt, named []*apiv1.Checkpoint) []*apiv1.Check
 	})
 }
 
-// remove removes the entries, and returns the reasons for those that are kept.
+// remove removes the entries if the policy lets it, and returns the reasons for those that are kept.
 func (b *book) remove(ctx context.Context, a Attempt, entries []*apiv1.Checkpoint) (map[string]string, error) {
 	r, err := a.request()
 	if err != nil {
@@ -92,6 +112,13 @@ func (b *book) remove(ctx context.Context, a Attempt, entries []*apiv1.Checkpoin
 	}
 	r.Keep, r.Writing, r.Memory = max(a.options().GetKeep(), 1), true, b.memory
 	r.Settled = b.listComplete()
+	if !policy.Acts(a.spec(), policy.OldSave) {
+		files, canReview := b.k.cfg.Files.(reviewer)
+		if !canReview {
+			return nil, errors.ErrUnsupported
+		}
+		return files.review(ctx, r, entries)
+	}
 	err = b.k.cfg.Files.Remove(ctx, r, entries)
 	if kept, ok := errors.AsType[*store.KeptError](err); ok {
 		return kept.Reasons, nil

@@ -54,7 +54,7 @@ func (b *book) prepare(ctx context.Context) {
 func (b *book) updateLedger(ctx context.Context) (Attempt, error) {
 	for {
 		a := b.attempt()
-		if err := b.move(ctx, a, mover.bringBack, a.Order.GetLedger().GetCheckpoints()); err != nil {
+		if err := b.bringBack(ctx, a); err != nil {
 			return a, err
 		}
 		if b.mustCatchUp(a) {
@@ -173,7 +173,7 @@ func (b *book) catchUp(ctx context.Context, a Attempt) error {
 	}
 	ledger := b.attempt().Order.GetLedger().GetCheckpoints()
 	found = slices.DeleteFunc(found, func(c *apiv1.Checkpoint) bool { return resumecheck.IsStandIn(c, ledger) })
-	needsBadSaves := a.setsAside() || a.hasFoundDirectories() && a.Order.GetLedger() != nil
+	needsBadSaves := a.checksSaves() || a.hasFoundDirectories() && a.Order.GetLedger() != nil
 	if err := b.tellBetter(ctx, a, found); err != nil || !needsBadSaves {
 		return err
 	}
@@ -208,7 +208,11 @@ func (b *book) tellBetter(ctx context.Context, a Attempt, found []*apiv1.Checkpo
 	if err := b.tell(ctx, a, slices.Concat(parts[max(0, len(parts)-maxTold):], better)); err != nil || len(better) == 0 {
 		return err
 	}
-	return b.settle(ctx, better[len(better)-1])
+	best, layout := better[len(better)-1], a.options().GetLayout()
+	if layout != nil && checkpoint.LacksCommit(best, a.Order.GetResumeCandidates(), layout) { // They will not offer it.
+		return nil
+	}
+	return b.settle(ctx, best)
 }
 
 // untold reports whether a checkpoint can be resumed from and the controllers do not know it as it is: it is not behind what they offer, or

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint/store"
 	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 const (
@@ -39,10 +40,15 @@ func (Disk) inspect(ctx context.Context, r store.Request, path string) ([]checkp
 	return store.Inspect(ctx, r, path)
 }
 
-// rejectsNaN reports whether the controllers end the attempt when it saves NaN weights.
-func (a Attempt) rejectsNaN() bool {
-	isAutoResumed := a.Order.GetJob().GetSpec().GetRecovery().GetAutoResume()
-	return isAutoResumed && !a.options().GetAcceptNan() && a.Order.GetFeatureLevel() >= weightsLevel
+// samplesWeights reports whether the job's saves are sampled at all.
+func (a Attempt) samplesWeights() bool {
+	return a.Order.GetFeatureLevel() >= weightsLevel && policy.Watches(a.spec(), policy.NaNWeights)
+}
+
+// racesNaN reports whether NaN weights must be found before the program has replaced its sound saves: the controllers then end the
+// attempt, or record that they would have.
+func (a Attempt) racesNaN() bool {
+	return a.samplesWeights() && (policy.Acts(a.spec(), policy.NaNWeights) || policy.Observes(a.spec()))
 }
 
 // sampleWeights sets the weights of the entries that have not been reported as they are, newest first, until ctx ends.
@@ -50,7 +56,7 @@ func (a Attempt) rejectsNaN() bool {
 // A checkpoint that has diverged gets its verdict without the usual wait for late ranks. A program that keeps only its last few saves
 // would delete the sound ones meanwhile.
 func (b *book) sampleWeights(ctx context.Context, a Attempt, entries []*apiv1.Checkpoint) {
-	if a.Order.GetFeatureLevel() < weightsLevel {
+	if !a.samplesWeights() {
 		return
 	}
 	if b.samples == nil {
@@ -89,7 +95,7 @@ func (b *book) needsSample(a Attempt, c *apiv1.Checkpoint) bool {
 	if known.GetVerdict() == c.GetVerdict() && known.GetManifestHash() == c.GetManifestHash() {
 		return false
 	}
-	return c.GetVerdict() == complete || c.GetVerdict() == unknown || b.settling[c.GetPath()] && a.rejectsNaN()
+	return c.GetVerdict() == complete || c.GetVerdict() == unknown || b.settling[c.GetPath()] && a.racesNaN()
 }
 
 // sampleOnce returns the zero value if the files cannot be read, or have changed since the scan.
@@ -121,7 +127,7 @@ func (b *book) sampleOnce(ctx context.Context, a Attempt, c *apiv1.Checkpoint) c
 // pauseBeforeScan is the interval, or less if the job saves so quickly that it could delete its last sound checkpoint within one.
 // ran is how long the attempt has run: until it has saved twice, that is all there is to go by.
 func (b *book) pauseBeforeScan(a Attempt, ran time.Duration) time.Duration {
-	if !a.Started || !a.rejectsNaN() || a.options().GetScanIntervalS() > 0 {
+	if !a.Started || !a.racesNaN() || a.options().GetScanIntervalS() > 0 {
 		return a.interval()
 	}
 	betweenSaves := ran

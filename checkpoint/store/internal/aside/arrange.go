@@ -10,10 +10,12 @@ import (
 	"regexp"
 	"slices"
 	"syscall"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/checkpoint/internal/savename"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -26,6 +28,23 @@ type Job struct {
 	Judge func(*apiv1.Checkpoint) (*checkpoint.Found, error)
 	// Refresh makes the changes of other hosts on the way to a path visible.
 	Refresh func(path string)
+	// Layout is nil unless the job describes its saves.
+	Layout *apiv1.SaveLayout
+	Rules
+	// Note, if set, gets the evidence for each change that SetAside makes, or would make.
+	Note func(kind apiv1.FindingKind, evidence string)
+
+	pattern *savename.Pattern
+}
+
+// Rules are what SetAside may do, and what it knows of the job's past.
+type Rules struct {
+	// BadSave and StalePointer are the responses of the job's policy. Unspecified means to act.
+	BadSave, StalePointer apiv1.Response
+	// FailedAttempt is the number of the attempt before this one if the program itself has failed in it; otherwise 0.
+	FailedAttempt uint32
+	// Submitted is when the job was submitted; zero if that is not known.
+	Submitted time.Time
 }
 
 // BringBack returns the usable saves that are set aside to their paths. It returns the entries whose record must change, also beside
@@ -59,14 +78,21 @@ func SetAside(job Job) ([]*apiv1.Checkpoint, error) {
 		return nil, err
 	}
 	for _, s := range all {
-		if s.isPresent && !s.hasStandIn && all.misleads(s) && err == nil {
+		if job.BadSave != off && s.isPresent && !s.hasStandIn && all.misleads(s) && err == nil {
 			err = job.hide(all, s)
 		}
 	}
-	if err == nil {
+	if err == nil && job.StalePointer != off {
 		err = all.correctPointers(func(*save) bool { return true })
 	}
-	for _, finish := range []func(*save) error{all.hideStepDirectory, all.replaceLastCopy, all.linkForLightning} {
+	var finishes []func(*save) error
+	if acts(job.BadSave) {
+		finishes = append(finishes, all.hideMarker, all.hideStepDirectory, all.replaceLastCopy, all.removeEmptiedFolder)
+	}
+	if job.StalePointer != off {
+		finishes = append(finishes, all.linkForLightning)
+	}
+	for _, finish := range finishes {
 		for _, s := range all {
 			if err == nil {
 				err = s.noteRefusal("the program may not find the chosen checkpoint", finish(s))
@@ -80,6 +106,7 @@ func SetAside(job Job) ([]*apiv1.Checkpoint, error) {
 // behind if a node died between a rename and its report.
 func (job Job) locate() (saves, error) {
 	var all saves
+	job.pattern = savename.Compile(job.Layout)
 	ranked := checkpoint.Candidates(job.Ledger, &apiv1.CheckpointOptions{AcceptUnknown: true})
 	for _, c := range slices.Backward(job.Ledger) {
 		if !slices.Contains(ranked, c) {
@@ -88,7 +115,7 @@ func (job Job) locate() (saves, error) {
 	}
 	roots, series := checkpoint.StepRoot(ranked), checkpoint.Series(ranked)
 	for i, c := range ranked {
-		s := &save{Checkpoint: proto.CloneOf(c), root: roots[i], series: series[i], shelf: shelf{job.declaredAbove(c.Path), c.JobId}}
+		s := &save{Checkpoint: proto.CloneOf(c), job: &job, root: roots[i], series: series[i], shelf: shelf{job.declaredAbove(c.Path), c.JobId}}
 		if s.shelf.declared == "" || checkpoint.Holds(c.Path, job.Directories) {
 			continue
 		}
@@ -156,8 +183,15 @@ func (job Job) hide(all saves, s *save) error {
 		}
 		return nil
 	}
+	if job.BadSave == warn {
+		job.note(badSave, s.describeFault())
+		s.AsideMessage = "not set aside: the job's policy only warns"
+		s.wouldBeMoved = job.StalePointer == warn
+		return nil
+	}
 	hidden, err := s.shelf.put(s.Path, s.ManifestHash, s.Format)
 	if err == nil {
+		job.note(badSave, s.describeFault())
 		s.AsidePath, s.AsideMessage, s.isPresent = hidden, "", false
 	}
 	return s.noteRefusal("not set aside", err)
@@ -171,7 +205,8 @@ func (s *save) isConfirmedBy(found *checkpoint.Found) bool {
 	case s.isPassedOver() || !s.isDamaged():
 		return true
 	}
-	return found.Verdict == partial || s.Torn && found.Verdict != unknown
+	isTorn := found.Verdict == partial || s.Torn && found.Verdict != unknown
+	return isTorn || checkpoint.LacksCommit(found.Entry(), s.job.Ledger, s.job.Layout)
 }
 
 // stepName is the name of a directory that holds one step and nothing else.
@@ -182,7 +217,8 @@ const restOfStep = "rest"
 
 // hideStepDirectory hides step_30 when step_30/model and its other parts are set aside, because programs pick by that name.
 func (all saves) hideStepDirectory(s *save) error {
-	if s.AsidePath == "" || s.root == s.Path || !s.isOwn() || !stepName.MatchString(filepath.Base(s.root)) {
+	holdsOneStep := s.Format == described || stepName.MatchString(filepath.Base(s.root))
+	if s.AsidePath == "" || s.root == s.Path || !s.isOwn() || !holdsOneStep {
 		return nil
 	}
 	hasPartLeft := slices.ContainsFunc(all, func(part *save) bool { return part.isPresent && checkpoint.Within(part.Path, s.root) })
@@ -212,6 +248,9 @@ func (s *save) bringBack() error {
 		if err := takeBack(rest, s.root); err != nil {
 			return err
 		}
+	}
+	if err := s.returnMarker(); err != nil {
+		return err
 	}
 	if err := takeBack(s.AsidePath, s.Path); err != nil {
 		return fmt.Errorf("bring back step %d: %w", s.Step, err)

@@ -69,6 +69,7 @@ var examples = []example{
 	{"newer HPC save", lightning, "last.ckpt@1 hpc_ckpt_1.ckpt@2", "", "hpc_ckpt_1.ckpt=2 last-v1.ckpt>hpc_ckpt_1.ckpt last.ckpt=1"},
 	{"half a step", torchSave, "step1/model@1 step1/optim@1 step2/model@2,excluded step2/optim@2,partial", "step2/meta=x",
 		"step1/model=1 step1/optim=1"},
+	{"rejected commit", trainer, "step1@1,committed step2@2,skipped,committed", "latest=step2", "latest=step1 step1=1"},
 	{"parts", torchSave, "step1/model@1 step2/model@2,abandoned", "step2/meta=x", "step1/model=1"},
 	{"two trainings", trainer, "pre/step5@5,abandoned sft/step1@1 sft/step2@2,abandoned", "pre/latest=step5 sft/latest=step2",
 		"pre/latest=step5 pre/step5=5 sft/latest=step1 sft/step1=1"},
@@ -76,7 +77,7 @@ var examples = []example{
 	{"marks of older saves", torchSave, "step1@1 step2@2", "current_best.pt>step1 last_uploaded.txt=step1", ""},
 	{"a person has gone back", torchSave, "step1@1 step2@2", "latest.pt>step1 last_checkpoint=step1", ""},
 	{"another job's", trainer, "step1@1 step2@2,partial,foreign step3@3,skipped,uncertain step4@4,abandoned,shared", "latest=step4", ""},
-	{"committed", trainer, "step1@1 step2@2,abandoned,committed", "latest=step2", ""},
+	{"committed", trainer, "step1@1 step2@2,torn,committed", "latest=step2", ""},
 	{"around a commit", trainer, "step1/@1 step2/@2,partial step2/model@2,committed", "", ""},
 	{"unknown", trainer, "step1@1 step2@2,unknown", "latest=step2", ""},
 	{"saved again", trainer, "step1@1 step2@2,abandoned,changed", "", ""},
@@ -115,6 +116,7 @@ func (e example) build(t *testing.T) Job {
 			JobId: 7, Fence: &apiv1.Fence{Attempt: 1}, Path: filepath.Join(out, name), Step: numberIn(step), ManifestHash: step,
 			Format: e.format, Verdict: complete, Origin: apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_OWN, ModifyTime: timestamppb.New(now),
 			Skipped: has("skipped"), Abandoned: has("abandoned"), Shared: has("shared"), Excluded: has("excluded"), Restored: has("restored"),
+			Torn: has("torn"),
 		}
 		for mark := range strings.SplitSeq(strings.ToUpper(marks), ",") {
 			c.Verdict = max(c.Verdict, apiv1.CheckpointVerdict(apiv1.CheckpointVerdict_value["CHECKPOINT_VERDICT_"+mark]))

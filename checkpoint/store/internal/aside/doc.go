@@ -3,7 +3,8 @@
 // and corrects the pointers that name the newest save.
 //
 // Invariants:
-//   - No checkpoint is deleted or overwritten, and a pointer is kept before it is replaced.
+//   - No checkpoint is deleted or overwritten, and a pointer is kept before it is replaced. Only empty directories are removed.
+//   - A response that only warns changes no file. BringBack does not ask, because it only undoes what was done before.
 //   - Only a save that the ledger calls the job's own is set aside, and only while its files are as recorded.
 //   - Every change takes effect by one rename, and the hidden name follows from the ledger's entry. There is no other state, so a call
 //     that was interrupted is finished by the next one, on any node.

@@ -25,7 +25,7 @@ var errSlowCopy = errors.New("copying it to this path takes too long")
 // would start from nothing. A link would not do: the program's next save would write through it, and destroy its target.
 func (all saves) replaceLastCopy(s *save) error {
 	s.LacksStandIn = false
-	if s.AsidePath == "" || s.isPresent && !s.hasStandIn || !s.isOwn() || !s.meansNewest() {
+	if s.AsidePath == "" || s.isPresent && !s.hasStandIn || !s.isOwn() || !s.meansNewest() || s.job.Layout != nil {
 		return nil
 	}
 	source := all.best(func(other *save) bool {

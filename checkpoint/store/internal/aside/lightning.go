@@ -29,7 +29,7 @@ func (all saves) linkForLightning(s *save) error {
 	if s.isHPC() {
 		kind, pattern = hpcName, "hpc_ckpt_%d.ckpt"
 	}
-	if s.Format != lightning || !kind.MatchString(filepath.Base(s.Path)) {
+	if s.Format != lightning || s.job.Layout != nil || !kind.MatchString(filepath.Base(s.Path)) {
 		return nil
 	}
 	dir := filepath.Dir(s.Path)
@@ -37,6 +37,11 @@ func (all saves) linkForLightning(s *save) error {
 	target := all.best(func(other *save) bool { return all.isSameTraining(s, other) })
 	if err != nil || target == nil || !s.isOwn() && !hadDeadLink || !all.isBehind(loaded, target) {
 		return err
+	}
+	evidence := fmt.Sprintf("Lightning would not load %s, which is the one to resume from", target.describe())
+	if s.job.StalePointer == warn {
+		s.job.note(stalePointer, evidence)
+		return nil
 	}
 	link := pointer{mode: fs.ModeSymlink}
 	if link.text, err = filepath.Rel(dir, target.Path); err != nil {
@@ -46,7 +51,10 @@ func (all saves) linkForLightning(s *save) error {
 		link.path = filepath.Join(dir, fmt.Sprintf(pattern, n))
 	}
 	s.AsideMessage = fmt.Sprintf("the link %s leads Lightning to %s", filepath.Base(link.path), filepath.Base(target.Path))
-	return s.shelf.replace(link)
+	if err = s.shelf.replace(link); err == nil {
+		s.job.note(stalePointer, evidence)
+	}
+	return err
 }
 
 // findLoaded returns the path of the save's kind that Lightning would load, or "". It hides links that lead nowhere, on which
@@ -61,6 +69,9 @@ func (s *save) findLoaded(kind *regexp.Regexp) (loaded string, hadDeadLink bool,
 		info, err := os.Stat(path)
 		if os.IsNotExist(err) {
 			hadDeadLink = true
+			if s.job.StalePointer == warn {
+				continue
+			}
 			if _, err = s.shelf.put(path, "link", lightning); err == nil {
 				continue
 			}

@@ -14,15 +14,18 @@ const (
 	partial  = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL
 	unknown  = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNKNOWN
 
-	trainer   = apiv1.CheckpointFormat_CHECKPOINT_FORMAT_HF_TRAINER
-	lightning = apiv1.CheckpointFormat_CHECKPOINT_FORMAT_LIGHTNING
-	deepspeed = apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DEEPSPEED
-	megatron  = apiv1.CheckpointFormat_CHECKPOINT_FORMAT_MEGATRON
+	trainer    = apiv1.CheckpointFormat_CHECKPOINT_FORMAT_HF_TRAINER
+	lightning  = apiv1.CheckpointFormat_CHECKPOINT_FORMAT_LIGHTNING
+	deepspeed  = apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DEEPSPEED
+	megatron   = apiv1.CheckpointFormat_CHECKPOINT_FORMAT_MEGATRON
+	torchtitan = apiv1.CheckpointFormat_CHECKPOINT_FORMAT_TORCHTITAN
+	described  = apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DESCRIBED
 )
 
 // save is an entry of the ledger, with its place among the others.
 type save struct {
 	*apiv1.Checkpoint
+	job *Job
 	// root and series are those of checkpoint.StepRoot and checkpoint.Series.
 	root, series string
 	shelf        shelf
@@ -30,13 +33,16 @@ type save struct {
 	isPresent, isReturning bool
 	// hasStandIn is set if what is present is a copy of another save.
 	hasStandIn bool
+	// wouldBeMoved is set if the policy only warns of the save and of pointers. The pointers are then judged as if it were gone.
+	wouldBeMoved bool
 }
 
 // directory is where the steps of its series lie.
 func (s *save) directory() string { return filepath.Dir(s.root) }
 
 func (s *save) isOwn() bool {
-	return s.Origin == apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_OWN && !s.Shared && s.Fence.GetAttempt() > 0
+	isWriter := s.Origin == apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_OWN || s.Origin == apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_COMMITTED
+	return isWriter && !s.Shared && s.Fence.GetAttempt() > 0
 }
 
 func (s *save) isDamaged() bool    { return s.Torn || s.Verdict == partial }
@@ -63,6 +69,8 @@ func (all saves) misleads(s *save) bool {
 		return !all.isOfEarlierTraining(s)
 	case s.isDamaged():
 		return !all.isSuperseded(s)
+	case all.isUnloadableExport(s):
+		return true
 	}
 	return all.isHalfStep(s)
 }
@@ -99,7 +107,7 @@ func (all saves) isHalfStep(s *save) bool {
 // whyItStays returns why a misleading save must not be moved; "" if it may be.
 func (all saves) whyItStays(s *save) string {
 	switch {
-	case checkpoint.IsCommitted(s.Checkpoint):
+	case checkpoint.IsCommitted(s.Checkpoint) && !s.isPassedOver():
 		return "the job committed it"
 	case !s.isOwn():
 		return "another job may have saved it, or may need it"
@@ -121,7 +129,8 @@ func (all saves) whyItStays(s *save) string {
 func (all saves) mayBeMisjudged(s *save) bool {
 	names := listNames(s.Path)
 	isUnderstood := slices.ContainsFunc(all, func(other *save) bool { return other.series == s.series && other.Verdict != partial })
-	if isUnderstood || len(names) == 0 {
+	showsItsDamage := len(names) == 0 && s.Format != described // A wrong marker in a description makes single files partial too.
+	if isUnderstood || showsItsDamage {
 		return false
 	}
 	// A crash tears one save. And Trainer writes its arguments before its optimizer.
@@ -133,7 +142,7 @@ func (all saves) mayBeMisjudged(s *save) bool {
 // best returns the best save that fits and that the program can load; nil if there is none.
 func (all saves) best(fits func(*save) bool) *save {
 	for _, s := range all {
-		if s.isUsable() && (s.isPresent || s.isReturning) && fits(s) {
+		if s.isUsable() && (s.isPresent || s.isReturning) && !s.wouldBeMoved && fits(s) {
 			return s
 		}
 	}

@@ -1,6 +1,7 @@
 package aside
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"os"
@@ -35,6 +36,8 @@ type pointer struct {
 	mode       fs.FileMode
 	// isHidden is set if it was set aside, because no save was left for it.
 	isHidden bool
+	// declaredFor is the directory of the saves whose layout lists the pointer; "" if the pointer is guessed from its name.
+	declaredFor string
 }
 
 func readPointer(path string) (p pointer, ok bool) {
@@ -67,25 +70,26 @@ func (p pointer) step() (uint64, bool) {
 // names reports whether the pointer means a save, or something in it.
 func (p pointer) names(s *save) bool {
 	dir := filepath.Dir(p.path)
+	isForSave := s.directory() == cmp.Or(p.declaredFor, dir)
 	if p.value() == "" {
-		return s.directory() == dir && requiredPointers[s.Format] == filepath.Base(p.path)
+		return isForSave && (p.declaredFor != "" || requiredPointers[s.Format] == filepath.Base(p.path))
 	}
 	if step, ok := p.step(); ok {
-		return s.directory() == dir && step > 0 && step == numberIn(s.root)
+		return isForSave && step > 0 && step == s.job.stepOf(s.root)
 	}
 	resolved := filepath.Clean(p.value())
 	if !filepath.IsAbs(resolved) {
 		resolved = filepath.Join(dir, resolved)
 	}
 	// The path may be relative to the program's working directory, or be that in its container.
-	isOtherView := s.directory() == dir && filepath.Base(resolved) == filepath.Base(s.root) && !exists(resolved)
+	isOtherView := isForSave && filepath.Base(resolved) == filepath.Base(s.root) && !exists(resolved)
 	return checkpoint.Within(resolved, s.root) || isOtherView
 }
 
 // redirected returns the pointer with another save of the same directory in place of the one that it names, in the same notation.
 func (p pointer) redirected(from *save, to string) pointer {
 	_, isStep := p.step()
-	switch step := strconv.FormatUint(numberIn(to), 10); {
+	switch step := strconv.FormatUint(from.job.stepOf(to), 10); {
 	case p.value() == "" && from.Format == megatron:
 		p.text = step
 	case p.value() == "":
@@ -167,21 +171,30 @@ func (h shelf) listPointers(dir string) (pointers []pointer) {
 	return pointers
 }
 
-// correctPointers makes each wrong pointer name the best save of its series, if isDue accepts that target. It looks in
-// the directories from a save up to the one above the declared directory: "latest" often lies beside "checkpoints/".
+// correctPointers makes each wrong pointer name the best save of its series, if isDue accepts that target.
 func (all saves) correctPointers(isDue func(target *save) bool) error {
 	visited := map[string]bool{}
 	for _, s := range all {
-		for dir := s.directory(); !visited[dir] && checkpoint.Within(dir, filepath.Dir(s.shelf.declared)); dir = filepath.Dir(dir) {
-			visited[dir] = true
-			for _, p := range s.shelf.listPointers(dir) {
-				if err := all.correctPointer(p, isDue); err != nil {
-					return err
-				}
+		for _, p := range s.listUnvisitedPointers(visited) {
+			if err := all.correctPointer(p, isDue); err != nil {
+				return err
 			}
 		}
 	}
 	return nil
+}
+
+// listUnvisitedPointers returns the pointers that may name a save. Without a layout it looks in the directories from the save up to
+// the one above the declared directory: "latest" often lies beside "checkpoints/".
+func (s *save) listUnvisitedPointers(visited map[string]bool) (pointers []pointer) {
+	for dir := s.directory(); !visited[dir] && checkpoint.Within(dir, filepath.Dir(s.shelf.declared)); dir = filepath.Dir(dir) {
+		visited[dir] = true
+		if s.job.Layout != nil {
+			return s.listDeclaredPointers()
+		}
+		pointers = append(pointers, s.shelf.listPointers(dir)...)
+	}
+	return pointers
 }
 
 func (all saves) correctPointer(p pointer, isDue func(target *save) bool) error {
@@ -192,6 +205,10 @@ func (all saves) correctPointer(p pointer, isDue func(target *save) bool) error 
 	named := all[at]
 	target := all.best(named.isContinuedBy)
 	if !isDue(target) || !p.isWrong(named, target) {
+		return nil
+	}
+	if named.job.StalePointer == warn {
+		named.job.note(stalePointer, p.describeError(named, target))
 		return nil
 	}
 	to := ""
@@ -208,11 +225,14 @@ func (all saves) correctPointer(p pointer, isDue func(target *save) bool) error 
 		err = named.shelf.replace(p.redirected(named, to))
 		named.AsideMessage = fmt.Sprintf("%s was changed to name %s", filepath.Base(p.path), filepath.Base(to))
 	}
+	if err == nil {
+		named.job.note(stalePointer, p.describeError(named, target))
+	}
 	return named.noteRefusal(filepath.Base(p.path)+" was not corrected", err)
 }
 
-// isWrong reports whether the pointer must be changed from the save that it names to a target, which may be nil. One that
-// names an older save in its place stays: it may mark the best model, or be a person's way to go back.
+// isWrong reports whether the pointer must be changed from the save that it names to a target, which may be nil. A guessed
+// one that names an older save in its place stays: it may mark the best model, or be a person's way to go back.
 func (p pointer) isWrong(named, target *save) bool {
 	switch {
 	case target != nil && target.isReturning:
@@ -220,8 +240,9 @@ func (p pointer) isWrong(named, target *save) bool {
 	case p.isHidden || !named.isOwn():
 		return false
 	}
-	wasMoved := !named.isPresent && named.AsidePath != ""
-	return p.value() == "" || wasMoved
+	wasMoved := !named.isPresent && named.AsidePath != "" || named.wouldBeMoved
+	missesTarget := target != nil && target.Verdict == complete && target.root != named.root
+	return p.value() == "" || wasMoved || p.declaredFor != "" && missesTarget
 }
 
 // hasKept reports whether the pointer at a path was corrected before, so that a save that returns must undo that.
@@ -245,7 +266,8 @@ func (all saves) findOlderThanJob(s *save) (older string) {
 		path := filepath.Join(s.directory(), name)
 		isOfSeries := digits.ReplaceAllString(name, "0") == shape || s.Format == megatron && name == "release"
 		isInLedger := slices.ContainsFunc(all, func(other *save) bool { return other.root == path })
-		if isOfSeries && !isInLedger && numberIn(path) < numberIn(s.root) && numberIn(path) >= numberIn(older) {
+		step := s.job.stepOf(path)
+		if isOfSeries && !isInLedger && step < s.job.stepOf(s.root) && step >= s.job.stepOf(older) {
 			older = path
 		}
 	}

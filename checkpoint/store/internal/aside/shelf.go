@@ -60,10 +60,10 @@ func (h shelf) find(path, version string) (latest, freeName string) {
 // show one owner for all files, so the owner of the declared directory counts too.
 func (h shelf) isUsers(dir string) bool {
 	var own, declared syscall.Stat_t
-	if syscall.Lstat(dir, &own) != nil || syscall.Stat(h.declared, &declared) != nil {
+	if syscall.Lstat(dir, &own) != nil || own.Mode&syscall.S_IFMT != syscall.S_IFDIR {
 		return false
 	}
-	return own.Mode&syscall.S_IFMT == syscall.S_IFDIR && (int(own.Uid) == os.Geteuid() || own.Uid == declared.Uid)
+	return int(own.Uid) == os.Geteuid() || syscall.Stat(h.declared, &declared) == nil && own.Uid == declared.Uid
 }
 
 // create makes a hidden directory. It is private, because its contents may come from a private directory.
