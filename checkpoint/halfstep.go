@@ -3,7 +3,9 @@ package checkpoint
 import (
 	"maps"
 	"path"
+	"regexp"
 	"slices"
+	"strings"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -11,9 +13,22 @@ import (
 // stepParts has the places in the ledger of what a run saved at one step, by series.
 type stepParts map[string]int
 
+// partRules say what a feature level tells apart from the parts of one state.
+type partRules struct{ hasStages, hasExports bool }
+
+// wholeStateName is a name that has no word for what it holds, such as ckpt_step400.pt, and so names no part.
+var wholeStateName = regexp.MustCompile(`(?i)^(ckpt|checkpoint|snapshot|global|steps?|iter(ation)?|epoch|pth?|tar|[^a-z])*$`)
+
+// isWholeState reports whether a save needs no weights beside it. A file with nothing but the optimizer is not weights only either, so
+// the name must tell.
+func isWholeState(c *apiv1.Checkpoint, series string) bool {
+	isNamedSo := wholeStateName.MatchString(path.Base(series)) && !strings.Contains(strings.ToLower(path.Base(path.Dir(series))), "optim")
+	return isNamedSo && !c.GetWeightsOnly()
+}
+
 // excludeHalfSteps excludes the newest step of a run if it lacks a part and the step before it is whole. It never goes back further: a series
 // that has ended must not hold the job at its last step.
-func excludeHalfSteps(ledger []*apiv1.Checkpoint, positions []position, excluded []bool, hasStages bool) {
+func excludeHalfSteps(ledger []*apiv1.Checkpoint, positions []position, excluded []bool, rules partRules) {
 	runs := map[string][]int{}
 	for i, p := range positions {
 		if excluded[i] || !p.numbered() || isResultName(path.Base(p.series)) || p.countsWithinStep() {
@@ -23,14 +38,14 @@ func excludeHalfSteps(ledger []*apiv1.Checkpoint, positions []position, excluded
 		runs[run] = append(runs[run], i)
 	}
 	for _, run := range runs { // runs have no entries in common, so their order does not matter
-		if hasStages {
+		if rules.hasStages {
 			run = lastStage(ledger, positions, run)
 		}
 		hasParts := slices.ContainsFunc(run, func(i int) bool { return positions[i].series != positions[run[0]].series })
 		if !hasParts {
 			continue
 		}
-		for _, i := range halfStep(ledger, groupByStep(run, positions)) {
+		for _, i := range halfStep(ledger, groupByStep(run, positions), rules) {
 			excluded[i] = true
 		}
 	}
@@ -83,7 +98,7 @@ func groupByStep(run []int, positions []position) []stepParts {
 
 // halfStep returns the newest of the steps that has a complete part, if the job should resume from the one before it. A part is expected if
 // the two steps before had it: what is saved at longer intervals is not missed.
-func halfStep(ledger []*apiv1.Checkpoint, steps []stepParts) stepParts {
+func halfStep(ledger []*apiv1.Checkpoint, steps []stepParts, rules partRules) stepParts {
 	isThere := func(parts stepParts, series string) bool {
 		i, ok := parts[series]
 		return ok && usable(ledger[i]) && (ledger[i].GetVerdict() == complete || ledger[i].GetVerdict() == unknown)
@@ -97,7 +112,9 @@ func halfStep(ledger []*apiv1.Checkpoint, steps []stepParts) stepParts {
 		return nil
 	}
 	newest, previous, earlier := steps[last], steps[last-1], steps[max(0, last-2)]
+	needsNoExport := false
 	for series, i := range newest {
+		needsNoExport = needsNoExport || rules.hasExports && isResumable(i) && isWholeState(ledger[i], series)
 		before, ok := previous[series]
 		if isResumable(i) && (!ok || !isResumable(before) || compareContents(ledger[before], ledger[i]) < 0) {
 			return nil // the step before cannot stand in for it
@@ -111,7 +128,8 @@ func halfStep(ledger []*apiv1.Checkpoint, steps []stepParts) stepParts {
 		if !isThere(previous, series) {
 			return nil
 		}
-		lacksPart = lacksPart || !isThere(newest, series)
+		isOptional := needsNoExport && ledger[previous[series]].GetWeightsOnly()
+		lacksPart = lacksPart || !isOptional && !isThere(newest, series)
 	}
 	if !lacksPart {
 		return nil

@@ -207,22 +207,28 @@ func Excluded(job *apiv1.Job, ledger []*apiv1.Checkpoint) []bool {
 
 // ExcludedBeside is Excluded for a caller that knows whether the other job of a foreign entry ran at the same time as this job.
 func ExcludedBeside(job *apiv1.Job, ledger []*apiv1.Checkpoint, ranBeside func(*apiv1.Checkpoint) bool) []bool {
-	return findExcluded(job, ledger, ranBeside, false)
+	return findExcluded(job, ledger, ranBeside, partRules{})
 }
 
 // ExcludedInStages is ExcludedBeside from feature level 11 on. It does not take trainings that ran one after the other
 // for parts of one state.
 func ExcludedInStages(job *apiv1.Job, ledger []*apiv1.Checkpoint, ranBeside func(*apiv1.Checkpoint) bool) []bool {
-	return findExcluded(job, ledger, ranBeside, true)
+	return findExcluded(job, ledger, ranBeside, partRules{hasStages: true})
 }
 
-func findExcluded(job *apiv1.Job, ledger []*apiv1.Checkpoint, ranBeside func(*apiv1.Checkpoint) bool, hasStages bool) []bool {
+// ExcludedDespiteExports is ExcludedInStages from feature level 12 on. It does not take exported weights for a part that a full training
+// state lacks.
+func ExcludedDespiteExports(job *apiv1.Job, ledger []*apiv1.Checkpoint, ranBeside func(*apiv1.Checkpoint) bool) []bool {
+	return findExcluded(job, ledger, ranBeside, partRules{hasStages: true, hasExports: true})
+}
+
+func findExcluded(job *apiv1.Job, ledger []*apiv1.Checkpoint, ranBeside func(*apiv1.Checkpoint) bool, rules partRules) []bool {
 	positions := locate(ledger)
 	excluded := ofOtherJobs(job, ledger, positions)
 	for i, isConcurrent := range ofConcurrentJobs(job, ledger, positions, ranBeside) {
 		excluded[i] = excluded[i] || isConcurrent
 	}
-	excludeHalfSteps(ledger, positions, excluded, hasStages)
+	excludeHalfSteps(ledger, positions, excluded, rules)
 	return excluded
 }
 

@@ -361,6 +361,14 @@ const (
 	Successors = 12
 	// RejectedSaves holds a job whose program has loaded a save that was rejected.
 	RejectedSaves = 12
+	// UncommittedSaves takes the save that follows the last commit of a series for torn, also at the path of a commit that is set aside.
+	UncommittedSaves = 12
+	// OptionalExports resumes from a full training state although the weights that were exported beside earlier ones are missing.
+	OptionalExports = 12
+	// EvaluatedModels evaluates a step once, and by its model's file.
+	EvaluatedModels = 12
+	// VanishedSaves believes a node that the newest checkpoint is gone.
+	VanishedSaves = 12
 	// Policies stores with each job what Muster may do to it, and records what it has done or would have.
 	Policies = 12
 )

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -92,17 +93,35 @@ func (r *review) count(at int) {
 	if c.VerifiedNumber > 0 || !isVerified(c) || isRepetition(r.entries, c) {
 		return
 	}
-	if part := findOtherPart(r.entries, c); part != nil {
+	part := findOtherPart(r.entries, c)
+	if part == nil && r.knowsModels() {
+		part = findSource(r.tx.View(), r.entries, c)
+	}
+	if part != nil {
 		r.change(at, func(c *apiv1.Checkpoint) { c.VerifiedNumber = part.VerifiedNumber })
+		return
+	}
+	canWait := r.training.Spec.Evaluation != nil && !state.Ended(r.training.Status.State)
+	if r.knowsModels() && canWait && awaitsModel(r.entries, c) {
 		return
 	}
 	r.counts.Count++
 	r.counts.LastStep = c.Step
 	r.change(at, func(c *apiv1.Checkpoint) { c.VerifiedNumber = r.counts.Count })
-	notify.CheckpointVerified(r.tx, r.training, c)
+	notify.CheckpointVerified(r.tx, r.training, r.subjectOf(c))
 	if options := r.training.Spec.Evaluation; options != nil && r.counts.Count%max(1, options.Every) == 0 {
 		r.makeDue(at)
 	}
+}
+
+func (r *review) knowsModels() bool { return r.tx.State.Level() >= level.EvaluatedModels }
+
+// subjectOf returns the part of a counted checkpoint's step that is to be evaluated.
+func (r *review) subjectOf(c *apiv1.Checkpoint) *apiv1.Checkpoint {
+	if r.knowsModels() && isOptimizer(c) {
+		return cmp.Or(findModel(r.entries, c), c)
+	}
+	return c
 }
 
 // makeDue lets a checkpoint take the place of the one that waits, because the newest result is worth the most.
@@ -140,7 +159,7 @@ func (r *review) submitWaiting() {
 }
 
 func (r *review) submit(at int) {
-	result := r.queue.Submit(r.training, r.entries[at])
+	result := r.queue.Submit(r.training, r.subjectOf(r.entries[at]))
 	if result.Refusal == nil {
 		r.counts.Evaluations++
 		r.counts.ActiveJobIds = append(r.counts.ActiveJobIds, result.JobId)

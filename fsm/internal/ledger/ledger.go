@@ -47,6 +47,8 @@ func Enter(tx txn.Tx, job uint32, writer *apiv1.Fence, e *apiv1.Checkpoint, comm
 	keepAside(tx, e)
 	if committed {
 		applyLayout(tx.State.Job(job), e)
+	} else if tx.State.Level() >= level.UncommittedSaves {
+		requireCommit(tx.View(), e)
 	}
 	keepEvaluation(tx.State.Ledger(job), e)
 	if tx.State.Level() >= level.Restarts {
@@ -73,6 +75,14 @@ func applyLayout(job *apiv1.Job, commit *apiv1.Checkpoint) {
 	hasLayout := job.Spec.Checkpoint.GetLayout() != nil && checkpoint.DeclaredAbove(job, commit.Path) != ""
 	if hasLayout && commit.Format == apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DECLARED {
 		commit.Format = apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DESCRIBED
+	}
+}
+
+// requireCommit makes a scanned save partial if its program would have committed it. A commit that comes later replaces the entry.
+func requireCommit(v *state.View, scanned *apiv1.Checkpoint) {
+	if checkpoint.LacksCommit(scanned, v.Ledger(scanned.JobId), v.Job(scanned.JobId).Spec.Checkpoint.GetLayout()) {
+		scanned.Verdict = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL
+		scanned.Reason = "the job committed the saves before it, but not this one"
 	}
 }
 

@@ -128,7 +128,8 @@ func ReconcileWithCommit(v *state.View, job uint32, scanned *apiv1.Checkpoint) (
 		return true
 	}
 	commit := ledger[at]
-	if !checkpoint.IsCommitted(commit) || commit.Torn || commit.Pruned {
+	hasLeftPath := commit.AsidePath != "" && commit.ManifestHash != scanned.ManifestHash && v.Level() >= level.UncommittedSaves
+	if !checkpoint.IsCommitted(commit) || commit.Torn || commit.Pruned || hasLeftPath {
 		return true
 	}
 	isSavedAgain := scanned.ManifestHash != commit.ManifestHash && (commit.ModifyTime == nil || records.Nanos(scanned.ModifyTime) > records.Nanos(commit.ModifyTime))
@@ -212,6 +213,9 @@ func findExclusions(v *state.View, job *apiv1.Job, ledger []*apiv1.Checkpoint) [
 	find := checkpoint.ExcludedBeside
 	if v.Level() >= level.TrainingSteps {
 		find = checkpoint.ExcludedInStages
+	}
+	if v.Level() >= level.OptionalExports {
+		find = checkpoint.ExcludedDespiteExports
 	}
 	return find(job, ledger, func(c *apiv1.Checkpoint) bool {
 		other := v.Job(c.OtherJobId)
