@@ -33,7 +33,7 @@ func Warnings(spec *apiv1.JobSpec, text string, isWrapped bool) (warnings []stri
 		if !matches(`^#!.*pipefail`, text) {
 			warnings = append(warnings, s.checkPipes())
 		}
-		warnings = append(warnings, s.checkOutputName())
+		warnings = append(warnings, s.checkOutputName(), s.checkMilestones())
 		warnings = append(warnings, s.checkFlags()...)
 	}
 	return slices.DeleteFunc(warnings, func(warning string) bool { return warning == "" })
@@ -91,6 +91,14 @@ func (s script) checkPipes() string {
 		}
 	}
 	return ""
+}
+
+// checkMilestones looks for saves that Megatron-LM keeps for good, and that retention takes for ordinary ones.
+func (s script) checkMilestones() string {
+	if s.spec.GetCheckpoint().GetKeep() == 0 || !s.mentions(`--save-retain-interval\b`) {
+		return ""
+	}
+	return "--checkpoint-keep also deletes the milestones of `--save-retain-interval`; omit --checkpoint-keep, or pin them"
 }
 
 // outputOption matches an option that says where a program saves, and its value.

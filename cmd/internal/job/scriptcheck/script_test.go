@@ -57,6 +57,15 @@ func TestOnlyWhatDefeatsRecoveryGetsAWarning(t *testing.T) {
 	}
 }
 
+func TestMilestonesGetAWarningOnlyBesideRetention(t *testing.T) {
+	for keep := range uint32(2) {
+		spec := &apiv1.JobSpec{Checkpoint: &apiv1.CheckpointOptions{Keep: keep}}
+		if got := Warnings(spec, "#!/bin/sh\nsrun pretrain --save-retain-interval 20", false); len(got) != int(keep) {
+			t.Errorf("with %d saves kept: %q", keep, got)
+		}
+	}
+}
+
 func TestACheckpointDirectoryMustBeReachable(t *testing.T) {
 	for _, test := range []struct{ dir, workDir, want string }{
 		{"/no-such/run-%j/saves", "/home", "/no-such does not exist"},
