@@ -123,22 +123,34 @@ func (f *fileReader) readSaves(section yamlproto.Pair) {
 	}
 	f.readKeys(section.Value, []key{
 		{"dir", f.each(&f.checkpoint.Directories, f.directory)},
-		{"name", f.one(func(text string) error { return setSaveName(layout, text) })},
-		{"marker", f.one(func(text string) error { return setMarker(layout, text) })},
-		{"pointers", f.each(&layout.Pointers, func(text string) error { return addPointer(layout, text) })},
+		{"name", f.one(func(text string) error { layout.Name = strings.TrimSuffix(text, "/"); return f.checkLayout(layout) })},
+		{"marker", f.one(func(text string) error { layout.Marker = text; return f.checkLayout(layout) })},
+		{"pointers", f.each(&layout.Pointers, func(text string) error {
+			layout.Pointers = append(layout.Pointers, text)
+			return f.checkLayout(layout)
+		})},
 		{"keep", f.one(f.keep)}, {"resume-args", f.one(f.resumeArgs)}, {"elsewhere", f.one(f.elsewhere)},
 	})
-	isDescribed := layout.Name != "" || layout.Marker != "" || len(layout.Pointers) > 0
+	isDescribed := layout.Name != ""
 	hasDirectory := len(f.checkpoint.Directories) > 0 || len(f.given("checkpoint-dir")) > 0
 	switch {
-	case f.Err() != nil: // The missing key may only be misspelt.
-	case isDescribed && layout.Name == "":
-		f.report(section, errors.New("marker and pointers need the name of a save; add it, for example name: 'snap-{step}'"))
+	case f.Err() != nil: // dir may only be misspelt.
 	case (isDescribed || f.checkpoint.Keep > 0) && !hasDirectory:
 		f.report(section, errors.New("name and keep apply only in declared directories; add dir, or give --checkpoint-dir"))
 	case isDescribed:
 		f.checkpoint.Layout = layout
 	}
+}
+
+// checkLayout is called after each key, so that a mistake is reported at its own line, and only there.
+func (f *fileReader) checkLayout(layout *apiv1.SaveLayout) error {
+	if f.Err() != nil {
+		return nil
+	}
+	if layout.Name == "" {
+		return errors.New("the saves have no name; give one, for example name: 'snap-{step}'")
+	}
+	return policy.CheckLayout(layout)
 }
 
 func (f *fileReader) elsewhere(text string) error {

@@ -23,7 +23,7 @@ func Command(a *cli.App) *cobra.Command {
 The response is act, warn (only record what Muster would do) or off.`,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(showCommand(a), setCommand(a))
+	c.AddCommand(showCommand(a), setCommand(a), tryCommand(a))
 	return c
 }
 

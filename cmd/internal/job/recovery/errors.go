@@ -3,52 +3,20 @@ package recovery
 import (
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// These functions read how a policy file describes a program. The controllers check the same, but cannot name the line.
+// These functions read the errors that a policy file describes. The controllers check the same, but cannot name the line.
 
 // The bounds are those of the API.
 const (
-	maxPointers                    = 8
 	maxErrorRules, maxErrorName    = 32, 32
 	maxPhrases                     = 8
 	minPhraseBytes, maxPhraseBytes = 4, 128
 )
-
-func setSaveName(layout *apiv1.SaveLayout, text string) error {
-	if !strings.Contains(text, "{step}") {
-		return fmt.Errorf("%q has no {step}; put that where the name has the training step, as in 'snap-{step}'", text)
-	}
-	if !filepath.IsLocal(text) {
-		return fmt.Errorf("%q is not below dir; give a path that is relative to it", text)
-	}
-	layout.Name = filepath.Clean(text)
-	return nil
-}
-
-func setMarker(layout *apiv1.SaveLayout, text string) error {
-	if !filepath.IsLocal(strings.TrimPrefix(text, "../")) {
-		return fmt.Errorf("%q is neither in the save nor beside it; write for example DONE or '../done-{step}'", text)
-	}
-	layout.Marker = filepath.Clean(text)
-	return nil
-}
-
-func addPointer(layout *apiv1.SaveLayout, text string) error {
-	if !filepath.IsLocal(text) {
-		return fmt.Errorf("%q is not in the directory of the saves; give a path that is relative to it", text)
-	}
-	if len(layout.Pointers) == maxPointers {
-		return fmt.Errorf("there are too many; name at most %d", maxPointers)
-	}
-	layout.Pointers = append(layout.Pointers, filepath.Clean(text))
-	return nil
-}
 
 func setErrorName(rule *apiv1.OwnErrorRule, text string) error {
 	if len(text) > maxErrorName || strings.Trim(text, "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_") != "" {
