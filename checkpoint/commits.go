@@ -20,7 +20,8 @@ func LacksCommit(scanned *apiv1.Checkpoint, ledger []*apiv1.Checkpoint, layout *
 	var others []*apiv1.Checkpoint
 	for i, c := range ledger {
 		isSamePath := c.GetPath() == scanned.GetPath()
-		if isSamePath && IsCommitted(c) && usable(c) {
+		isSameSave := usable(c) || c.GetManifestHash() == scanned.GetManifestHash() // A rollback may return to a rejected commit.
+		if isSamePath && IsCommitted(c) && isSameSave {
 			return false
 		}
 		isOutOfChoice := c.GetSkipped() || c.GetAbandoned() || c.GetAsidePath() != ""

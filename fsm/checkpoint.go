@@ -105,8 +105,7 @@ func (m *Machine) checkpointSeen(node uint32, line *logv1.TaskReport, seen *logv
 	}
 	if e.Pruned || e.Torn {
 		defer m.reviewEvaluations(line.JobId)
-		// The node reports only once that files are gone, and their successor may still be settling.
-		mayRefuse := e.Pruned && m.s.Level() < level.VanishedSaves
+		mayRefuse := e.Pruned && !ledger.HasVanished(&m.s.View, line.JobId, e)
 		return ledger.ChangeEntry(m.tx(), m.s.Job(line.JobId), e.Path, func(c *apiv1.Checkpoint) {
 			c.Pruned, c.Torn = c.Pruned || e.Pruned, c.Torn || e.Torn
 		}, mayRefuse)

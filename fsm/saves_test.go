@@ -12,8 +12,8 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
-// enterSaves takes words of the form "NAME@STEP" below /out. Letters after the step mean committed, unknown, weights only, described
-// and gone.
+// enterSaves takes words of the form "NAME@STEP" below /out. Letters after the step mean committed, unknown, weights only, described,
+// gone, and that the files are those of the path's entry.
 func (s *scriptRun) enterSaves(words string) {
 	s.t.Helper()
 	for word := range strings.FieldsSeq(words) {
@@ -22,6 +22,9 @@ func (s *scriptRun) enterSaves(words string) {
 		c := s.sampled(apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_UNSPECIFIED, 0)
 		_, _ = fmt.Sscanf(marks, "%d", &c.Step)
 		c.Path, c.WeightsOnly, c.Pruned = "/out/"+name, has("w"), has("g")
+		if at := recovery.Find(s.m.s.Ledger(s.job), c.Path); has("s") {
+			c.ManifestHash = s.m.s.Ledger(s.job)[at].ManifestHash
+		}
 		if has("u") {
 			c.Verdict = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNKNOWN
 		}
@@ -58,7 +61,7 @@ func TestTheSaveAfterTheLastCommitCountsAsTorn(t *testing.T) {
 		{"committed late", level.Max, plain, "step1@1c step2@2u step2@2c", ""},
 		{"commits have stopped", level.Max, plain, "step1@1c step2@2u step3@3u step4@4u", "2"},
 		{"one commit at a notice", level.Max, plain, "step1@1u step2@2c step3@3u", ""},
-		{"the commit is gone", level.Max, plain, "step1@1c step1@1g step2@2u", ""},
+		{"the commit is gone", level.Max, plain, "step1@1c step2@2c other@9c step2@2gs step3@3u", ""},
 		{"another series", level.Max, plain, "step1@1c ema/step2@2u", ""},
 		{"known to be complete", level.Max, plain, "step1@1c step2@2", ""},
 		{"described", level.Max, describeSaves(""), "v1@1c v2@2d", "2"},
@@ -122,11 +125,28 @@ func TestAFullStateNeedsNoExportBesideIt(t *testing.T) {
 }
 
 func TestTheLedgerLearnsThatItsNewestSaveIsGone(t *testing.T) {
-	s := startScript(t, level.Max)
-	s.enterSaves("step1@1 step1@1g step2@2")
-	s.expectSteps("1", (*apiv1.Checkpoint).GetPruned)
-	if newest := recovery.Newest(s.m.s.Ledger(s.job)); newest.GetStep() != 2 {
-		t.Errorf("the job would resume from %v", newest)
+	for _, c := range []struct {
+		name        string
+		level       uint32
+		saves, gone string
+	}{
+		{"deleted", level.Max, "step1@1", "1"},
+		{"released", level.VanishedSaves - 1, "step1@1", ""},
+		{"saved again", level.Max, "step1@1 step1@2", ""},
+		{"committed", level.Max, "step1@1 step1@1cs", ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := startScript(t, c.level)
+			first, later, _ := strings.Cut(c.saves, " ")
+			s.enterSaves(first)
+			gone := &apiv1.Checkpoint{Path: "/out/step1", ManifestHash: s.m.s.Ledger(s.job)[0].ManifestHash, Pruned: true}
+			s.enterSaves(later)
+			n, event := s.m.s.Node(1), &logv1.TaskReport_CheckpointSeen{CheckpointSeen: &logv1.CheckpointSeen{Checkpoint: gone}}
+			s.do(agentOf(n.Spec.Name), &logv1.ReportTasks{Node: 1, Epoch: n.Epoch, Instance: n.Instance, Reports: []*logv1.TaskReport{
+				{JournalId: 1, JobId: s.job, Fence: s.fence, Event: event},
+			}})
+			s.expectSteps(c.gone, (*apiv1.Checkpoint).GetPruned)
+		})
 	}
 }
 
@@ -136,7 +156,7 @@ func TestEachStepIsEvaluatedOnceByItsModel(t *testing.T) {
 		level       uint32
 		saves, want string
 	}{
-		{"converted", level.Max, "step1@1 step2@2 step1-hf@1w step1@1g step3@3 step1-hf-hf@1w", "step1 step2 step3"},
+		{"converted", level.Max, "step1@1 step2@2 step1-hf@1w step1@1gs step3@3 step1-hf-hf@1w", "step1 step2 step3"},
 		{"converted, as released", level.EvaluatedModels - 1, "step1@1 step2@2 step1-hf@1w", "step1 step2 step1-hf"},
 		{"a second training", level.Max, "a/step1@1 a/step2@2 b/step1@1w", "a/step1 a/step2 b/step1"},
 		{"the model first", level.Max, "model_step1.pt@1u optimizer_step1.pt@1", "model_step1.pt"},

@@ -161,6 +161,14 @@ func mayPin(v *state.View, job uint32, path string) *apiv1.ErrorDetail {
 	return nil
 }
 
+// HasVanished reports whether a node's report that files are gone holds even for the newest entry. The node reports that only once, and
+// the next save may still be settling. But the report may be about an earlier save at that path, and a scan need not recognise a commit.
+func HasVanished(v *state.View, job uint32, gone *apiv1.Checkpoint) bool {
+	entries := v.Ledger(job)
+	at := recovery.Find(entries, gone.Path)
+	return v.Level() >= level.VanishedSaves && at >= 0 && entries[at].ManifestHash == gone.ManifestHash && !checkpoint.IsCommitted(entries[at])
+}
+
 // ChangeEntry changes the entry of a path. The one that a job would resume from is not pruned while the job can go on.
 func ChangeEntry(tx txn.Tx, job *apiv1.Job, path string, change func(*apiv1.Checkpoint), prunes bool) *apiv1.ErrorDetail {
 	ledger := tx.State.Ledger(job.Id)
