@@ -86,7 +86,10 @@ func findPrinter(steps []*step, bad *apiv1.BadOutput, at *timestamppb.Timestamp)
 	if len(running) == 0 {
 		return nil
 	}
-	hasGoodLine := func(s *step) bool { return bad.GoodTime != nil && s.from <= records.Nanos(bad.GoodTime) }
+	// A node dates a line by the reading before it, which for a step's first lines is while the step is prepared.
+	hasGoodLine := func(s *step) bool {
+		return bad.GoodTime != nil && records.Nanos(s.CreateTime) <= records.Nanos(bad.GoodTime)
+	}
 	if slices.ContainsFunc(running, hasGoodLine) {
 		running = slices.DeleteFunc(running, func(s *step) bool { return !hasGoodLine(s) })
 	}
