@@ -1,6 +1,8 @@
 package progress
 
 import (
+	"bytes"
+	"os"
 	"strings"
 	"testing"
 
@@ -39,5 +41,19 @@ func TestATriedLogShowsWhatANodeWouldFind(t *testing.T) {
 	}
 	if _, err := TryLog(strings.NewReader(""), &apiv1.RecoveryPolicy{Hang: &apiv1.HangDetection{ProgressPattern: "("}}); err == nil {
 		t.Error("an invalid pattern is accepted")
+	}
+}
+
+// The files are what a real Trainer printed, which had 57 steps to make and evaluated at every 20th.
+func TestOnlyATrainerThatWasStoppedIsUnfinished(t *testing.T) {
+	for name, lastStep := range map[string]uint64{"finished": 57, "stopped": 23} {
+		log, err := os.ReadFile("testdata/trainer-" + name + ".txt")
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := TryLog(bytes.NewReader(log), nil)
+		if err != nil || got.LastStep != lastStep || got.TotalSteps != 57 || got.IsUnfinished != (lastStep < 57) {
+			t.Errorf("%s: %+v, %v", name, got, err)
+		}
 	}
 }

@@ -277,7 +277,9 @@ func (f *Follower) runRound(ctx context.Context, q question) {
 	f.logs, f.errorTime = f.files.listLogs(), f.files.findErrorTime()
 	f.mu.Unlock()
 	f.files.dropEnded()
-	f.files.memory.save(f.files.all)
+	if ctx.Err() == nil { // Otherwise a failure may not have reached the journal, and the next agent must read it again.
+		f.files.memory.save(f.files.all)
+	}
 }
 
 func (f *Follower) readFiles(ctx context.Context, q question) {
