@@ -117,11 +117,11 @@ libc.pthread_spin_init(lock, 0); libc.pthread_spin_lock(lock); libc.pthread_spin
 }
 
 func TestOnlyALastingWaitForAnotherJobIsFound(t *testing.T) {
-	const named = `ln -s "$(command -v sh)" sbatch; ln -s sbatch muster; echo 'sleep 99; :' | tee wait >logs; ` + shellStep
+	const named = `ln -s "$(command -v sh)" sbatch; ln -s sbatch muster; echo 'sleep 99; :' | tee submit >logs; ` + shellStep
 	runAtOnce(t, map[string]string{
-		"sbatch waits": named + "./sbatch wait",
-		"muster waits": named + "./muster -e wait 7",
-		"logs":         named + "./muster logs wait",
+		"sbatch waits": named + "./sbatch submit",
+		"muster waits": named + "./muster -e submit --wait",
+		"logs":         named + "./muster logs submit",
 		"submissions":  named + "while :; do ./sbatch -c 'sleep 0.5; :'; done",
 	}, func(t *testing.T, m *Meter) {
 		time.Sleep(submitTime)

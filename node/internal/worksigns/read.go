@@ -39,7 +39,7 @@ func mayWaitForJob(commandLine string) bool {
 	case "sbatch":
 		return true
 	case "muster":
-		verbs = []string{"wait", "submit"}
+		verbs = []string{"submit", "run"}
 	case "scontrol":
 		verbs = []string{"wait_job"}
 	default:
