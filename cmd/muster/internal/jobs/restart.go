@@ -22,6 +22,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
 	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 	"github.com/muster-hpc/muster/rpc/client"
 	"github.com/muster-hpc/muster/rpc/errdetail"
 )
@@ -285,7 +286,7 @@ func (r *restart) describeResult(ctx context.Context, api *client.Client, before
 		}
 	}
 	fmt.Fprintln(out, text)
-	setsAside := len(spec.Checkpoint.GetDirectories()) > 0 && !spec.Checkpoint.LeaveInPlace
+	setsAside := len(spec.Checkpoint.GetDirectories()) > 0 && policy.Acts(spec, policy.BadSave)
 	if r.request.FromStep != nil && len(spec.Checkpoint.GetResumeArgs()) == 0 && !setsAside {
 		fmt.Fprintln(r.app.ErrOut, "muster: note: the job has no --resume-args; its program must load $MUSTER_CHECKPOINT_PATH, not the newest checkpoint that it finds")
 	}
