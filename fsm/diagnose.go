@@ -65,6 +65,9 @@ func caseOf(v *View, a *apiv1.Attempt, found *apiv1.Diagnosis) diagnosis.Case {
 		OwesNodes:             staysAway(v, a, found.Symptom),
 		IsSuspendedByOperator: a.Suspension.GetByOperator(),
 	}
+	if c.Older != nil && trainings.ResumesOtherTraining(v, a) {
+		c.Older = nil
+	}
 	c.HasLoadedBadSave = resumes.HasLoadedBadSave(v, a)
 	if diagnosis.IsOpen(found) && a.BadOutput == nil && found.Symptom != classHang && trainings.DecidesOutcome(c.Spec) {
 		c.Successor = trainings.FindSuccessor(v, a, diagnosis.FailedStep(v, a))

@@ -39,7 +39,7 @@ func doubtAboutLocal(v *View, last *apiv1.Attempt, local, shared *apiv1.ResumePo
 	switch why := doubtAboutAllLocal(v, last); {
 	case why != "":
 		return why
-	case ledger.MayBeSpoiled(last, local):
+	case ledger.MayBeSpoiled(v, last, local):
 		return "it may hold the failure that followed: " + last.BadOutput.Message
 	case local.Attempt != last.Number && !wasResumedFrom:
 		return "a later attempt has resumed from another checkpoint"

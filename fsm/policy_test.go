@@ -217,8 +217,16 @@ func TestARepeatedDivergenceEndsOnlyItsTrial(t *testing.T) {
 	}{
 		"another trial follows": {func(*scriptRun) {}, trial, true},
 		"it is the last trial":  {trial, func(*scriptRun) {}, true},
-		"it is the only one":    {func(*scriptRun) {}, func(s *scriptRun) { s.exit(s.srun("upload"), 0) }, false},
-		"it is the last stage":  {func(s *scriptRun) { s.train("pretrain", 0, "/out/pre", 50) }, func(*scriptRun) {}, false},
+		"the others are finished": {func(s *scriptRun) {
+			if s.fence.Attempt == 1 {
+				s.train("train low", 0, "/out/low", 50)
+			} else {
+				s.exit(s.srun("train low"), 0)
+			}
+		}, func(*scriptRun) {}, true},
+		"a preparation is no trial": {func(s *scriptRun) { s.exit(s.srun("train --prepare"), 0) }, func(*scriptRun) {}, false},
+		"it is the only one":        {func(*scriptRun) {}, func(s *scriptRun) { s.exit(s.srun("upload"), 0) }, false},
+		"it is the last stage":      {func(s *scriptRun) { s.train("pretrain", 0, "/out/pre", 50) }, func(*scriptRun) {}, false},
 	} {
 		s := startScript(t, level.Policies, withPolicy(nil))
 		var step *apiv1.Step

@@ -60,14 +60,14 @@ func TestADivergenceSpoilsNoSaveOfAnEarlierTraining(t *testing.T) {
 		"before its first save": {level.EarlierTrainings, func(s *scriptRun) { s.srun("sft") }, ""},
 		"after its own saves": {level.EarlierTrainings, func(s *scriptRun) {
 			s.srun("sft")
-			s.save("/out/sft", 30, 60)
-		}, "60"},
-		"no other step has begun": {level.EarlierTrainings, func(*scriptRun) {}, "200 400"},
-		"at the released level":   {level.EarlierTrainings - 1, func(s *scriptRun) { s.srun("sft") }, "200 400"},
+			s.save("/out/sft", 30, 45)
+		}, "45"},
+		"no other step has begun": {level.EarlierTrainings, func(*scriptRun) {}, "60 70"},
+		"at the released level":   {level.EarlierTrainings - 1, func(s *scriptRun) { s.srun("sft") }, "60 70"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := startScript(t, c.level)
-			s.train("pretrain", 0, "/out/pre", 200, 400)
+			s.train("pretrain", 0, "/out/pre", 60, 70)
 			c.play(s)
 			s.divergeAfter(40)
 			s.exitScript(1)
@@ -152,6 +152,36 @@ func TestOtherFirstStepsBesideARejectedSaveStopNothing(t *testing.T) {
 		s := restartBesideRejectedSave(t, c.level)
 		if s.logSteps(c.steps...); s.attempt().State != attemptRunning {
 			t.Errorf("%s: %s", name, text(s.attempt()))
+		}
+	}
+}
+
+func TestTimeDecidesAboutSavesThatCountSomethingElseThanTheLog(t *testing.T) {
+	for at, wantSkipped := range map[uint32]string{level.EarlierTrainings: "61440", level.EarlierTrainings - 1: "20480 40960 61440"} {
+		s := startScript(t, at)
+		s.save("/out", 20480, 40960)
+		goodTime := s.stamp()
+		s.save("/out", 61440)
+		s.tell(&apiv1.BadOutput{GoodStep: 24, GoodTime: goodTime, Message: "NaN"})
+		s.exitScript(1)
+		s.expectSteps(wantSkipped, (*apiv1.Checkpoint).GetSkipped)
+	}
+}
+
+func TestAFailingTrialNeverSendsAFinishedOneBack(t *testing.T) {
+	for at, isSentBack := range map[uint32]bool{level.EarlierTrainings: false, level.EarlierTrainings - 1: true} {
+		s, hasSkipped := startScript(t, at), false
+		s.train("train high", 0, "/out/high", 30, 40)
+		for try := 0; try < 6 && !s.isHeld(); try++ {
+			s.exit(s.srun("train low"), 1)
+			s.exitScript(1)
+			hasSkipped = hasSkipped || slices.ContainsFunc(s.m.s.Ledger(s.job), (*apiv1.Checkpoint).GetSkipped)
+			if s.ms += 600_000; !s.isHeld() {
+				s.begin()
+			}
+		}
+		if hasSkipped != isSentBack {
+			t.Errorf("level %d: skipped: %v", at, hasSkipped)
 		}
 	}
 }

@@ -93,7 +93,8 @@ func TestThePolicyDecidesWhatIsChangedAndWhatIsOnlyReported(t *testing.T) {
 func TestADescribedProgramSeesTheChosenSave(t *testing.T) {
 	for _, c := range []struct{ name, layout, files, want string }{
 		{"a step in a pointer", "v{step}_2027,v{step}.ok,at", "v1_2027 v1.ok v2_2027 at=2", "at=1 v1.ok v1_2027"},
-		{"a link that is behind", "v{step},v{step}.ok,now", "v1 v1.ok v2 v2.ok now>v1", "now>v2 v1 v1.ok v2 v2.ok"},
+		{"a pointer that is behind", "v{step},v{step}.ok,now", "v1 v1.ok now=v1 v2 v2.ok", "now=v2 v1 v1.ok v2 v2.ok"},
+		{"a link that a person has moved back", "v{step},v{step}.ok,now", "v1 v1.ok v2 v2.ok now>v1", ""},
 		{"an emptied pointer", "s/v{step},,../now", "s/v1 s/v2 now=", "now=v2 s/v1 s/v2"},
 		{"a file in a step's directory", "g{step}/w,ok", "g1/w g1/ok g2/w g2/log", "g1/ok g1/w"},
 		{"the first save is torn", "v{step},DONE", "v1/w log", "log"},

@@ -6,7 +6,9 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/recovery"
+	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -60,7 +62,9 @@ func SkipAfterBadOutput(tx txn.Tx, a *apiv1.Attempt, unaffected map[string]bool)
 	}
 	job, entries := tx.State.Job(a.JobId), tx.State.Ledger(a.JobId)
 	isUnaffected := func(c *apiv1.Checkpoint) bool { return unaffected[c.Path] }
-	isInDoubt := func(c *apiv1.Checkpoint) bool { return !isUnaffected(c) && MayBeSpoiled(a, checkpoint.Point(c)) }
+	isInDoubt := func(c *apiv1.Checkpoint) bool {
+		return !isUnaffected(c) && MayBeSpoiled(tx.View(), a, checkpoint.Point(c))
+	}
 	// A save of another training is nothing that this one could resume from.
 	own := slices.DeleteFunc(checkpoint.Candidates(entries, job.Spec.Checkpoint), isUnaffected)
 	spared := findSpared(job, a, own, isInDoubt)
@@ -102,13 +106,15 @@ func isSavedNoLater(c, other *apiv1.Checkpoint) bool {
 }
 
 // MayBeSpoiled reports whether an attempt has saved a checkpoint too close to the failure in its output. That includes the last good
-// step: its loss was computed before its update. Without step numbers the times decide.
-func MayBeSpoiled(a *apiv1.Attempt, saved *apiv1.ResumePoint) bool {
+// step: its loss was computed before its update. Without comparable step numbers the times decide.
+func MayBeSpoiled(v *state.View, a *apiv1.Attempt, saved *apiv1.ResumePoint) bool {
 	bad := a.BadOutput
+	// A number far beyond the log's counts something else, such as tokens or an environment's steps.
+	hasOwnCounter := v.Level() >= level.EarlierTrainings && saved.Step-min(saved.Step, bad.GetGoodStep()) > bad.GetGoodStep()
 	switch {
 	case bad == nil || saved.Attempt != a.Number:
 		return false
-	case bad.GoodStep > 0 && saved.Step > 0:
+	case bad.GoodStep > 0 && saved.Step > 0 && !hasOwnCounter:
 		return saved.Step >= bad.GoodStep
 	}
 	return saved.SaveTime == nil || !records.Later(bad.GoodTime, saved.SaveTime)

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -116,12 +117,38 @@ func FindLastDivergence(v *state.View, a *apiv1.Attempt, hasSucceeded bool) *api
 	steps := stepsOf(v, a)
 	at := slices.IndexFunc(steps, func(s *step) bool { return s.Id == last.Id })
 	isOtherTraining := func(s *step) bool {
-		likeness := s.likenessTo(steps[at])
-		isTrial := hasSucceeded && s.hasCompleted() && likeness >= sameButForNumbers
+		isTrial := hasSucceeded && s.hasCompleted() && s.likenessTo(steps[at]) >= sameProgram && s.hasEverTrained(v, a)
 		return s.Divergence == nil && (isTrial || s.Id > last.Id && s.hasTrained)
 	}
 	if at < 0 || slices.ContainsFunc(steps, isOtherTraining) {
 		return nil
 	}
 	return last.Divergence
+}
+
+// hasEverTrained looks at the job's first attempts too, because after a restart a finished trial exits at once.
+func (s *step) hasEverTrained(v *state.View, a *apiv1.Attempt) bool {
+	const maxAttempts = 8 // It bounds the work of Apply.
+	isSameTraining := func(earlier *step) bool { return earlier.hasTrained && earlier.likenessTo(s) >= sameCommand }
+	for earlier := range v.Attempts(a.JobId) {
+		if earlier.Number <= maxAttempts && slices.ContainsFunc(stepsOf(v, earlier), isSameTraining) {
+			return true
+		}
+	}
+	return s.hasTrained
+}
+
+// ResumesOtherTraining reports whether an attempt's resume point was saved by a training that has completed, and only
+// other steps have failed. Going back would then merely undo that training.
+func ResumesOtherTraining(v *state.View, a *apiv1.Attempt) bool {
+	saver := v.Attempt(a.JobId, a.Resume.GetAttempt())
+	if v.Level() < level.EarlierTrainings || saver == nil {
+		return false
+	}
+	writer := findWriter(stepsOf(v, saver), &apiv1.Checkpoint{Path: a.Resume.Path})
+	if writer == nil || !writer.hasCompleted() {
+		return false
+	}
+	failed := slices.DeleteFunc(stepsOf(v, a), func(s *step) bool { return !HasFailed(s.Step) })
+	return len(failed) > 0 && writer.bestLikeness(failed) < sameCommand
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -34,6 +35,7 @@ var (
 type pointer struct {
 	path, text string
 	mode       fs.FileMode
+	changed    time.Time
 	// isHidden is set if it was set aside, because no save was left for it.
 	isHidden bool
 	// declaredFor is the directory of the saves whose layout lists the pointer; "" if the pointer is guessed from its name.
@@ -45,7 +47,7 @@ func readPointer(path string) (p pointer, ok bool) {
 	if err != nil {
 		return p, false
 	}
-	p = pointer{path: path, mode: info.Mode()}
+	p = pointer{path: path, mode: info.Mode(), changed: info.ModTime()}
 	if p.isLink() {
 		p.text, err = os.Readlink(path)
 		return p, err == nil
@@ -241,8 +243,17 @@ func (p pointer) isWrong(named, target *save) bool {
 		return false
 	}
 	wasMoved := !named.isPresent && named.AsidePath != "" || named.wouldBeMoved
-	missesTarget := target != nil && target.Verdict == complete && target.root != named.root
-	return p.value() == "" || wasMoved || p.declaredFor != "" && missesTarget
+	return p.value() == "" || wasMoved || p.declaredFor != "" && p.lagsBehind(named, target)
+}
+
+// lagsBehind reports whether the program has stopped between a save and its pointer. A pointer that was written after that
+// save names the older one on purpose.
+func (p pointer) lagsBehind(named, target *save) bool {
+	if target == nil || target.Verdict != complete || target.root == named.root {
+		return false
+	}
+	saved, err := os.Lstat(target.Path) // Both times come from the file server's clock.
+	return err == nil && !p.changed.After(saved.ModTime())
 }
 
 // hasKept reports whether the pointer at a path was corrected before, so that a save that returns must undo that.
