@@ -106,6 +106,8 @@ func syntaxError(name, text string, err error) error {
 	switch {
 	case strings.Contains(indent, "\t"):
 		message += "; indent with spaces, not tabs"
+	case strings.Contains(message, "escape"):
+		message += `; put a value with \ in single quotes`
 	case unquotedHostList().MatchString(line):
 		message += `; inside {} or [], put a host list in quotes: "n[1-4]"`
 	}

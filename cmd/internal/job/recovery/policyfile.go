@@ -97,6 +97,9 @@ func (f *fileReader) one(read func(text string) error) func(yamlproto.Pair) {
 // each makes the reader of a key with a value or a list of values, which replace those in list.
 func (f *fileReader) each(list *[]string, read func(text string) error) func(yamlproto.Pair) {
 	return func(pair yamlproto.Pair) {
+		if yamlproto.IsNull(pair.Value) {
+			f.one(read)(pair) // That reports it.
+		}
 		*list = nil
 		for _, item := range f.Items(pair.Value) {
 			f.one(read)(yamlproto.Pair{Key: pair.Key, Line: item.Line, Value: item})

@@ -108,6 +108,8 @@ func TestABadPolicyFileIsRefusedWithItsLine(t *testing.T) {
 		"log:\n  progress: 'it=(?P<step>\\d+'":                "p.yaml:2: progress: error parsing regexp",
 		"log:\n  progress: 'of (?P<total>\\d+)'":              "p.yaml:2: progress: the group total needs a step",
 		"log:\n  failure: [ERROR]":                            "p.yaml:2: failure takes a single value",
+		`log: {progress: "it=\d+"}`:                           "p.yaml:1: invalid syntax: found unknown escape character; put a value with \\ in single quotes",
+		"saves:\n  dir:":                                      "p.yaml:2: dir has no value",
 		"log: auto":                                           "p.yaml:1: expected lines of the form",
 		"saves:\n  dir: out\n  name: snap":                    `p.yaml:3: name: the name of the saves, "snap", needs {step}`,
 		"saves:\n  dir: out\n  name: ../s{step}":              `p.yaml:3: name: the name of the saves, "../s{step}", must be a relative path`,

@@ -25,3 +25,14 @@ func TestAJobThatMayStartOverIsWarned(t *testing.T) {
 		}
 	}
 }
+
+func TestAControllerReadsNoPolicyFileForARemoteCaller(t *testing.T) {
+	options, _, err := Sbatch.Table().Parse([]string{"--policy=policy.yaml"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = Job(options, Caller{Command: Sbatch, Dir: workDir(t), Now: testNow, Remote: true})
+	if err == nil || !strings.Contains(err.Error(), "the controller cannot read") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -34,7 +34,8 @@ type report struct {
 	Program         []declaration     `json:"program"`
 	Findings        []finding         `json:"findings"`
 
-	memory *apiv1.ProgressMemory
+	memory             *apiv1.ProgressMemory
+	isPartitionDefault bool
 }
 
 type finding struct {
@@ -69,7 +70,7 @@ For a job that has trained, also suggest limits from the pauses that it has had.
 func newReport(job *apiv1.GetJobResponse) *report {
 	spec := job.Job.Spec
 	r := &report{JobID: job.Job.Id, Mode: "off", Responses: map[string]string{}, Limits: listLimits(spec),
-		Program: listDeclarations(spec), Findings: []finding{}}
+		Program: listDeclarations(spec), Findings: []finding{}, isPartitionDefault: spec.Recovery.GetIsPartitionDefault()}
 	if policy.Observes(spec) {
 		r.Mode = "observe"
 	} else if policy.Applies(spec) {
@@ -135,6 +136,9 @@ var modeMeanings = map[string]string{
 func (r *report) write(w io.Writer) {
 	var f cli.Fields
 	f.Add("Mode", "%s: %s", r.Mode, modeMeanings[r.Mode])
+	if r.Mode == "observe" && r.isPartitionDefault {
+		f.Add("", "that is its partition's default, so its other options still act")
+	}
 	if r.Mode != "off" { // Most findings of such a job need an option that it does not have.
 		r.addResponses(&f, "Acts on", "act")
 		r.addResponses(&f, "Only records", "warn")
