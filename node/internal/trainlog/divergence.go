@@ -3,6 +3,8 @@ package trainlog
 import (
 	"cmp"
 	"fmt"
+
+	"github.com/muster-hpc/muster/proto/frameworks"
 )
 
 // symptom is how a line may show a divergence.
@@ -58,7 +60,7 @@ type divergence struct {
 func (d *divergence) findSymptom(e entry) symptom {
 	// A loss that sinks until it is rounded to 0 has converged.
 	const smallLoss = 0.01
-	isZero := e.format.has(zeroForNaN) && e.loss == 0
+	isZero := e.format.has(frameworks.ZeroForNaN) && e.loss == 0
 	switch {
 	case e.lossKind == noLoss:
 		return missingLoss
@@ -81,7 +83,7 @@ func (d *divergence) take(e entry) {
 	switch {
 	case found != d.symptom || isScaleAdapting:
 		d.symptom, d.lines, d.first, d.last = found, 1, e.position, e.position
-	case e.isAfter(d.last) || e.format.has(coarseCounter): // Several ranks may print the same step.
+	case e.isAfter(d.last) || e.format.has(frameworks.CoarseCounter): // Several ranks may print the same step.
 		d.lines++
 		d.last = e.position
 	}

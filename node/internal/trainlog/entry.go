@@ -3,6 +3,8 @@ package trainlog
 import (
 	"math"
 	"strings"
+
+	"github.com/muster-hpc/muster/proto/frameworks"
 )
 
 // counterKind says what a counter counts. Of several in a line, the highest kind is followed.
@@ -84,7 +86,7 @@ type entry struct {
 }
 
 func (e *entry) isFatalNaN() bool {
-	return e.format.has(fatalNaN) && e.lossKind == mainLoss && !isFinite(e.loss) && !e.isSkipped
+	return e.format.has(frameworks.FatalNaN) && e.lossKind == mainLoss && !isFinite(e.loss) && !e.isSkipped
 }
 
 func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/muster-hpc/muster/proto/frameworks"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 )
@@ -90,7 +91,7 @@ func (x *expression) read(line []byte) (e entry, isMatch bool) {
 	}
 	e.format = ownFormat
 	if x.SubexpIndex("step") < 0 {
-		e.format.traits |= coarseCounter
+		e.format.traits |= frameworks.CoarseCounter
 	}
 	if step, err := strconv.ParseUint(group("step"), 10, 64); err == nil {
 		e.kind, e.count = countsGlobalSteps, step

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"strings"
 	"time"
+
+	"github.com/muster-hpc/muster/proto/frameworks"
 )
 
 // maxHeadingDistance is how many lines a loss may come after the line with its step. Composer lists some 30 metrics.
@@ -229,7 +231,7 @@ func (s *Scanner) Hear(b Beat) {
 	case b.Loss == nil:
 		return
 	default:
-		e.format.traits |= coarseCounter
+		e.format.traits |= frameworks.CoarseCounter
 	}
 	if b.Loss != nil {
 		e.lossKind, e.loss = mainLoss, *b.Loss
@@ -268,7 +270,7 @@ func (s *Scanner) parse(line string, isBar bool) entry {
 		e.lossKind = noLoss // Apart from a counter, or in a program that prints a loss, it is a metric.
 	}
 	e.identify(line)
-	isStep := e.lossKind != noLoss || e.format.has(optionalLoss) && !mentionsEvaluation
+	isStep := e.lossKind != noLoss || e.format.has(frameworks.OptionalLoss) && !mentionsEvaluation
 	e.isEvaluation = (e.isEvaluation || mentionsEvaluation) && !isStep
 	e.isBar = isBar
 	e.isSkipped = saysSkipping(line)
@@ -299,19 +301,19 @@ func (s *Scanner) recognise(line string, b *bar, printed time.Time) {
 		return
 	case e.lossKind != noLoss:
 		s.findCounter(&e)
-	case b != nil && !e.format.has(optionalLoss):
+	case b != nil && !e.format.has(frameworks.OptionalLoss):
 		s.takeBar(*b, e)
 		return
 	default:
 		s.takeHeading(e)
-		if !e.format.has(optionalLoss) {
+		if !e.format.has(frameworks.OptionalLoss) {
 			return
 		}
 	}
 	if s.patterns.framework != "" && s.patterns.framework != e.format.name {
 		return
 	}
-	if e.format.has(coarseCounter) {
+	if e.format.has(frameworks.CoarseCounter) {
 		s.sign, s.hasTrained = sign{line, s.bars.training.count}, true
 		s.summary.Step = e.count
 	}
@@ -331,7 +333,7 @@ func (s *Scanner) takeHeading(e entry) {
 // findCounter gives a loss without a counter that of an earlier line.
 func (s *Scanner) findCounter(e *entry) {
 	switch {
-	case e.format.has(stepInBar) && e.kind < countsIterations:
+	case e.format.has(frameworks.StepInBar) && e.kind < countsIterations:
 		e.counter = counter{}
 		if b := s.bars.chooseForLoss(); b.count > 0 {
 			e.kind, e.count, e.total, e.isOfBar = countsGlobalSteps, b.count, b.total, true
@@ -392,7 +394,7 @@ func (s *Scanner) takeStep(e entry, printed time.Time) {
 	if e.lossKind < s.bestLossKind {
 		e.lossKind = noLoss
 	}
-	if e.lossKind != noLoss || e.format.has(omitsNaN) {
+	if e.lossKind != noLoss || e.format.has(frameworks.OmitsNaN) {
 		s.judgeLoss(e, series, printed)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/frameworks"
 )
 
 const (
@@ -27,8 +27,6 @@ var (
 	// pointerName is the name of a link or file that names the newest save. One that names the best save is left alone.
 	pointerName = regexp.MustCompile(`(?i)(^|[^a-z])(latest|last|newest|current|resume|tracker)([^a-z]|$)|^(checkpoint|ckpt)(\.[a-z.]+)?$`)
 	digits      = regexp.MustCompile(`\d+`)
-	// requiredPointers are the files without which a framework does not resume. They are written in place, so a crash can empty them.
-	requiredPointers = map[apiv1.CheckpointFormat]string{deepspeed: "latest", megatron: "latest_checkpointed_iteration.txt"}
 )
 
 // pointer is a symbolic link, or a file with one path, name or step.
@@ -74,7 +72,7 @@ func (p pointer) names(s *save) bool {
 	dir := filepath.Dir(p.path)
 	isForSave := s.directory() == cmp.Or(p.declaredFor, dir)
 	if p.value() == "" {
-		return isForSave && (p.declaredFor != "" || requiredPointers[s.Format] == filepath.Base(p.path))
+		return isForSave && (p.declaredFor != "" || frameworks.OfFormat(s.Format).Saves.Pointer == filepath.Base(p.path))
 	}
 	if step, ok := p.step(); ok {
 		return isForSave && step > 0 && step == s.job.stepOf(s.root)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/muster-hpc/muster/proto/frameworks"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -97,16 +98,11 @@ func (h shelf) put(path, version string, format apiv1.CheckpointFormat) (hidden 
 	return "", err
 }
 
-// filtersNames are the formats whose frameworks ignore a name that is not a checkpoint's.
-var filtersNames = []apiv1.CheckpointFormat{
-	lightning, deepspeed, megatron, trainer, apiv1.CheckpointFormat_CHECKPOINT_FORMAT_ORBAX, apiv1.CheckpointFormat_CHECKPOINT_FORMAT_NEMO,
-}
-
 // mayListEverything reports whether the program may read a number from every name in the declared directory, as Accelerate and many
 // training loops do. A hidden directory there would break it.
 func (h shelf) mayListEverything(format apiv1.CheckpointFormat) bool {
 	lacksNumber := func(name string) bool { return !digits.MatchString(name) }
-	return !slices.Contains(filtersNames, format) && !slices.ContainsFunc(listNames(h.declared), lacksNumber)
+	return !frameworks.OfFormat(format).Saves.FiltersNames && !slices.ContainsFunc(listNames(h.declared), lacksNumber)
 }
 
 // install has a file or link made out of sight, and then gives it its path.

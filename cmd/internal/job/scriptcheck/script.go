@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-hpc/muster/proto/frameworks"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 )
@@ -140,38 +141,22 @@ func (s script) checkOutputName() string {
 	return ""
 }
 
-const (
-	// off and on are the values of a switch. One without a value is on.
-	off = `[= ]+["']?(?i:false|no)\b["']?`
-	on  = `(?:[= ]+(?i:true))?`
-)
-
-// harmfulFlags are options of Hugging Face Trainer, Lightning, NeMo and Megatron-LM.
-var harmfulFlags = []struct {
-	pattern, effect string
-	// isOverridable is set if the arguments of a restart can undo the flag.
-	isOverridable bool
-}{
-	{pattern: `--save[-_]strategy` + off, effect: "turns saving off; set it to steps"},
-	{pattern: `--trainer\.enable_checkpointing` + off, effect: "turns saving off; set it to true"},
-	{pattern: `exp_manager\.create_checkpoint_callback` + off, effect: "turns saving off; set it to true"},
-	{pattern: `--save[-_]only[-_]model` + on + `|--no-save-optim`, effect: "saves no optimizer state to resume from; remove it"},
-	{pattern: `exp_manager\.resume_if_exists` + off, effect: "makes a restart start over; set it to true", isOverridable: true},
-	{pattern: `--overwrite[-_]output[-_]dir` + on, effect: "makes a restart start over; remove it", isOverridable: true},
-}
-
 func (s script) checkFlags() (warnings []string) {
 	handlesRestarts := s.handlesRestarts()
-	for _, flag := range harmfulFlags {
-		if flag.isOverridable && handlesRestarts {
+	var flags []frameworks.Flag
+	for _, f := range frameworks.All {
+		flags = append(flags, f.HarmfulFlags...)
+	}
+	for _, flag := range flags {
+		if flag.IsOverridable && handlesRestarts {
 			continue
 		}
 		// What follows the flag must not be a further value of it.
-		pattern := regexp.MustCompile(`(` + flag.pattern + `)(?:["']?\s*$|\s+(?:[-+|>&]|2>|"?\$@|[\w.]+=))`)
+		pattern := regexp.MustCompile(`(` + flag.Pattern + `)(?:["']?\s*$|\s+(?:[-+|>&]|2>|"?\$@|[\w.]+=))`)
 		for _, c := range s.commands {
 			onlyEvaluates := strings.Contains(c.text, "--do_eval") && !strings.Contains(c.text, "--do_train")
 			if m := pattern.FindStringSubmatch(c.text); m != nil && !c.isConditional && !onlyEvaluates {
-				warnings = append(warnings, fmt.Sprintf("`%s` %s", m[1], flag.effect))
+				warnings = append(warnings, fmt.Sprintf("`%s` %s", m[1], flag.Effect))
 				break
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/proto/frameworks"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -73,7 +74,5 @@ func exceedsKeep(ledger []*apiv1.Checkpoint, keep uint32) bool {
 // mayBeBestModel reports whether the checkpoint's framework records a best model in its files. An agent that reads only
 // DesiredAttempt.prunable does not look there.
 func mayBeBestModel(c *apiv1.Checkpoint) bool {
-	return slices.Contains([]apiv1.CheckpointFormat{
-		apiv1.CheckpointFormat_CHECKPOINT_FORMAT_HF_TRAINER, apiv1.CheckpointFormat_CHECKPOINT_FORMAT_LIGHTNING, apiv1.CheckpointFormat_CHECKPOINT_FORMAT_NEMO,
-	}, c.Format)
+	return frameworks.OfFormat(c.Format).Saves.RecordsBest
 }
