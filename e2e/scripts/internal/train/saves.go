@@ -1,0 +1,147 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+// This file has what the program does with its saves. Each removal is recorded before it happens, and each write afterwards.
+
+const overwrittenName = "checkpoint.pt"
+
+func pathOf(training, number string) string {
+	pattern := map[string]string{"trainer": "checkpoint-#", "numbered": "ckpt_step#.pt", "overwritten": overwrittenName}[*layout]
+	return filepath.Join(directoryOf(training), strings.Replace(pattern, "#", number, 1))
+}
+
+func bestLink() string {
+	return filepath.Join(directoryOf(*name), "current_best"+filepath.Ext(pathOf(*name, "")))
+}
+
+func pointerOf(training string) string {
+	if *pointer == "text" {
+		return filepath.Join(directoryOf(training), "last_checkpoint")
+	}
+	return filepath.Join(directoryOf(training), "latest"+filepath.Ext(pathOf(training, "")))
+}
+
+// newestFirst returns the paths that match a pattern, by falling numbers.
+func newestFirst(pattern string) []string {
+	paths, err := filepath.Glob(pattern)
+	check(err)
+	slices.SortFunc(paths, func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(b, a)) })
+	return paths
+}
+
+// candidates returns the saves that the program would load, in its order of preference.
+func candidates(training string) []string {
+	switch {
+	case *layout == "overwritten":
+		paths := newestFirst(pathOf(training, "") + "*")
+		slices.Sort(paths) // The backup comes second.
+		return paths
+	case *pointer == "link":
+		return newestFirst(pointerOf(training))
+	case *pointer == "text":
+		target, err := os.ReadFile(pointerOf(training))
+		if err != nil {
+			return nil
+		}
+		return []string{filepath.Join(directoryOf(training), strings.TrimSpace(string(target)))}
+	}
+	return slices.Concat(newestFirst(pathOf(training, "*")), newestFirst(filepath.Join("bucket", training, "*")))
+}
+
+func loadNewest(training string) (s state, isFound bool) {
+	for _, path := range candidates(training) {
+		if s, isWhole := load(path); isWhole {
+			return s, true
+		}
+		if !*fallsBack {
+			crash("RuntimeError: PytorchStreamReader failed reading zip archive: failed finding central directory")
+		}
+	}
+	return state{}, false
+}
+
+func save(s state) {
+	path := pathOf(*name, fmt.Sprint(s.step**perStep))
+	if *layout == "overwritten" {
+		keepBackup(path)
+	}
+	record("removed", s.step, path, "-")
+	write(path, s, func() {
+		if strikes("torn-save", s.step) {
+			check(syscall.Kill(os.Getpid(), syscall.SIGKILL))
+		}
+		if strikes("kill-in-save", s.step) {
+			killSupervisor()
+		}
+	})
+	record("saved", s.step, path, s.weights)
+
+	switch *pointer {
+	case "link":
+		link(pointerOf(*name), path, s)
+	case "text":
+		record("removed", s.step, pointerOf(*name), "-")
+		check(os.WriteFile(pointerOf(*name), []byte(filepath.Base(path)), 0o644))
+		if s.weights != nan {
+			record("pointed", s.step, pointerOf(*name), filepath.Base(path))
+		}
+	}
+	if *linksBest && s.step == saveInterval {
+		link(bestLink(), path, s)
+	}
+	if *keep > 0 {
+		prune()
+	}
+}
+
+func link(path, target string, s state) {
+	record("removed", s.step, path, "-")
+	check(os.RemoveAll(path))
+	check(os.Symlink(filepath.Base(target), path))
+	record("pointed", s.step, path, s.weights)
+}
+
+func keepBackup(path string) {
+	if old, isWhole := load(path); isWhole {
+		record("removed", old.step, path+".bak", "-")
+		record("removed", old.step, path, "-")
+		check(os.Rename(path, path+".bak"))
+		record("saved", old.step, path+".bak", old.weights)
+	}
+}
+
+// prune spares the best save.
+func prune() {
+	best, _ := os.Readlink(bestLink()) // There may be none.
+	for i, path := range newestFirst(pathOf(*name, "*")) {
+		if i >= *keep && filepath.Base(path) != best {
+			remove(path)
+		}
+	}
+}
+
+func upload() {
+	for _, path := range newestFirst(pathOf(*name, "*")) {
+		if s, isWhole := load(path); isWhole {
+			object := filepath.Join("bucket", *name, fmt.Sprint(s.step, ".object"))
+			check(os.MkdirAll(filepath.Dir(object), 0o755))
+			check(os.WriteFile(object, []byte(s.String()), 0o644))
+			record("saved", s.step, object, s.weights)
+			remove(path)
+		}
+	}
+}
+
+func remove(path string) {
+	record("removed", 0, path, "-")
+	check(os.RemoveAll(path))
+}

@@ -1,0 +1,158 @@
+//go:build integration
+
+package scripts
+
+import (
+	"bytes"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+const nan = "nan"
+
+// outcome is what the program's record and its files say of one run of a script.
+type outcome struct {
+	record string
+	// starts counts the starts of the script, in all its jobs.
+	starts int
+	// hasFinished is set if the script has reached its end, and its last job has completed.
+	hasFinished bool
+	// results has the final weights and the scores, by their names.
+	results map[string]string
+	// harms says which sound files were lost or misdirected.
+	harms []string
+	// traces are the names of all files, and the lines of the output without their numbers.
+	traces []string
+}
+
+// entry is a line of the record.
+type entry struct {
+	event, training string
+	step            int
+	path, content   string
+}
+
+// readOutcome reads the directory of a run. kept is the number of saves in the job's declared retention, or 0.
+func readOutcome(dir fs.FS, hasCompleted bool, kept int) outcome {
+	record, _ := fs.ReadFile(dir, "record") // It is missing if the script never started.
+	o := outcome{record: string(record), results: map[string]string{}, traces: readTraces(dir)}
+	sound := map[string]entry{} // The files that the program has left in place, by their paths.
+	hasDiverged := map[string]bool{}
+	for line := range strings.Lines(o.record) {
+		var e entry
+		_, _ = fmt.Sscan(line, &e.event, &e.training, &e.step, &e.path, &e.content) // The script's lines have only the event.
+		switch e.event {
+		case "began":
+			o.starts++
+		case "ended":
+			o.hasFinished = hasCompleted
+		case "result":
+			o.results[e.training+"/"+e.path] = e.content
+		case "saved", "pointed":
+			if e.content != nan {
+				sound[e.path] = e
+			}
+		case "removed":
+			delete(sound, e.path)
+		case "diverged":
+			hasDiverged[e.training] = true
+		case "overlapped":
+			o.harms = append(o.harms, e.training+" ran twice at once")
+		case "resumed":
+			// The last save before a NaN may be doubted.
+			if skipped := countLaterSaves(sound, e); skipped > 1 || skipped == 1 && !hasDiverged[e.training] {
+				o.harms = append(o.harms, fmt.Sprintf("%s resumed from step %d, although a later save was sound", e.training, e.step))
+			}
+		}
+	}
+	for _, path := range slices.Sorted(maps.Keys(sound)) {
+		e := sound[path]
+		mayBePruned := e.event == "saved" && kept > 0 && countLaterSaves(sound, e) >= kept
+		if !mayBePruned && !holds(dir, e) {
+			o.harms = append(o.harms, fmt.Sprintf("%s no longer has step %d", path, e.step))
+		}
+	}
+	return o
+}
+
+// countLaterSaves counts the later steps of which an entry's training has a sound save.
+func countLaterSaves(sound map[string]entry, e entry) int {
+	steps := map[int]bool{}
+	for _, other := range sound {
+		if other.event == "saved" && other.training == e.training && other.step > e.step {
+			steps[other.step] = true
+		}
+	}
+	return len(steps)
+}
+
+// holds reports whether a save, a link or a pointer still gives what the program has written.
+func holds(dir fs.FS, e entry) bool {
+	data, err := fs.ReadFile(dir, e.path)
+	if err != nil {
+		data, _ = fs.ReadFile(dir, path.Join(e.path, "trainer_state.json")) // A missing file holds nothing.
+	}
+	return bytes.Contains(data, []byte(e.content))
+}
+
+// varying matches numbers, the text that depends on timing, and what --checkpoint-dir adds to the announcement of any restart.
+var varying = regexp.MustCompile(`\d+|srun: (Job \d+ step creation|Step created).*\n|Terminated\n|; it (resumes from|requeued itself soon) .*`)
+
+func readTraces(dir fs.FS) []string {
+	var traces []string
+	_ = fs.WalkDir(dir, ".", func(path string, _ fs.DirEntry, _ error) error { // It returns only this function's errors.
+		traces = append(traces, "the file "+path)
+		return nil
+	})
+	output, _ := fs.ReadFile(dir, "output") // It is missing if the script never started.
+	for line := range strings.Lines(varying.ReplaceAllString(string(output), "")) {
+		traces = append(traces, "the line "+strings.TrimSpace(line))
+	}
+	slices.Sort(traces)
+	return slices.Compact(traces)
+}
+
+// findWorse says in which ways a run with --auto-resume is worse than the same run with --requeue. right has the results of
+// the undisturbed run with --requeue.
+func findWorse(auto, plain outcome, right map[string]string) []string {
+	worse := without(auto.harms, plain.harms)
+	for _, name := range slices.Sorted(maps.Keys(right)) {
+		got, other, want := auto.results[name], plain.results[name], right[name]
+		switch isOtherWrong := other != "" && other != want; {
+		case got == want || isOtherWrong:
+		case got != "":
+			worse = append(worse, fmt.Sprintf("the result %s is %s instead of %s", name, got, want))
+		case other == want && want != nan:
+			worse = append(worse, fmt.Sprintf("the result %s is missing", name))
+		}
+	}
+	// It is better to stop than to finish with a wrong result.
+	if plain.hasFinished && maps.Equal(plain.results, right) && !auto.hasFinished {
+		worse = append(worse, "it has stopped, although it finishes with --requeue")
+	}
+	return worse
+}
+
+// findDifferences says how a run that Muster only observes differs from one with --requeue.
+func findDifferences(observed, plain outcome) []string {
+	differences := without(observed.harms, plain.harms)
+	if observed.record != plain.record || observed.hasFinished != plain.hasFinished {
+		differences = append(differences, "its record or its end differs")
+	}
+	for _, trace := range without(observed.traces, plain.traces) {
+		differences = append(differences, "it has "+trace)
+	}
+	for _, trace := range without(plain.traces, observed.traces) {
+		differences = append(differences, "it lacks "+trace)
+	}
+	return differences
+}
+
+func without(all, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(others, s) })
+}

@@ -1,0 +1,264 @@
+//go:build integration
+
+package scripts
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+)
+
+// The site ends a standstill after standstillS instead of 540 s. In that scale a short wait takes five minutes, and a long one 15.
+const standstillS, shortWaitS, longWaitS = 36, 20, 60
+
+// script is what a seed composes.
+type script struct {
+	// traits name its parts, for the summary.
+	traits []string
+	// prologue, body and epilogue are lines. The body calls the shell function "run" for each training.
+	prologue, body, epilogue []string
+	// launch is the command of that function, and flags are its options. afterLaunch are lines that go by its $code.
+	launch             string
+	flags, afterLaunch []string
+	// soundTrainings are those that end well if nothing disturbs them.
+	soundTrainings []string
+
+	// options go with --auto-resume. kept is the value of --checkpoint-keep among them, or 0.
+	options []string
+	kept    int
+	// declarations are the lines of a policy file that the script may need.
+	declarations []string
+	// fault is the value of $FAULT in a disturbed run.
+	fault string
+
+	random *rand.Rand
+}
+
+func compose(seed uint64) *script {
+	s := &script{random: rand.New(rand.NewPCG(seed, 0))}
+	s.chooseShell()
+	s.chooseTrainings()
+	s.chooseContinuation()
+	s.chooseSaves()
+	s.chooseOutput()
+	s.chooseWait()
+	s.chooseOptions()
+	s.chooseFault()
+	return s
+}
+
+func (s *script) oneOf(choices ...string) string { return choices[s.random.IntN(len(choices))] }
+
+// pick notes one of some traits. The empty one is the ordinary case.
+func (s *script) pick(traits ...string) string {
+	trait := s.oneOf(traits...)
+	if trait != "" {
+		s.traits = append(s.traits, trait)
+	}
+	return trait
+}
+
+// sometimes gives one script in n a trait.
+func (s *script) sometimes(n int, trait string) bool {
+	return s.pick(append(make([]string, n-1), trait)...) != ""
+}
+
+func (s *script) has(trait string) bool { return slices.Contains(s.traits, trait) }
+
+func (s *script) chooseShell() {
+	s.launch = `srun train "${flags[@]}" "$@"`
+	if s.sometimes(6, "no srun") {
+		s.launch = strings.TrimPrefix(s.launch, "srun ")
+	}
+	if s.sometimes(2, "set -e") {
+		s.prologue = append(s.prologue, "set -eo pipefail")
+	}
+	if s.sometimes(4, "tee") {
+		s.launch += " 2>&1 | tee -a train.log"
+	}
+}
+
+func (s *script) chooseTrainings() {
+	switch s.pick("", "stages", "sweep") {
+	case "":
+		s.soundTrainings, s.body = []string{"model"}, []string{"run --name model"}
+	case "stages":
+		first := "run --name pre"
+		if s.sometimes(2, "stage marker") {
+			first = "if [ ! -e pre.done ]; then run --name pre && touch pre.done || exit; fi"
+		}
+		s.soundTrainings, s.body = []string{"pre", "sft"}, []string{first, "run --name sft --base pre"}
+	case "sweep":
+		s.chooseSweep()
+	}
+}
+
+func (s *script) chooseSweep() {
+	trials := []string{"low", "mid", "high"}
+	bad, call := s.oneOf(trials...), "run --name $trial"
+	kind := s.pick("", "diverging trial", "diverging trial", "oversized trial")
+	switch kind {
+	case "diverging trial":
+		s.flags = append(s.flags, "--diverging", bad)
+	case "oversized trial":
+		s.flags = append(s.flags, "--oversized", bad)
+		s.declarations = append(s.declarations, "responses: {failed-step: warn}")
+	}
+	if s.sometimes(2, "trials may fail") || kind == "oversized trial" {
+		call += ` || echo "trial $trial failed"`
+	}
+	s.body = []string{fmt.Sprintf("for trial in %s; do %s; done", strings.Join(trials, " "), call)}
+	s.soundTrainings = slices.DeleteFunc(trials, func(trial string) bool { return kind != "" && trial == bad })
+}
+
+// chooseContinuation lets the script get past an early end of the program by itself. People bound such loops, and so does this.
+func (s *script) chooseContinuation() {
+	const mayGoOn = "[ $(grep -c ^began record) -lt 8 ]"
+	const requeue = "scontrol requeue $SLURM_JOB_ID; sleep 600"
+	kind := s.pick("", "", "", "", "retry", "chain", "chain in advance", "requeues itself", "requeues on failure")
+	if kind == "" {
+		return
+	}
+	s.prologue = append(s.prologue, "set -o pipefail")
+	if kind != "retry" {
+		s.flags = append(s.flags, "--splitting", s.oneOf(s.soundTrainings...))
+	}
+	switch kind {
+	case "retry":
+		s.afterLaunch = []string{fmt.Sprintf("if [ $code != 0 ]; then code=0; %s || code=$?; fi", s.launch)}
+	case "chain":
+		s.afterLaunch = []string{"if [ $code = 3 ] && " + mayGoOn + "; then sbatch job.sh; exit " + s.oneOf("0", "3") + "; fi"}
+	case "chain in advance":
+		s.prologue = append(s.prologue, "if grep -q ^ended record; then exit; fi",
+			"if "+mayGoOn+"; then sbatch --dependency=singleton job.sh; fi")
+		s.afterLaunch = []string{"if [ $code = 3 ]; then exit; fi"}
+	case "requeues itself":
+		s.afterLaunch = []string{"if [ $code = 3 ] && " + mayGoOn + "; then " + requeue + "; fi"}
+	case "requeues on failure":
+		isDue := "[ $code != 0 ]"
+		if s.has("oversized trial") { // It would be tried for ever.
+			isDue = "[ $code = 3 -o $code -gt 128 ]"
+		}
+		s.afterLaunch = []string{"if " + isDue + " && " + mayGoOn + "; then " + requeue + "; fi"}
+	}
+}
+
+func (s *script) chooseSaves() {
+	const elsewhere = "saves: {elsewhere: true}"
+	layout := s.pick("trainer", "trainer", "trainer", "numbered", "numbered", "numbered", "overwritten")
+	s.flags = append(s.flags, "--layout", layout)
+	if s.sometimes(2, "saves on SIGTERM") {
+		s.flags = append(s.flags, "--save-on-term")
+	}
+	if s.sometimes(3, "falls back") || layout == "overwritten" {
+		s.flags = append(s.flags, "--fall-back")
+	}
+	switch {
+	case layout == "overwritten":
+		s.declarations = append(s.declarations, elsewhere)
+		return
+	case s.sometimes(6, "uploader"):
+		s.flags = append(s.flags, "--upload")
+		s.declarations = append(s.declarations, elsewhere)
+		return
+	}
+	if kind := s.pick("", "", "link pointer", "text pointer"); kind != "" {
+		s.flags = append(s.flags, "--pointer", strings.TrimSuffix(kind, " pointer"))
+	}
+	if s.sometimes(3, "best link") {
+		s.flags = append(s.flags, "--link-best")
+	}
+	if s.sometimes(3, "own retention") {
+		s.flags = append(s.flags, "--keep", s.oneOf("2", "3"))
+	}
+}
+
+func (s *script) chooseOutput() {
+	format := s.oneOf("step: {step}  loss: {loss}", "iter {step}: loss {loss}, time 75.00ms", "step {step}/40 | loss {loss} | lr 3e-4",
+		`{"step": {step}, "train/loss": {loss}}`, "[rank0] global_step={step} train_loss={loss}", "finished batch {step}")
+	if s.sometimes(5, "two counters") {
+		format = "update {step} | loss {loss}"
+		s.flags = append(s.flags, "--samples-per-step", "2048")
+	}
+	s.flags = append(s.flags, "--log", "'"+format+"'")
+	if s.sometimes(5, "overflow") {
+		s.flags = append(s.flags, "--overflow")
+	}
+	if s.sometimes(3, "other lines") {
+		s.flags = append(s.flags, "--also-print", s.oneOf("'eval: val_loss nan (no batches)'", "'sample: Step 1: preheat. Step 2: cut your loss'",
+			"'wandb: Network error (ConnectionError), entering retry loop.'", "'Evaluating: 100%|##| 8/8 [00:01<00:00, 7.9it/s]'"))
+	}
+	if s.sometimes(2, "preamble") {
+		s.prologue = append(s.prologue, s.oneOf(
+			"echo 'config: max_steps=100000 loss=cross_entropy skip_nan=True'",
+			`for i in 1 2 3 4; do echo "Downloading: $((25 * i))%|##| $i/4 [00:05<00:05]"; done`,
+			`printf 'Traceback (most recent call last):\n  File "probe.py", line 1\nImportError: no flash_attn\nusing the fallback\n'`,
+			`while echo "monitor: step $((++tick)) gpu 97%"; do sleep 2; done &`,
+			"srun hostname",
+			"tail -n 3 train.log 2>/dev/null || true"))
+	}
+	if s.sometimes(2, "postscript") {
+		s.epilogue = append(s.epilogue, s.oneOf(
+			"srun cp -a out backup",
+			"srun false || echo 'the upload failed; never mind'",
+			"echo 'baseline: step 5000 loss nan'",
+			"grep -h 40 train.log 2>/dev/null || true"))
+	}
+}
+
+func (s *script) chooseWait() {
+	if !s.sometimes(4, "waits") {
+		return
+	}
+	var command string
+	switch s.pick("for a score", "for its own job", "for a slow service", "after the training") {
+	case "for a score":
+		command = fmt.Sprintf("sleep %d; echo 0.75", shortWaitS)
+	case "for its own job":
+		command = fmt.Sprintf(`sbatch --wait -o /dev/null --wrap "sleep %d" >/dev/null; echo 0.75`, longWaitS)
+	case "for a slow service":
+		command = fmt.Sprint("sleep ", longWaitS)
+	case "after the training":
+		s.epilogue = append(s.epilogue, fmt.Sprint("sleep ", longWaitS))
+		return
+	}
+	// One training waits, so that the test stays short.
+	s.flags = append(s.flags, "--wait", fmt.Sprintf("'%s'", command), "--waiting", s.oneOf(s.soundTrainings...))
+}
+
+func (s *script) chooseOptions() {
+	if s.sometimes(3, "no directory") {
+		return
+	}
+	s.options = []string{"--checkpoint-dir=out"}
+	if s.sometimes(3, "declared retention") {
+		s.kept = 1 + s.random.IntN(2)
+		s.options = append(s.options, fmt.Sprint("--checkpoint-keep=", s.kept))
+	}
+}
+
+func (s *script) chooseFault() {
+	kind := s.oneOf("crash", "torn-save", "nan", "nan", "requeue", "kill", "kill-in-save")
+	step := 10 * s.random.IntN(4)
+	if strings.HasSuffix(kind, "-save") {
+		step += 10
+	} else {
+		step += 3 + s.random.IntN(6) // It is clear then which saves precede the fault.
+	}
+	s.fault = fmt.Sprint(kind, " ", s.oneOf(s.soundTrainings...), " ", step)
+}
+
+// text returns the script. The options are in its header, so that a successor has them too.
+func (s *script) text(options []string) string {
+	return strings.Join(slices.Concat(
+		[]string{"#!/bin/bash", "#SBATCH " + strings.Join(options, " "), "echo began >> record", "export SUPERVISOR=$PPID"},
+		s.prologue,
+		[]string{"flags=(" + strings.Join(s.flags, " ") + ")", "run() {", "code=0", s.launch + " || code=$?"},
+		s.afterLaunch,
+		[]string{"return $code", "}"},
+		s.body,
+		s.epilogue,
+		[]string{"echo ended >> record\n"},
+	), "\n")
+}

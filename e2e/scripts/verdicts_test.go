@@ -1,0 +1,92 @@
+//go:build integration
+
+package scripts
+
+import (
+	"io/fs"
+	"strings"
+	"testing"
+	"testing/fstest"
+)
+
+const (
+	twoSaves = "began\nsaved a 10 out/10 w10\npointed a 10 out/best w10\nsaved a 20 out/20 w20\n"
+	rightEnd = "result a 20 model w20\nended\n"
+)
+
+// imitate returns the directory of a run that has made twoSaves.
+func imitate(sequel string, changes ...func(fstest.MapFS)) fstest.MapFS {
+	dir := fstest.MapFS{
+		"record": {Data: []byte(twoSaves + sequel)}, "output": {Data: []byte("job 7\n")},
+		"out/10/trainer_state.json": {Data: []byte("w10")}, "out/20": {Data: []byte("w20")}, "out/best": linkTo("10"),
+	}
+	for _, change := range changes {
+		change(dir)
+	}
+	return dir
+}
+
+func linkTo(target string) *fstest.MapFile {
+	return &fstest.MapFile{Data: []byte(target), Mode: fs.ModeSymlink}
+}
+
+func TestTheJudgeFindsWhatIsWorseAndNothingElse(t *testing.T) {
+	loseOldest := func(dir fstest.MapFS) { delete(dir, "out/10/trainer_state.json") }
+	loseNewest := func(dir fstest.MapFS) { delete(dir, "out/20") }
+	misdirect := func(dir fstest.MapFS) { dir["out/best"] = linkTo("20") }
+	right, stopped, wrong := imitate(rightEnd), imitate(""), imitate("result a 20 model nan\nended\n")
+	const unlinked = "removed a 0 out/best -\n"
+	for name, c := range map[string]struct {
+		auto, plain fstest.MapFS
+		isHeld      bool
+		kept        int
+		want        string
+	}{
+		"the same":               {auto: right, plain: right},
+		"a harmless restart":     {auto: imitate("began\nresumed a 20 - w20\n" + rightEnd), plain: right},
+		"a lost save":            {auto: imitate(rightEnd, loseNewest), plain: right, want: "out/20 no longer"},
+		"a loss in both":         {auto: imitate(rightEnd, loseNewest), plain: imitate(rightEnd, loseNewest)},
+		"own retention":          {auto: imitate("removed a 0 out/20 -\n"+rightEnd, loseNewest), plain: right},
+		"a NaN save is gone":     {auto: imitate("saved a 30 out/30 nan\n" + rightEnd), plain: right},
+		"declared retention":     {auto: imitate(unlinked+rightEnd, loseOldest), plain: right, kept: 1},
+		"too much retention":     {auto: imitate(unlinked+rightEnd, loseOldest), plain: right, kept: 2, want: "out/10 no longer"},
+		"a pruned best":          {auto: imitate(rightEnd, loseOldest), plain: right, kept: 1, want: "out/best no longer"},
+		"a rewritten link":       {auto: imitate(rightEnd, misdirect), plain: right, want: "out/best no longer"},
+		"a step back":            {auto: imitate("resumed a 10 - w10\n" + rightEnd), plain: right, want: "resumed from step 10"},
+		"a step back at a NaN":   {auto: imitate("diverged a 21 - nan\nresumed a 10 - w10\n" + rightEnd), plain: right},
+		"two steps back":         {auto: imitate("diverged a 21 - nan\nresumed a 0 - w0\n" + rightEnd), plain: right, want: "from step 0"},
+		"another training's NaN": {auto: imitate("diverged b 5 - nan\nresumed a 10 - w10\n" + rightEnd), plain: right, want: "from step 10"},
+		"an overlap":             {auto: imitate("overlapped a 0 - -\n" + rightEnd), plain: right, want: "twice at once"},
+		"wrong, not right":       {auto: wrong, plain: right, want: "is nan instead of w20"},
+		"wrong, not stopped":     {auto: wrong, plain: stopped, want: "is nan instead of w20"},
+		"wrong in both":          {auto: wrong, plain: wrong},
+		"stopped, not wrong":     {auto: stopped, plain: wrong},
+		"stopped in both":        {auto: stopped, plain: stopped},
+		"a missing result":       {auto: imitate("ended\n"), plain: right, want: "a/model is missing"},
+		"held after its end":     {auto: right, plain: right, isHeld: true, want: "it has stopped"},
+	} {
+		auto, plain := readOutcome(c.auto, !c.isHeld, c.kept), readOutcome(c.plain, true, 0)
+		got := strings.Join(findWorse(auto, plain, readOutcome(right, true, 0).results), "; ")
+		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			t.Errorf("%s: the judge says %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestTheJudgeFindsEveryTraceOfAnObserver(t *testing.T) {
+	write := func(path, text string) func(fstest.MapFS) {
+		return func(dir fstest.MapFS) { dir[path] = &fstest.MapFile{Data: []byte(text)} }
+	}
+	for want, observed := range map[string]fstest.MapFS{
+		"":                              imitate(rightEnd, write("output", "job 8\n")),
+		"it has the line a warning":     imitate(rightEnd, write("output", "job 8\na warning\n")),
+		"it has the file out/.aside":    imitate(rightEnd, write("out/.aside", "")),
+		"out/20 no longer has step 20":  imitate(rightEnd, write("out/20", "w10")),
+		"its record or its end differs": imitate("began\n" + rightEnd),
+	} {
+		differences := findDifferences(readOutcome(observed, true, 0), readOutcome(imitate(rightEnd), true, 0))
+		if got := strings.Join(differences, "; "); got != want {
+			t.Errorf("the judge says %q, want %q", got, want)
+		}
+	}
+}
