@@ -28,6 +28,8 @@ func (q *inquiry) describeFinding(kind apiv1.FindingKind) string {
 		return firsterrors.Describe(q.Error, foldNames(q.nodesNamedByError()))
 	case kind == policy.SuspectNode:
 		return fmt.Sprintf("node %s has failed or stalled first", foldNames(q.suspects()))
+	case kind == policy.Crash && q.Message == "" && q.JobExitCode != 0 && len(q.Case.Evidence) == 0:
+		return fmt.Sprintf("the script exited with %d", q.JobExitCode)
 	case kind == policy.UnloadableSave:
 		return fmt.Sprintf("it keeps failing without getting beyond the checkpoint of step %d", q.SavedStep)
 	}

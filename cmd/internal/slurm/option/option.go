@@ -55,6 +55,8 @@ type Option struct {
 	Only []string
 	// Harmless says why accepting the option without doing anything is true to its meaning.
 	Harmless string
+	// IsExtension marks an option that Slurm lacks. It takes no abbreviation away from one of Slurm's.
+	IsExtension bool
 	// Env is the variable that gives the option where the command line and the script do not; of several, divided by commas,
 	// the first that is set.
 	Env string
@@ -254,6 +256,9 @@ func (t *Table) resolve(name, word string) (*Option, error) {
 	}
 	if len(found) == 0 {
 		return nil, &UsageError{fmt.Sprintf("unrecognized option '%s'", word)}
+	}
+	if slices.ContainsFunc(found, func(o *Option) bool { return !o.IsExtension }) {
+		found = slices.DeleteFunc(found, func(o *Option) bool { return o.IsExtension })
 	}
 	for _, o := range found[1:] {
 		if o.Name() != found[0].Name() {

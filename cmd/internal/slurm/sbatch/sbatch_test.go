@@ -568,3 +568,9 @@ func TestWaitReturnsTheHighestExitCodeOfAnArray(t *testing.T) {
 		}
 	})
 }
+
+func TestAnOptionOfMustersTakesNoAbbreviationFromSlurm(t *testing.T) {
+	if got := try(t, server(t), "#!/bin/sh\n", nil, "--po=level"); got.Code != 0 || !strings.Contains(got.Stderr, "--power") {
+		t.Errorf("%+v", got)
+	}
+}

@@ -187,6 +187,7 @@ func (r *row) option(c Command) option.Option {
 	return option.Option{
 		Long: r.name, Short: r.short, Arity: r.arity(), Meta: r.meta, Help: help, Repeats: r.repeats, Same: r.aliasOf,
 		Value: r.implied, Off: r.off, Refused: r.unsupported, Only: r.tolerated, Harmless: harmless, Env: r.variables(c),
+		IsExtension: r.extension,
 	}
 }
 
