@@ -108,6 +108,11 @@ func (s *script) chooseSweep() {
 	if s.sometimes(2, "trials may fail") || kind == "oversized trial" {
 		call += ` || echo "trial $trial failed"`
 	}
+	// Muster can end a trial only by killing its srun, and the script must outlive that.
+	needsEveryTrial := s.has("no srun") || s.has("set -e") && !s.has("trials may fail")
+	if kind == "diverging trial" && needsEveryTrial {
+		s.declarations = append(s.declarations, "responses: {nan-loss: warn, nan-weights: warn}")
+	}
 	s.body = []string{fmt.Sprintf("for trial in %s; do %s; done", strings.Join(trials, " "), call)}
 	s.soundTrainings = slices.DeleteFunc(trials, func(trial string) bool { return kind != "" && trial == bad })
 }
