@@ -167,8 +167,8 @@ test-share-alone: ## the rest of that share
 	@ONLY='$(ALONE_SUITES)' $(RUN_SHARE)
 
 .PHONY: test-quiet
-test-quiet: build ## sound jobs that print nothing for up to an hour, at the default timeouts (needs root and .ci/install-frameworks)
-	MUSTER_TEST_QUIET=1 $(TEST) -tags integration -count 1 -parallel 8 -timeout 90m -v -run AnHourOfSilence ./e2e/programs
+test-quiet: build ## a hang, and sound jobs that print nothing for up to an hour, at the default timeouts (needs root and .ci/install-frameworks)
+	MUSTER_TEST_QUIET=1 $(TEST) -tags integration -count 1 -parallel 8 -timeout 90m -v -run 'AnHourOfSilence|ByDefaultAStandstill' ./e2e/programs
 
 .PHONY: test-models
 test-models: ## the days in virtual time, the replay and the Spin model (part of test-integration)

@@ -30,7 +30,7 @@ func drill(t *testing.T, p *program, script string, wantCode int, want string, o
 
 func TestHeavyDrillPassesSoundPrograms(t *testing.T) {
 	t.Parallel()
-	for _, p := range programs {
+	for _, p := range knownPrograms {
 		t.Run(p.name, func(t *testing.T) {
 			var options []string
 			if p.signal != "" { // Lightning takes the save of a notice for "last" only by a link, which needs the directory.

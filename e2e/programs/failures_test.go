@@ -3,11 +3,14 @@
 package programs
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/muster-hpc/muster/e2e/cluster"
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
 )
 
@@ -20,6 +23,8 @@ type failure struct {
 	strike func(j *job, step int)
 	// scriptSuffix follows the program's command in the batch script.
 	scriptSuffix string
+	// canStrike is set if the failure is not for every program.
+	canStrike func(*program) bool
 }
 
 var (
@@ -29,8 +34,10 @@ var (
 	rollback       = failure{name: "rollback", step: 25, strike: rollBack}
 	nan            = failure{name: "nan", step: 27, strike: diverge}
 	preemption     = failure{name: "preemption", step: 21, strike: preempt}
+	nanInLog       = failure{name: "nan-in-log", step: 27, strike: divergeInLog, canStrike: func(p *program) bool { return p.printsLosses }}
+	unloadableSave = failure{name: "unloadable-save", step: 25, strike: spoilSave, canStrike: func(p *program) bool { return !p.keepsOneSave }}
 
-	failures = []failure{deadNode, crashBehindTee, killDuringSave, rollback, nan, preemption}
+	failures = []failure{deadNode, crashBehindTee, killDuringSave, rollback, nan, preemption, nanInLog, unloadableSave}
 )
 
 func (f failure) at(step int) failure {
@@ -58,6 +65,41 @@ func tearNextSave(j *job, step int) {
 func diverge(j *job, step int) {
 	j.order(step, "diverge")
 	expectNextSaveLost(j, step)
+}
+
+func divergeInLog(j *job, step int) {
+	j.order(step, "diverge in the log")
+	expectNextSaveLost(j, step)
+}
+
+// spoilSave makes the second save unloadable, as a change of version may. Its files keep their sizes and times, so it stays complete.
+func spoilSave(j *job, step int) {
+	// The pauses between the failing starts would take two minutes.
+	j.must("muster", "apply", "-f", j.cluster.Script("quick.yaml", "settings: {progress_after_s: 100}\n"))
+	vital := []byte(j.program.vitalText)
+	for _, pattern := range j.program.secondSave {
+		for _, path := range cluster.Files(j.t, filepath.Join(j.dir, pattern)) {
+			info, err := os.Stat(path)
+			fatal.On(j.t, err)
+			data, err := os.ReadFile(path)
+			fatal.On(j.t, err)
+			fatal.On(j.t, os.WriteFile(path, bytes.ReplaceAll(data, vital, bytes.Repeat([]byte("x"), len(vital))), 0))
+			fatal.On(j.t, os.Chtimes(path, time.Time{}, info.ModTime()))
+		}
+	}
+	j.order(step, "die")
+	// Up to four starts fail. Muster then tries the first save, the second once more, and stays with the first.
+	j.starts += 7
+	j.quietTime = patience
+	var resumed run
+	j.await("the program trains again", func() bool {
+		runs := readRecord(j.dir)
+		resumed = runs[len(runs)-1]
+		return len(runs) > 1 && resumed.first > 0
+	})
+	if resumed.first != saveInterval+1 {
+		j.t.Fatalf("the program resumed from step %d instead of %d", resumed.first-1, saveInterval)
+	}
 }
 
 // expectNextSaveLost expects a resume from the save before a step. If the program has overwritten that save, it expects a hold

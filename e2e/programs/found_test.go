@@ -33,7 +33,7 @@ func (j *job) followAdvice(message string) {
 
 func TestHeavyAutoResumeAloneFindsTheSavesOfEveryProgram(t *testing.T) {
 	t.Parallel()
-	for _, p := range programs {
+	for _, p := range knownPrograms {
 		t.Run(p.name, func(t *testing.T) {
 			j := trainUndeclared(t, p, 25)
 			crash(j, 25)

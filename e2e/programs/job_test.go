@@ -37,6 +37,8 @@ type job struct {
 	cluster *cluster.Cluster
 	program *program
 	dir, id string
+	// policy is the text of its policy file, if it has one.
+	policy string
 	// starts is how often the program should have started so far.
 	starts int
 	// stepTime is how long an undisturbed step takes. quietTime is for how long the program may make none.
@@ -46,7 +48,7 @@ type job struct {
 }
 
 func newJob(t *testing.T, c *cluster.Cluster, p *program, name string) *job {
-	return &job{t: t, cluster: c, program: p, dir: filepath.Join(c.Dir, name), starts: 1, stepTime: quickStep}
+	return &job{t: t, cluster: c, program: p, dir: filepath.Join(c.Dir, name), policy: p.policy, starts: 1, stepTime: quickStep}
 }
 
 func (j *job) write(name, text string) {
@@ -71,6 +73,10 @@ func (j *job) submit(script string, options ...string) {
 	headNode, err := subprocess.FreeAddresses(1)
 	fatal.On(j.t, err)
 	basics := []string{"--parsable", "--output=job.out", "--ntasks-per-node=1", fmt.Sprint("--nodes=", j.program.nodes)}
+	if j.policy != "" {
+		j.write("policy.yaml", j.policy)
+		basics = append(basics, "--policy=policy.yaml")
+	}
 	outcome := j.cluster.RunWith(cluster.Command{
 		Name: "sbatch", Dir: j.dir, Args: slices.Concat(basics, options, []string{"job.sh"}),
 		Env: []string{

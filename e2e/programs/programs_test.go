@@ -20,6 +20,13 @@ type program struct {
 	command string
 	// signal is the value of --signal that the framework documents, if any.
 	signal string
+	// policy describes a program that Muster does not know, in place of --checkpoint-dir.
+	policy string
+	// printsLosses: the program prints its loss every step or two.
+	printsLosses bool
+	// secondSave has patterns for the files of step 20. With another text in place of vitalText, they cannot be loaded.
+	secondSave []string
+	vitalText  string
 	// keepsOneSave: each save destroys the one before, so nothing can take the program back.
 	keepsOneSave bool
 	// savesInBackground: a save may be unfinished some steps later.
@@ -38,9 +45,13 @@ type program struct {
 }
 
 var (
-	trainer   = &program{name: "trainer", environment: "pytorch", nodes: 1, command: "srun python train_trainer.py"}
+	trainer = &program{
+		name: "trainer", environment: "pytorch", nodes: 1, command: "srun python train_trainer.py", printsLosses: true,
+		secondSave: []string{"out/checkpoint-20/optimizer.pt"}, vitalText: torchLoader,
+	}
 	lightning = &program{
 		name: "lightning", environment: "pytorch", nodes: 1, command: "srun python train_lightning.py", signal: "USR1@90",
+		secondSave: []string{"out/*step=20.ckpt", "out/last.ckpt"}, vitalText: torchLoader,
 		// After a save in the middle of an epoch, Lightning reads that epoch's data from the beginning.
 		inexactSave: "out/hpc_ckpt_1.ckpt", resumePath: "out/last.ckpt",
 	}
@@ -48,16 +59,40 @@ var (
 		name: "ddp", environment: "pytorch", nodes: 2,
 		command: "srun torchrun --nnodes=2 --nproc-per-node=1 --rdzv-backend=c10d --rdzv-id=$SLURM_JOB_ID " +
 			"--rdzv-endpoint=$HEAD_NODE train_ddp.py",
+		secondSave: []string{"out/step-20/*.distcp"}, vitalText: torchLoader,
 	}
 	jax = &program{
-		name: "jax", environment: "orbax", nodes: 2, command: "srun python train_jax.py", savesInBackground: true,
+		name: "jax", environment: "orbax", nodes: 2, command: "srun python train_jax.py", savesInBackground: true, printsLosses: true,
+		secondSave: []string{"out/20/default/ocdbt.process_*/d/*"}, vitalText: zstdMagic,
 		// The rank waits at JAX's shutdown barrier, while the other waits for it in a collective.
 		exitDelay: 5 * time.Minute,
 	}
 	loop = &program{name: "loop", environment: "pytorch", nodes: 1, command: "srun python train_loop.py", keepsOneSave: true}
+	lab  = &program{
+		name: "lab", environment: "pytorch", nodes: 1, command: "srun python train_lab.py", policy: labPolicy, printsLosses: true,
+		secondSave: []string{"out/snap-20/w.npy"}, vitalText: "NUMPY",
+	}
 
-	programs = []*program{trainer, lightning, ddp, jax, loop}
+	// knownPrograms need no policy.
+	knownPrograms = []*program{trainer, lightning, ddp, jax, loop}
+	programs      = append(knownPrograms, lab)
 )
+
+const (
+	// torchLoader is the function that a file of torch.save names for each tensor.
+	torchLoader = "_rebuild_tensor_v2"
+	// zstdMagic begins each chunk of an array that Orbax has saved.
+	zstdMagic = "\x28\xb5\x2f\xfd"
+)
+
+const labPolicy = `log:
+  progress: 'it=(?P<step>\d+) of (?P<total>\d+) L=(?P<loss>\S+)'
+saves:
+  dir: out
+  name: 'snap-{step}'
+  marker: DONE
+  pointers: [CURRENT]
+`
 
 func (p *program) findPython(t *testing.T) string {
 	return cluster.Python(t, p.environment, p.environment == "pytorch")
@@ -65,7 +100,10 @@ func (p *program) findPython(t *testing.T) string {
 
 // options returns all that a user should have to add to a job.
 func (p *program) options() []string {
-	options := []string{"--auto-resume", "--checkpoint-dir=out"}
+	options := []string{"--auto-resume"}
+	if p.policy == "" {
+		options = append(options, "--checkpoint-dir=out")
+	}
 	if p.signal != "" {
 		options = append(options, "--signal="+p.signal)
 	}

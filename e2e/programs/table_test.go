@@ -27,7 +27,9 @@ func TestEveryProgramGetsPastEveryFailure(t *testing.T) {
 	t.Parallel()
 	for _, f := range failures {
 		for _, p := range programs {
-			t.Run(p.name+"/"+f.name, func(t *testing.T) { trainThrough(t, p, p.command, f) })
+			if f.canStrike == nil || f.canStrike(p) {
+				t.Run(p.name+"/"+f.name, func(t *testing.T) { trainThrough(t, p, p.command, f) })
+			}
 		}
 	}
 }

@@ -7,8 +7,10 @@ import ctypes
 import hashlib
 import os
 import pathlib
+import re
 import resource
 import signal
+import sys
 import threading
 import time
 from collections.abc import Iterable
@@ -22,6 +24,9 @@ IS_FIRST_RANK = os.environ.get("RANK", os.environ["SLURM_PROCID"]) == "0"
 # This is more than a log or a batch, and less than one rank's share of a checkpoint.
 TORN_FILE_BYTES = 64 << 10
 STEP_SECONDS = float(os.environ["PROBE_STEP_SECONDS"])
+PRINTED_LOSS = re.compile(r"(loss'?: '?|L=)[-+.\de]+")
+# This file tells the other ranks that their losses are NaN too.
+LOSS_IS_NAN = DIRECTORY / "loss-is-nan"
 
 is_disturbed = False
 has_slow_steps = False
@@ -40,6 +45,8 @@ def after_step(step: int) -> float:
     if IS_FIRST_RANK and not is_disturbed and stop.exists():
         stop.unlink()
         return obey(await_order(step))
+    if not IS_FIRST_RANK and LOSS_IS_NAN.exists():
+        print_losses_as_nan()
     if has_slow_steps:
         quiet.evaluate(9 * STEP_SECONDS)
     # A real training has hours to go when a fault strikes. This one must not end before anything can react.
@@ -78,6 +85,13 @@ def obey(order: str) -> float:
             raise RuntimeError("crashing on purpose")
         case "diverge":
             return float("nan")
+        case "diverge in the log":
+            # The weights stay finite, but a run that keeps them ends with the wrong ones.
+            LOSS_IS_NAN.touch()
+            print_losses_as_nan()
+            return 0.5
+        case "die":
+            signal.raise_signal(signal.SIGKILL)
         case "die in the next save":
             # The kernel kills the process in the middle of its next large file, whichever library writes it.
             signal.signal(signal.SIGXFSZ, signal.SIG_DFL)
@@ -86,6 +100,12 @@ def obey(order: str) -> float:
         case _:
             raise ValueError(f"unknown order: {order}")
     return 1.0
+
+
+def print_losses_as_nan() -> None:
+    stream: Any = sys.stdout
+    write = stream.write
+    stream.write = lambda text: write(PRINTED_LOSS.sub(r"\1nan", text))
 
 
 def spin() -> None:
@@ -104,6 +124,7 @@ def finish(tensors: Iterable[Any]) -> None:
 
 def start() -> None:
     record("start")
+    LOSS_IS_NAN.unlink(missing_ok=True)
     path = DIRECTORY / "order-0"
     if IS_FIRST_RANK and path.exists():
         order = path.read_text()
