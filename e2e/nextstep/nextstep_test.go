@@ -34,6 +34,8 @@ const (
 	// ownStore has default timeouts, but torchrun's workers get a new store at each restart, without the keys of the last.
 	ownStore settings = "own-store"
 	tuned    settings = "tuned"
+	// declared has default timeouts, but the job's policy limits a standstill. It matters only for a hang.
+	declared settings = "declared"
 )
 
 type system struct {
@@ -73,7 +75,7 @@ func (c cell) cutOff() time.Duration {
 
 // listCells puts the longest waits first, so that the other trials run during them.
 func listCells() []cell {
-	var cells []cell
+	cells := []cell{{muster, declared, hang}}
 	for _, fault := range []fault{hang, deadNode, crash} {
 		for _, system := range systems {
 			for _, settings := range system.settings {

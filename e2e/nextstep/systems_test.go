@@ -41,7 +41,12 @@ func startMuster(r *trial) {
 		r.site.Host(name).Must("muster join " + tokens.Node)
 	}
 	r.write("job.sh", batchScript+"srun ./rank.sh\n")
-	first.Must("sbatch --auto-resume --spares=1 job.sh")
+	options := "--auto-resume --spares=1"
+	if r.settings == declared {
+		r.write("policy.yaml", "limits: {standstill: 30s}\n")
+		options += " --policy=policy.yaml"
+	}
+	first.Must("sbatch " + options + " job.sh")
 }
 
 // slurmConf differs from that of slurmpeer.Start, whose nodes share one network and so have no link to cut.
