@@ -125,7 +125,7 @@ func (f *fileReader) readSaves(section yamlproto.Pair) {
 		layout = &apiv1.SaveLayout{}
 	}
 	f.readKeys(section.Value, []key{
-		{"dir", f.each(&f.checkpoint.Directories, f.directory)},
+		{"dir", f.each(&f.checkpoint.Directories, f.literalDirectory)},
 		{"name", f.one(func(text string) error { layout.Name = strings.TrimSuffix(text, "/"); return f.checkLayout(layout) })},
 		{"marker", f.one(func(text string) error { layout.Marker = text; return f.checkLayout(layout) })},
 		{"pointers", f.each(&layout.Pointers, func(text string) error {
@@ -143,6 +143,14 @@ func (f *fileReader) readSaves(section yamlproto.Pair) {
 	case isDescribed:
 		f.checkpoint.Layout = layout
 	}
+}
+
+// literalDirectory refuses what a shell would expand, because the job's saves would then be looked for in the wrong place.
+func (f *fileReader) literalDirectory(text string) error {
+	if strings.HasPrefix(text, "~") || strings.Contains(text, "$") {
+		return fmt.Errorf("~ and variables are not expanded in %q; write the path out, or give --checkpoint-dir on the command line", text)
+	}
+	return f.directory(text)
 }
 
 // checkLayout is called after each key, so that a mistake is reported at its own line, and only there.

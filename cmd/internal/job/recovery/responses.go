@@ -44,11 +44,11 @@ func (l Limit) set(limits *apiv1.PolicyLimits, text string) (err error) {
 	return policy.Check(nil, limits)
 }
 
-// secondsWithUnit refuses a bare number, which Slurm's options read as minutes and most people as seconds.
+// secondsWithUnit refuses bare numbers, such as 10 or 1:30, which Slurm's options and most people read differently.
 func secondsWithUnit(text string) (uint32, error) {
 	seconds, err := Seconds(text)
-	if isBare := strings.Trim(text, "0123456789") == ""; isBare || err != nil {
-		return 0, fmt.Errorf("%q is not a time with a unit; write for example 90s, 10m or 8h", text)
+	if isBare := strings.Trim(text, "0123456789:-") == ""; isBare || err != nil {
+		return 0, fmt.Errorf("%q is not a time with a unit of s, m or h; write for example 90s, 10m or 8h", text)
 	}
 	return seconds, nil
 }

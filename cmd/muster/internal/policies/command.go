@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 	"github.com/muster-hpc/muster/rpc/client"
 	"github.com/muster-hpc/muster/rpc/errdetail"
 )
@@ -72,6 +73,34 @@ func sendChange(ctx context.Context, a *cli.App, api *client.Client, id uint32, 
 	return a.ReportChange(answer, answer.Refusals, func() {
 		if len(answer.Refusals) == 0 {
 			fmt.Fprintf(a.Out, "Changed the policy of job %d\n", id)
+			warnOfPastDivergence(ctx, a, api, id)
 		}
 	})
+}
+
+// warnOfPastDivergence is needed because a divergence is reported once, so a changed policy does not act on it.
+func warnOfPastDivergence(ctx context.Context, a *cli.App, api *client.Client, id uint32) {
+	job, err := api.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id})
+	if err != nil {
+		fmt.Fprintf(a.ErrOut, "warning: cannot read the findings so far: %v; see muster policy show %d\n", err, id)
+		return
+	}
+	if found := findUnhandledDivergence(job); found != nil {
+		fmt.Fprintf(a.ErrOut, "warning: the change does not apply to an earlier finding: %s; "+
+			"to go back to a sound save, run: muster restart %d --from-step STEP\n", found.Message, id)
+	}
+}
+
+// findUnhandledDivergence returns a divergence that the last attempt has only recorded, and that would now be acted on.
+func findUnhandledDivergence(job *apiv1.GetJobResponse) *apiv1.Finding {
+	if len(job.Attempts) == 0 {
+		return nil
+	}
+	for _, f := range job.Attempts[len(job.Attempts)-1].Findings {
+		isDivergence := f.Kind == policy.NaNLoss || f.Kind == policy.NaNWeights || f.Kind == policy.FailureLine
+		if isDivergence && f.Response == policy.Warn && policy.Acts(job.Job.Spec, f.Kind) {
+			return f
+		}
+	}
+	return nil
 }

@@ -89,7 +89,7 @@ func newReport(job *apiv1.GetJobResponse) *report {
 			r.memory = attempt.Watch.Memory
 		}
 	}
-	r.SuggestedLimits = suggestLimits(r.memory)
+	r.SuggestedLimits = suggestLimits(r.memory, r.Limits["standstill"])
 	return r
 }
 
@@ -113,7 +113,8 @@ const (
 )
 
 // suggestLimits returns limits that every pause so far would have passed easily. memory is nil if the job has not trained.
-func suggestLimits(memory *apiv1.ProgressMemory) map[string]uint32 {
+// standstillS is the job's present limit.
+func suggestLimits(memory *apiv1.ProgressMemory, standstillS uint32) map[string]uint32 {
 	if memory == nil {
 		return map[string]uint32{}
 	}
@@ -121,8 +122,11 @@ func suggestLimits(memory *apiv1.ProgressMemory) map[string]uint32 {
 		minutes := (pauseMargin*uint64(pauseS) + 59) / 60
 		return max(leastS, uint32(min(60*minutes, mostLimitS)))
 	}
+	// Work is looked at only now and then, so a job may have stood still for longer than was seen. Only the whole length
+	// of its pauses can therefore justify a lower limit.
+	lowestS := min(withMargin(memory.LongestQuietS, leastStandstillS), standstillS)
 	return map[string]uint32{
-		"standstill":   withMargin(memory.LongestStillS, leastStandstillS),
+		"standstill":   withMargin(memory.LongestStillS, max(lowestS, leastStandstillS)),
 		"busy-silence": withMargin(memory.LongestQuietS, leastBusySilenceS),
 	}
 }
@@ -207,7 +211,11 @@ func describePauses(memory *apiv1.ProgressMemory) string {
 	if memory.LongestQuietS == 0 && memory.LongestStillS == 0 {
 		return "none so far"
 	}
-	return fmt.Sprintf("up to %d s without progress, and %d s without work", memory.LongestQuietS, memory.LongestStillS)
+	text := fmt.Sprintf("up to %d s without progress", memory.LongestQuietS)
+	if memory.LongestStillS > 0 {
+		text += fmt.Sprintf(", and at least %d s without work", memory.LongestStillS)
+	}
+	return text
 }
 
 func formatSeconds(seconds uint32) string {

@@ -23,7 +23,7 @@ func TestTheReportTellsWhatMusterDidFromWhatItWouldHaveDone(t *testing.T) {
 		{Number: 2, Findings: []*apiv1.Finding{{Kind: policy.OldSave, Response: policy.Warn, Message: "step 100"}}},
 	}}).write(&text)
 	for _, want := range []string{
-		"Mode observe:", "Ignores bad-save stale-pointer", "Limits standstill=9m", "Suggested standstill=5m busy-silence=2h",
+		"Mode observe:", "Ignores bad-save stale-pointer", "Limits standstill=9m", "Suggested standstill=9m busy-silence=2h",
 		"saves.name: snap-{step}", "Evidence exit code 3 Muster did restart", "Evidence step 100 Muster would delete",
 	} {
 		if !strings.Contains(strings.Join(strings.Fields(text.String()), " "), want) {
@@ -34,12 +34,25 @@ func TestTheReportTellsWhatMusterDidFromWhatItWouldHaveDone(t *testing.T) {
 
 func TestSuggestedLimitsNeedATrainingAndStayValid(t *testing.T) {
 	for memory, want := range map[*apiv1.ProgressMemory]map[string]uint32{
-		nil:                        {},
-		{}:                         {"standstill": 120, "busy-silence": 3600},
-		{LongestQuietS: 4_000_000}: {"standstill": 120, "busy-silence": 604_800},
+		nil:                                      {},
+		{}:                                       {"standstill": 120, "busy-silence": 3600},
+		{LongestQuietS: 140}:                     {"standstill": 420, "busy-silence": 3600},
+		{LongestQuietS: 500, LongestStillS: 400}: {"standstill": 1200, "busy-silence": 3600},
+		{LongestQuietS: 4_000_000}:               {"standstill": 540, "busy-silence": 604_800},
 	} {
-		if got := suggestLimits(memory); !maps.Equal(got, want) {
+		if got := suggestLimits(memory, 540); !maps.Equal(got, want) {
 			t.Errorf("%v: got %v, want %v", memory, got, want)
+		}
+	}
+}
+
+func TestOnlyADivergenceThatWouldNowBeActedOnIsPointedOut(t *testing.T) {
+	for _, observes := range []bool{false, true} {
+		recovery := &apiv1.RecoveryPolicy{AutoResume: new(!observes), Policy: policy.Resolve(&apiv1.Policy{Observes: observes}, nil)}
+		findings := []*apiv1.Finding{{Kind: policy.OldSave, Response: policy.Warn}, {Kind: policy.NaNLoss, Response: policy.Warn}}
+		job := &apiv1.GetJobResponse{Job: &apiv1.Job{Spec: &apiv1.JobSpec{Recovery: recovery}}, Attempts: []*apiv1.Attempt{{Findings: findings}}}
+		if found := findUnhandledDivergence(job); (found.GetKind() == policy.NaNLoss) == observes {
+			t.Errorf("observes: %v; found %v", observes, found)
 		}
 	}
 }
