@@ -87,6 +87,8 @@ func spoilSave(j *job, step int) {
 			fatal.On(j.t, os.Chtimes(path, time.Time{}, info.ModTime()))
 		}
 	}
+	j.planStop(saveInterval + 1) // The run from the first save must not end before Muster has heard of it.
+	j.order(saveInterval+1, "slow down")
 	j.order(step, "die")
 	// Up to four starts fail. Muster then tries the first save, the second once more, and stays with the first.
 	j.starts += 7
