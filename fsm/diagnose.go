@@ -69,8 +69,13 @@ func caseOf(v *View, a *apiv1.Attempt, found *apiv1.Diagnosis) diagnosis.Case {
 		c.Older = nil
 	}
 	c.HasLoadedBadSave = resumes.HasLoadedBadSave(v, a)
-	if diagnosis.IsOpen(found) && a.BadOutput == nil && found.Symptom != classHang && trainings.DecidesOutcome(c.Spec) {
-		c.Successor = trainings.FindSuccessor(v, a, diagnosis.FailedStep(v, a))
+	if diagnosis.IsOpen(found) {
+		successor := v.Job(trainings.FindSuccessor(v, a, diagnosis.FailedStep(v, a)))
+		// Only this job's own restart sets bad saves aside and remembers a hang, so a successor that waits is left waiting.
+		needsOwnRestart := a.BadOutput != nil || found.Symptom == classHang
+		if !needsOwnRestart || len(successor.GetSpec().GetDependencies()) == 0 {
+			c.Successor = successor.GetId()
+		}
 	}
 	return c
 }

@@ -108,6 +108,11 @@ var findingCases = map[apiv1.FindingKind]func(*scriptRun) bool{
 		s.tell(&apiv1.TrainingEnd{Step: 10, TotalSteps: 100})
 		return s.exitScript(0).FinalState == jobPending
 	},
+	policy.SecondSuccessor: func(s *scriptRun) bool {
+		first := s.sbatchIn(s.job, "job", script, afterAny(s.job))
+		s.failAndBegin()
+		return s.sbatchIn(s.job, "job", script, afterAny(s.job)) == first
+	},
 }
 
 func (s *scriptRun) crashWithECC(step *apiv1.Step) {
@@ -328,6 +333,30 @@ func TestASaveIsNotBlamedForAnErrorThatCameBeforeItWasLoaded(t *testing.T) {
 		}
 		if hasSkipped := len(s.responsesTo(policy.UnloadableSave)) > 0; hasSkipped != isSkipped {
 			t.Errorf("first raised at %s; skipped: %v", firstLocation, hasSkipped)
+		}
+	}
+}
+
+func TestASaveThatFailsAfterANodesErrorIsSkippedAtOnce(t *testing.T) {
+	for _, hadNodeError := range []bool{true, false} {
+		s := startScript(t, level.Policies, withPolicy(nil))
+		step := s.srun("train")
+		s.save("/out", 20, 24)
+		if hadNodeError {
+			s.crashWithECC(step)
+		} else {
+			s.exit(step, 1)
+		}
+		s.exitScript(1)
+		s.reportChecks(1)
+		s.begin()
+		if got := s.attempt().Resume.GetStep(); got != 24 {
+			t.Fatalf("the first restart is from step %d", got)
+		}
+		s.exit(s.srun("train"), 17)
+		s.exitScript(17)
+		if isSkipped := slices.ContainsFunc(s.m.s.Ledger(s.job), (*apiv1.Checkpoint).GetSkipped); isSkipped != hadNodeError {
+			t.Errorf("a node's error: %v; skipped: %v\n%s", hadNodeError, isSkipped, text(s.attempt()))
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // The tests of this file hold --auto-resume to doing no harm that --requeue would not do.
@@ -77,9 +78,10 @@ func TestADivergenceSpoilsNoSaveOfAnEarlierTraining(t *testing.T) {
 }
 
 // sbatchIn submits a job with the environment of a script that runs in another one.
-func (s *scriptRun) sbatchIn(caller uint32, name, text string) uint32 {
+func (s *scriptRun) sbatchIn(caller uint32, name, text string, dependencies ...*apiv1.Dependency) uint32 {
 	spec, environment := batchSpec(), fmt.Sprintf("HOME=/home\x00SLURM_JOB_ID=%d\x00", caller)
 	spec.Name, spec.ScriptBlob, spec.EnvironmentBlob = name, hashOf([]byte(text)), hashOf([]byte(environment))
+	spec.Dependencies = dependencies
 	blobs := []*logv1.BlobContent{blobOf(text), blobOf(environment)}
 	return s.must(alice, &logv1.SubmitJobs{Specs: []*apiv1.JobSpec{spec}, Blobs: blobs}).Submitted[0].JobId
 }
@@ -107,6 +109,80 @@ func TestAScriptThatSubmitsItsSuccessorIsNotRestartedBesideIt(t *testing.T) {
 				if a := s.exitScript(code); a.FinalState != want {
 					t.Errorf("%s, exit code %d, level %d: %s", name, code, at, text(a))
 				}
+			}
+		}
+	}
+}
+
+func TestASuccessorThatMayRunIsRespectedAfterADivergenceAndUnderAnyResponse(t *testing.T) {
+	s := startScript(t, level.Successors, withPolicy(&apiv1.Policy{Rules: ruleFor(policy.FailedStep, policy.Off)}))
+	s.train("train", 3, "/out", 10)
+	s.sbatchIn(s.job, "job", script)
+	if a := s.exitScript(3); a.FinalState == jobPending {
+		t.Errorf("it restarts beside its successor: %s", text(a))
+	}
+	for _, waits := range []bool{false, true} {
+		s := startScript(t, level.Successors)
+		s.train("train", 3, "/out", 10)
+		if waits {
+			s.sbatchIn(s.job, "job", script, afterAny(s.job))
+		} else {
+			s.sbatchIn(s.job, "job", script)
+		}
+		s.divergeAfter(5)
+		if a := s.exitScript(0); (a.FinalState == jobPending) != waits {
+			t.Errorf("the successor waits: %v; %s", waits, text(a))
+		}
+	}
+}
+
+func TestALateReportOfTheScriptsOwnTrainingMakesNoUploadATraining(t *testing.T) {
+	for _, isSignOlder := range []bool{true, false} {
+		s := startScript(t, level.EarlierTrainings)
+		signTime := s.stamp()
+		upload := s.srun("upload")
+		if s.ms += 1000; !isSignOlder {
+			signTime = s.stamp()
+		}
+		s.tell(&logv1.Progressed{Step: 40, HasTrained: true, LastTime: signTime})
+		s.exit(upload, 1)
+		if a := s.exitScript(0); (a.FinalState == jobCompleted) != isSignOlder {
+			t.Errorf("the sign is older: %v; %s", isSignOlder, text(a))
+		}
+	}
+}
+
+func afterAny(job uint32) *apiv1.Dependency {
+	return &apiv1.Dependency{Kind: apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_ANY, JobId: job}
+}
+
+func TestARestartDoesNotForkAChainThatSubmitsItsSuccessorFirst(t *testing.T) {
+	const evaluation = "#!/bin/sh\nevaluate\n"
+	singleton := &apiv1.Dependency{Kind: apiv1.DependencyKind_DEPENDENCY_KIND_SINGLETON}
+	next := func(s *scriptRun) uint32 { return s.sbatchIn(s.job, "next", script, afterAny(s.job)) }
+	for name, c := range map[string]struct {
+		submit func(*scriptRun) uint32
+		isKept bool
+	}{
+		"a successor":    {next, true},
+		"two in advance": {func(s *scriptRun) uint32 { return s.sbatchIn(s.job, "next", script, afterAny(next(s))) }, true},
+		"a singleton":    {func(s *scriptRun) uint32 { return s.sbatchIn(s.job, "job", script, singleton) }, true},
+		"an evaluation":  {func(s *scriptRun) uint32 { return s.sbatchIn(s.job, "eval", evaluation, afterAny(s.job)) }, false},
+		"no dependency":  {func(s *scriptRun) uint32 { return s.sbatchIn(s.job, "job", script) }, false},
+		"from outside":   {func(s *scriptRun) uint32 { return s.sbatchIn(0, "job", script, afterAny(s.job)) }, false},
+		"another name": {func(s *scriptRun) uint32 {
+			return s.sbatchIn(s.job, fmt.Sprint("next", s.fence.Attempt), script, afterAny(s.job))
+		}, false},
+	} {
+		for _, at := range []uint32{level.Successors - 1, level.Successors} {
+			s := startScript(t, at)
+			first := c.submit(s)
+			if c.submit(s) == first {
+				t.Errorf("%s, level %d: one attempt cannot submit two", name, at)
+			}
+			s.failAndBegin()
+			if isKept := c.submit(s) == first; isKept != (c.isKept && at >= level.Successors) {
+				t.Errorf("%s, level %d: kept: %v", name, at, isKept)
 			}
 		}
 	}

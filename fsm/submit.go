@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/access"
@@ -10,10 +11,12 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/notify"
+	"github.com/muster-hpc/muster/fsm/internal/permit"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/requests"
 	"github.com/muster-hpc/muster/fsm/internal/runs"
 	"github.com/muster-hpc/muster/fsm/internal/silence"
+	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/quota"
@@ -108,10 +111,26 @@ func (m *Machine) submit(spec *apiv1.JobSpec, owner *apiv1.JobOwner, key string)
 	if refusal != nil {
 		return &apiv1.SubmitResult{Refusal: refusal}
 	}
+	if answer := keepEarlierSuccessor(m.tx(), job); answer != nil {
+		return answer
+	}
 	if m.s.Level() >= level.PipelineEvents {
 		job.Status.IdempotencyKey = key
 	}
 	return m.enqueueJob(job, warnings)
+}
+
+// keepEarlierSuccessor answers a submission that a restart has only repeated; otherwise it returns nil.
+func keepEarlierSuccessor(tx txn.Tx, job *apiv1.Job) *apiv1.SubmitResult {
+	a, earlier := trainings.FindEarlierSuccessor(tx.View(), job)
+	if earlier == nil {
+		return nil
+	}
+	evidence := fmt.Sprintf("job %d submitted job %d with the same command before its restart, and that still waits", a.JobId, earlier.Id)
+	if _, mayKeep := permit.Action(tx, a, policy.SecondSuccessor, evidence); !mayKeep {
+		return nil
+	}
+	return &apiv1.SubmitResult{JobId: earlier.Id, Warnings: []string{evidence + "; no second job was submitted"}}
 }
 
 // admitJob completes a specification, which must belong to the caller, and checks it. It stores nothing.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/permit"
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/resumes"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	"github.com/muster-hpc/muster/fsm/level"
@@ -62,7 +63,9 @@ func (m *Machine) noteTraining(a *apiv1.Attempt, p *logv1.Progressed) {
 	}
 	for _, step := range slices.Collect(m.s.LiveSteps(a.JobId, a.Number)) {
 		progress := m.advanceProgress(step.Progress, p.Step)
-		if step.Id != BatchStep && step.StartTime != nil && progress != step.Progress {
+		// A report can be a minute late, and then be about the script's own training, or that of an earlier step.
+		isOlderSign := m.s.Level() >= level.EarlierTrainings && p.LastTime != nil && records.Later(step.StartTime, p.LastTime)
+		if step.Id != BatchStep && step.StartTime != nil && progress != step.Progress && !isOlderSign {
 			next := state.CopyStep(step)
 			next.Progress, next.Revision = progress, m.rev
 			m.s.PutStep(next)

@@ -268,6 +268,20 @@ func TestTwoTrainingsInOneScriptKeepTheirOwnCheckpoints(t *testing.T) {
 	}
 }
 
+func TestAFailedTrialPassesItsCheckpointOnlyToItsRetry(t *testing.T) {
+	for _, trials := range [][3]string{{"t.py a", "t.py b", "t.py c"}, {"t.py --lr 1", "t.py --lr 2", "t.py --lr 3"}} {
+		s := startScript(t, level.Max, withResumeArgs)
+		s.exit(s.srun(trials[0]), 1)
+		s.train(trials[1], 1, "/out/b", 5)
+		s.failAndBegin()
+		s.exit(s.expectResume(trials[0], ""), 1)
+		for range 2 {
+			s.exit(s.expectResume(trials[1], "/out/b/step-5"), 1)
+		}
+		s.expectResume(trials[2], "")
+	}
+}
+
 func TestASkippedTrainingPassesNoCheckpointOn(t *testing.T) {
 	s := startScript(t, level.Max, withResumeArgs)
 	s.train("t.py --stage 1", 0, "/out/pre", 60)

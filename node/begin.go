@@ -21,6 +21,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/mpi"
 	"github.com/muster-hpc/muster/node/rights"
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // startOf is what a step's supervisor is told at the start: everything that nobody knew when the step was prepared.
@@ -72,6 +73,7 @@ func beginsAgain(order *nodev1.DesiredAttempt) string {
 	switch from := order.GetResume(); {
 	case order.GetLocalResume() != nil:
 		line += fmt.Sprintf("; it resumes from the local checkpoint of step %d", order.GetLocalResume().GetStep())
+	case from.GetFound() && policy.Observes(order.GetJob().GetSpec()): // With --requeue, nothing would have looked for it.
 	case from.GetFound():
 		line += "; its newest complete checkpoint is " + describeCheckpoint(from)
 	case from != nil:

@@ -135,8 +135,9 @@ func (s *script) chooseContinuation() {
 	case "chain":
 		s.afterLaunch = []string{"if [ $code = 3 ] && " + mayGoOn + "; then sbatch job.sh; exit " + s.oneOf("0", "3") + "; fi"}
 	case "chain in advance":
+		dependency := s.oneOf("singleton", "afterany:$SLURM_JOB_ID")
 		s.prologue = append(s.prologue, "if grep -q ^ended record; then exit; fi",
-			"if "+mayGoOn+"; then sbatch --dependency=singleton job.sh; fi")
+			"if "+mayGoOn+"; then sbatch --dependency="+dependency+" job.sh; fi")
 		s.afterLaunch = []string{"if [ $code = 3 ]; then exit; fi"}
 	case "requeues itself":
 		s.afterLaunch = []string{"if [ $code = 3 ] && " + mayGoOn + "; then " + requeue + "; fi"}

@@ -357,7 +357,7 @@ const (
 	DiscardedAttempts = 12
 	// EarlierTrainings spares the saves of a script's finished trainings when a later one diverges.
 	EarlierTrainings = 12
-	// Successors does not restart a job whose script has submitted its successor after a failure.
+	// Successors does not restart a job whose script has submitted its successor after a failure, nor lets it submit a second.
 	Successors = 12
 	// RejectedSaves holds a job whose program has loaded a save that was rejected.
 	RejectedSaves = 12

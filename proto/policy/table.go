@@ -4,25 +4,26 @@ import apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
 // The kinds of finding.
 const (
-	Crash          = apiv1.FindingKind_FINDING_KIND_CRASH
-	FailedStep     = apiv1.FindingKind_FINDING_KIND_FAILED_STEP
-	Standstill     = apiv1.FindingKind_FINDING_KIND_STANDSTILL
-	BusySilence    = apiv1.FindingKind_FINDING_KIND_BUSY_SILENCE
-	Timeout        = apiv1.FindingKind_FINDING_KIND_TIMEOUT
-	NaNLoss        = apiv1.FindingKind_FINDING_KIND_NAN_LOSS
-	NaNWeights     = apiv1.FindingKind_FINDING_KIND_NAN_WEIGHTS
-	RepeatedNaN    = apiv1.FindingKind_FINDING_KIND_REPEATED_NAN
-	FailureLine    = apiv1.FindingKind_FINDING_KIND_FAILURE_LINE
-	SuspectNode    = apiv1.FindingKind_FINDING_KIND_SUSPECT_NODE
-	UnloadableSave = apiv1.FindingKind_FINDING_KIND_UNLOADABLE_SAVE
-	Outage         = apiv1.FindingKind_FINDING_KIND_OUTAGE
-	BadSave        = apiv1.FindingKind_FINDING_KIND_BAD_SAVE
-	StalePointer   = apiv1.FindingKind_FINDING_KIND_STALE_POINTER
-	OldSave        = apiv1.FindingKind_FINDING_KIND_OLD_SAVE
-	LoadedBadSave  = apiv1.FindingKind_FINDING_KIND_LOADED_BAD_SAVE
-	LostSaves      = apiv1.FindingKind_FINDING_KIND_LOST_SAVES
-	UnfinishedRun  = apiv1.FindingKind_FINDING_KIND_UNFINISHED_RUN
-	Notice         = apiv1.FindingKind_FINDING_KIND_NOTICE
+	Crash           = apiv1.FindingKind_FINDING_KIND_CRASH
+	FailedStep      = apiv1.FindingKind_FINDING_KIND_FAILED_STEP
+	Standstill      = apiv1.FindingKind_FINDING_KIND_STANDSTILL
+	BusySilence     = apiv1.FindingKind_FINDING_KIND_BUSY_SILENCE
+	Timeout         = apiv1.FindingKind_FINDING_KIND_TIMEOUT
+	NaNLoss         = apiv1.FindingKind_FINDING_KIND_NAN_LOSS
+	NaNWeights      = apiv1.FindingKind_FINDING_KIND_NAN_WEIGHTS
+	RepeatedNaN     = apiv1.FindingKind_FINDING_KIND_REPEATED_NAN
+	FailureLine     = apiv1.FindingKind_FINDING_KIND_FAILURE_LINE
+	SuspectNode     = apiv1.FindingKind_FINDING_KIND_SUSPECT_NODE
+	UnloadableSave  = apiv1.FindingKind_FINDING_KIND_UNLOADABLE_SAVE
+	Outage          = apiv1.FindingKind_FINDING_KIND_OUTAGE
+	BadSave         = apiv1.FindingKind_FINDING_KIND_BAD_SAVE
+	StalePointer    = apiv1.FindingKind_FINDING_KIND_STALE_POINTER
+	OldSave         = apiv1.FindingKind_FINDING_KIND_OLD_SAVE
+	LoadedBadSave   = apiv1.FindingKind_FINDING_KIND_LOADED_BAD_SAVE
+	LostSaves       = apiv1.FindingKind_FINDING_KIND_LOST_SAVES
+	UnfinishedRun   = apiv1.FindingKind_FINDING_KIND_UNFINISHED_RUN
+	Notice          = apiv1.FindingKind_FINDING_KIND_NOTICE
+	SecondSuccessor = apiv1.FindingKind_FINDING_KIND_SECOND_SUCCESSOR
 )
 
 // The responses, in rising order.
@@ -83,6 +84,9 @@ var Rows = []Row{
 		"restart the job, for as long as each attempt gets further", Warn},
 	{Notice, "notice", "The job is about to be stopped, and has time to save.",
 		"signal also the programs that the script runs without `srun`, if they handle the signal", Act},
+	{SecondSuccessor, "second-successor", "A restarted script submits its successor with a dependency. " +
+		"The job that the same command submitted in an earlier attempt still waits.",
+		"answer with that job instead of a new one, so that the chain does not fork", Act},
 }
 
 // RowOf returns the row of a kind; the zero row if the kind is not known.

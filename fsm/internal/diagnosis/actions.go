@@ -86,13 +86,23 @@ func (q *inquiry) stopUnsaved() {
 func (q *inquiry) cannotResume() bool {
 	keepsFailing := q.streak().FailedResumes >= min(resumesBeforeSkip, q.stalledTries()+1)
 	mayBeSavesFault := q.isUnexplained() && q.FailedToResume && !q.failedAlikeBeforeLoading()
-	return mayBeSavesFault && keepsFailing && q.Older != nil && q.mayTryOlder()
+	return mayBeSavesFault && (keepsFailing || q.isFirstFailureFromFaultyAttempt()) && q.Older != nil && q.mayTryOlder()
+}
+
+// isFirstFailureFromFaultyAttempt has independent evidence against a checkpoint: a node's error has ended the attempt that
+// wrote it. Megatron-LM, for one, saves at such an error only to repeat the step on another GPU, and exits at every load.
+func (q *inquiry) isFirstFailureFromFaultyAttempt() bool {
+	return q.SaverError.GetKind() == apiv1.ErrorKind_ERROR_KIND_NODE && q.streak().SkippedStep == 0
 }
 
 func (q *inquiry) skipCheckpoint() {
 	q.streak().SkippedStep, q.Remedy = max(q.streak().SkippedStep, q.SavedStep), apiv1.Diagnosis_REMEDY_SKIP_CHECKPOINT
 	q.ActionMessage = fmt.Sprintf("it failed %d times without getting beyond the checkpoint of step %d, so it goes back to step %d",
 		q.streak().FailedResumes, q.SavedStep, q.Older.Step)
+	if q.SaverError.GetKind() == apiv1.ErrorKind_ERROR_KIND_NODE {
+		q.ActionMessage = fmt.Sprintf("it fails from the checkpoint of step %d, which was saved with a faulty node, so it goes back to step %d",
+			q.SavedStep, q.Older.Step)
+	}
 	if q.Level >= level.OutlastedOutages {
 		q.streak().FailedResumes = 0 // They count towards the next try.
 	}

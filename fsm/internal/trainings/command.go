@@ -99,6 +99,11 @@ func (s *step) listVariables() map[string]bool {
 	return s.variables
 }
 
+// isLikelier reports whether the step is more like a model than a rival is, by more than its place in the script.
+func (s *step) isLikelier(rival, model *step) bool {
+	return s.likenessTo(model) > rival.likenessTo(model)+1
+}
+
 // bestLikeness returns the step's likeness to the most similar of some steps.
 func (s *step) bestLikeness(others []*step) (best likeness) {
 	for _, other := range others {

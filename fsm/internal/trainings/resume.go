@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -36,10 +37,15 @@ func ownResumePoint(v *state.View, a *apiv1.Attempt, s *step) *apiv1.ResumePoint
 	if owner == nil {
 		return nil
 	}
-	completed := slices.DeleteFunc(stepsOf(v, a), func(done *step) bool { return !done.hasCompleted() })
+	knowsFailedTrials := v.Level() >= level.EarlierTrainings
+	// A script goes on after a failed step either with a retry, or with another training.
+	finished := slices.DeleteFunc(stepsOf(v, a), func(earlier *step) bool {
+		isGivenUp := knowsFailedTrials && state.StepEnded(earlier.State) && !s.retries(earlier, owner)
+		return !earlier.hasCompleted() && !isGivenUp
+	})
 	// claimTo is the step's likeness to a training, unless a step with as good a claim has finished that training.
 	claimTo := func(training *step) likeness {
-		if claim := s.likenessTo(training); claim >= sameButForNumbers && claim > training.bestLikeness(completed) {
+		if claim := s.likenessTo(training); claim >= sameButForNumbers && claim > training.bestLikeness(finished) {
 			return claim
 		}
 		return unlike
@@ -60,14 +66,23 @@ func ownResumePoint(v *state.View, a *apiv1.Attempt, s *step) *apiv1.ResumePoint
 		return own
 	}
 	// A step before the training may need its checkpoint, for example to copy it. For a step after it, it is out of date.
-	followsNow := best == unlike && owner.bestLikeness(completed) >= sameButForNumbersAndPlace
+	followsNow := best == unlike && owner.bestLikeness(finished) >= sameButForNumbersAndPlace
 	followedBefore := slices.ContainsFunc(besideOwner, func(other *step) bool {
 		return owner.hasCompleted() && other.from >= owner.until && s.likenessTo(other) > max(best, sameProgram)
 	})
-	if followsNow || followedBefore {
+	wasOtherTrial := knowsFailedTrials && slices.ContainsFunc(besideOwner, func(other *step) bool {
+		isTrial := (other.hasTrained || HasFailed(other.Step)) && other.likenessTo(owner) >= sameProgram && !other.overlaps(owner)
+		return isTrial && s.likenessTo(other) >= sameCommand && other.isLikelier(owner, s)
+	})
+	if followsNow || followedBefore || wasOtherTrial {
 		return &apiv1.ResumePoint{}
 	}
 	return nil
+}
+
+// retries reports whether a step repeats an earlier one, and has as good a claim to a training of an earlier attempt.
+func (s *step) retries(earlier, training *step) bool {
+	return s.likenessTo(earlier) >= sameCommand && !earlier.isLikelier(s, training)
 }
 
 // writerOf returns the step that has saved a checkpoint, and the other steps of its attempt; nil if that is not known.

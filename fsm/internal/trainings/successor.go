@@ -3,10 +3,15 @@ package trainings
 import (
 	"bytes"
 	"cmp"
-	"fmt"
+	"slices"
+	"strconv"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 )
@@ -23,7 +28,7 @@ const (
 // if no step is known to be one.
 func FindSuccessor(v *state.View, a *apiv1.Attempt, lastFailed *apiv1.Step) uint32 {
 	job := v.Job(a.JobId)
-	if v.Level() < level.Successors || !IsScript(job.Spec) || !policy.Watches(job.Spec, policy.FailedStep) {
+	if v.Level() < level.Successors || !IsScript(job.Spec) || !policy.Applies(job.Spec) {
 		return 0
 	}
 	failed := cmp.Or(Failed(v, a), lastFailed)
@@ -35,7 +40,7 @@ func FindSuccessor(v *state.View, a *apiv1.Attempt, lastFailed *apiv1.Step) uint
 		switch later := v.Job(id); {
 		case later == nil:
 		case later.Status.SubmitTime.GetSeconds() >= since:
-			if mayContinue(later, job) && wasSubmittedIn(v, later, job) {
+			if mayContinue(later, job) && findCaller(v, later) == job.Id {
 				return id
 			}
 		case later.Status.ArrayJobId == 0: // Only an array's elements get their ids after their submission.
@@ -53,13 +58,47 @@ func mayContinue(later, job *apiv1.Job) bool {
 	return later.Owner.GetUid() == job.Owner.GetUid() && later.Status.EvaluatedJobId == 0 && !isCancelled && (isRun || isAlike)
 }
 
-// wasSubmittedIn goes by the environment that sbatch has passed on. It has the caller's job id even with --export=NONE.
-func wasSubmittedIn(v *state.View, later, job *apiv1.Job) bool {
-	variable := fmt.Appendf(nil, "SLURM_JOB_ID=%d", job.Id)
-	for pair := range bytes.SplitSeq(v.Blob(later.Spec.EnvironmentBlob).GetData(), []byte{0}) {
-		if bytes.Equal(pair, variable) {
-			return true
+// FindEarlierSuccessor is for a new job that is not stored yet. If a restarted script has submitted it, it returns that
+// script's attempt, and the successor that the same command has submitted before the restart. Otherwise both are nil.
+func FindEarlierSuccessor(v *state.View, again *apiv1.Job) (*apiv1.Attempt, *apiv1.Job) {
+	if v.Level() < level.Successors || len(again.Spec.Dependencies) == 0 || again.Spec.Array != "" {
+		return nil, nil
+	}
+	caller := v.Job(findCaller(v, again))
+	if caller.GetStatus().GetState() != apiv1.JobState_JOB_STATE_RUNNING || !mayContinue(again, caller) {
+		return nil, nil
+	}
+	candidates := slices.Collect(v.Successors(caller))
+	waiting, _, _ := v.WaitingFor(again.Spec.Dependencies[0].JobId, indexes.Set{})
+	for _, id := range waiting {
+		candidates = append(candidates, v.Job(id))
+	}
+	a := v.Attempt(caller.Id, caller.Status.Attempt)
+	for _, earlier := range candidates {
+		waitsSinceRestart := earlier.Status.State == apiv1.JobState_JOB_STATE_PENDING && earlier.Status.Attempt == 0 &&
+			records.Later(a.GetStartTime(), earlier.Status.SubmitTime)
+		if waitsSinceRestart && isSameSubmission(earlier, again) && findCaller(v, earlier) == caller.Id {
+			return a, earlier
 		}
 	}
-	return false
+	return nil, nil
+}
+
+// isSameSubmission does not compare the scripts, because people edit theirs while a chain runs.
+func isSameSubmission(a, b *apiv1.Job) bool {
+	isSame := func(x, y *apiv1.Dependency) bool { return proto.Equal(x, y) }
+	return a.Owner.GetUid() == b.Owner.GetUid() && a.Spec.Name == b.Spec.Name && a.Spec.WorkDir == b.Spec.WorkDir &&
+		a.Spec.CommandLine == b.Spec.CommandLine && slices.EqualFunc(a.Spec.Dependencies, b.Spec.Dependencies, isSame)
+}
+
+// findCaller returns the job in which another was submitted; 0 if there is none. It goes by the environment that sbatch
+// has passed on, which has the caller's job id even with --export=NONE.
+func findCaller(v *state.View, job *apiv1.Job) uint32 {
+	for pair := range bytes.SplitSeq(v.Blob(job.Spec.EnvironmentBlob).GetData(), []byte{0}) {
+		if text, isID := bytes.CutPrefix(pair, []byte("SLURM_JOB_ID=")); isID {
+			id, _ := strconv.ParseUint(string(text), 10, 32) // Other text names no job.
+			return uint32(id)
+		}
+	}
+	return 0
 }

@@ -67,6 +67,8 @@ const (
 	FindingKind_FINDING_KIND_UNFINISHED_RUN FindingKind = 18
 	// The job is about to be stopped, and has time to save.
 	FindingKind_FINDING_KIND_NOTICE FindingKind = 19
+	// A restarted script submits its successor again, and the job that it submitted before still waits.
+	FindingKind_FINDING_KIND_SECOND_SUCCESSOR FindingKind = 20
 )
 
 // Enum value maps for FindingKind.
@@ -92,28 +94,30 @@ var (
 		17: "FINDING_KIND_LOST_SAVES",
 		18: "FINDING_KIND_UNFINISHED_RUN",
 		19: "FINDING_KIND_NOTICE",
+		20: "FINDING_KIND_SECOND_SUCCESSOR",
 	}
 	FindingKind_value = map[string]int32{
-		"FINDING_KIND_UNSPECIFIED":     0,
-		"FINDING_KIND_CRASH":           1,
-		"FINDING_KIND_FAILED_STEP":     2,
-		"FINDING_KIND_STANDSTILL":      3,
-		"FINDING_KIND_BUSY_SILENCE":    4,
-		"FINDING_KIND_TIMEOUT":         5,
-		"FINDING_KIND_NAN_LOSS":        6,
-		"FINDING_KIND_NAN_WEIGHTS":     7,
-		"FINDING_KIND_REPEATED_NAN":    8,
-		"FINDING_KIND_FAILURE_LINE":    9,
-		"FINDING_KIND_SUSPECT_NODE":    10,
-		"FINDING_KIND_UNLOADABLE_SAVE": 11,
-		"FINDING_KIND_OUTAGE":          12,
-		"FINDING_KIND_BAD_SAVE":        13,
-		"FINDING_KIND_STALE_POINTER":   14,
-		"FINDING_KIND_OLD_SAVE":        15,
-		"FINDING_KIND_LOADED_BAD_SAVE": 16,
-		"FINDING_KIND_LOST_SAVES":      17,
-		"FINDING_KIND_UNFINISHED_RUN":  18,
-		"FINDING_KIND_NOTICE":          19,
+		"FINDING_KIND_UNSPECIFIED":      0,
+		"FINDING_KIND_CRASH":            1,
+		"FINDING_KIND_FAILED_STEP":      2,
+		"FINDING_KIND_STANDSTILL":       3,
+		"FINDING_KIND_BUSY_SILENCE":     4,
+		"FINDING_KIND_TIMEOUT":          5,
+		"FINDING_KIND_NAN_LOSS":         6,
+		"FINDING_KIND_NAN_WEIGHTS":      7,
+		"FINDING_KIND_REPEATED_NAN":     8,
+		"FINDING_KIND_FAILURE_LINE":     9,
+		"FINDING_KIND_SUSPECT_NODE":     10,
+		"FINDING_KIND_UNLOADABLE_SAVE":  11,
+		"FINDING_KIND_OUTAGE":           12,
+		"FINDING_KIND_BAD_SAVE":         13,
+		"FINDING_KIND_STALE_POINTER":    14,
+		"FINDING_KIND_OLD_SAVE":         15,
+		"FINDING_KIND_LOADED_BAD_SAVE":  16,
+		"FINDING_KIND_LOST_SAVES":       17,
+		"FINDING_KIND_UNFINISHED_RUN":   18,
+		"FINDING_KIND_NOTICE":           19,
+		"FINDING_KIND_SECOND_SUCCESSOR": 20,
 	}
 )
 
@@ -639,7 +643,7 @@ const file_muster_api_v1_policy_proto_rawDesc = "" +
 	"\vTrainingEnd\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x1f\n" +
 	"\vtotal_steps\x18\x02 \x01(\x04R\n" +
-	"totalSteps*\xd7\x04\n" +
+	"totalSteps*\xfa\x04\n" +
 	"\vFindingKind\x12\x1c\n" +
 	"\x18FINDING_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12FINDING_KIND_CRASH\x10\x01\x12\x1c\n" +
@@ -661,7 +665,8 @@ const file_muster_api_v1_policy_proto_rawDesc = "" +
 	"\x1cFINDING_KIND_LOADED_BAD_SAVE\x10\x10\x12\x1b\n" +
 	"\x17FINDING_KIND_LOST_SAVES\x10\x11\x12\x1f\n" +
 	"\x1bFINDING_KIND_UNFINISHED_RUN\x10\x12\x12\x17\n" +
-	"\x13FINDING_KIND_NOTICE\x10\x13*[\n" +
+	"\x13FINDING_KIND_NOTICE\x10\x13\x12!\n" +
+	"\x1dFINDING_KIND_SECOND_SUCCESSOR\x10\x14*[\n" +
 	"\bResponse\x12\x18\n" +
 	"\x14RESPONSE_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fRESPONSE_OFF\x10\x01\x12\x11\n" +
