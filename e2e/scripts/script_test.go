@@ -12,6 +12,8 @@ import (
 // The site ends a standstill after standstillS instead of 540 s. In that scale a short wait takes five minutes, and a long one 15.
 const standstillS, shortWaitS, longWaitS = 36, 20, 60
 
+const nansOnlyWarn = "responses: {nan-loss: warn, nan-weights: warn}"
+
 // script is what a seed composes.
 type script struct {
 	// traits name its parts, for the summary.
@@ -111,7 +113,7 @@ func (s *script) chooseSweep() {
 	// Muster can end a trial only by killing its srun, and the script must outlive that.
 	needsEveryTrial := s.has("no srun") || s.has("set -e") && !s.has("trials may fail")
 	if kind == "diverging trial" && needsEveryTrial {
-		s.declarations = append(s.declarations, "responses: {nan-loss: warn, nan-weights: warn}")
+		s.declarations = append(s.declarations, nansOnlyWarn)
 	}
 	s.body = []string{fmt.Sprintf("for trial in %s; do %s; done", strings.Join(trials, " "), call)}
 	s.soundTrainings = slices.DeleteFunc(trials, func(trial string) bool { return kind != "" && trial == bad })
@@ -174,6 +176,9 @@ func (s *script) chooseSaves() {
 	}
 	if s.sometimes(3, "best link") {
 		s.flags = append(s.flags, "--link-best")
+		if s.has("diverging trial") && !slices.Contains(s.declarations, nansOnlyWarn) { // That trial must reach its export.
+			s.declarations = append(s.declarations, nansOnlyWarn)
+		}
 	}
 	if s.sometimes(3, "own retention") {
 		s.flags = append(s.flags, "--keep", s.oneOf("2", "3"))
