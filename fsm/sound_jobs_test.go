@@ -244,6 +244,19 @@ func TestTimeDecidesAboutSavesThatCountSomethingElseThanTheLog(t *testing.T) {
 	}
 }
 
+func TestAJobsOnlySaveIsSparedIfItMayPrecedeTheLastGoodLoss(t *testing.T) {
+	for earlierS, wantSkipped := range map[int64]string{2: "40960", 8: "20480 40960"} {
+		s := startScript(t, level.EarlierTrainings)
+		s.save("/out", 20480)
+		good := s.stamp()
+		good.Seconds -= 10 + earlierS // The report of a save comes 10 s after it.
+		s.save("/out", 40960)
+		s.tell(&apiv1.BadOutput{GoodStep: 17, GoodTime: good, Message: "its loss is not a number"})
+		s.exitScript(1)
+		s.expectSteps(wantSkipped, (*apiv1.Checkpoint).GetSkipped)
+	}
+}
+
 func TestAFailingTrialNeverSendsAFinishedOneBack(t *testing.T) {
 	for at, isSentBack := range map[uint32]bool{level.EarlierTrainings: false, level.EarlierTrainings - 1: true} {
 		s, hasSkipped := startScript(t, at), false

@@ -29,6 +29,8 @@ type script struct {
 	// options go with --auto-resume. kept is the value of --checkpoint-keep among them, or 0.
 	options []string
 	kept    int
+	// hidesNaN is set if neither the log nor the weights can show a NaN.
+	hidesNaN bool
 	// declarations are the lines of a policy file that the script may need.
 	declarations []string
 	// fault is the value of $FAULT in a disturbed run.
@@ -192,6 +194,7 @@ func (s *script) chooseOutput() {
 		format = "update {step} | loss {loss}"
 		s.flags = append(s.flags, "--samples-per-step", "2048")
 	}
+	s.hidesNaN = !strings.Contains(format, "{loss}") && !s.has("trainer")
 	s.flags = append(s.flags, "--log", "'"+format+"'")
 	if s.sometimes(5, "overflow") {
 		s.flags = append(s.flags, "--overflow")
@@ -243,7 +246,8 @@ func (s *script) chooseOptions() {
 		return
 	}
 	s.options = []string{"--checkpoint-dir=out"}
-	if s.sometimes(3, "declared retention") {
+	// Retention must count the saves after a NaN that nothing shows, and then deletes the sound ones as it was told to.
+	if !s.hidesNaN && s.sometimes(3, "declared retention") {
 		s.kept = 1 + s.random.IntN(2)
 		s.options = append(s.options, fmt.Sprint("--checkpoint-keep=", s.kept))
 	}

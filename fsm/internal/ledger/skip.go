@@ -67,7 +67,7 @@ func SkipAfterBadOutput(tx txn.Tx, a *apiv1.Attempt, unaffected map[string]bool)
 	}
 	// A save of another training is nothing that this one could resume from.
 	own := slices.DeleteFunc(checkpoint.Candidates(entries, job.Spec.Checkpoint), isUnaffected)
-	spared := findSpared(job, a, own, isInDoubt)
+	spared := findSpared(tx.View(), a, own, isInDoubt)
 	setSkipped(tx, job, "it may hold the failure that followed: "+a.BadOutput.Message, func(c *apiv1.Checkpoint) bool {
 		hasBetterReason := c.Skipped && HasDiverged(c)
 		return isInDoubt(c) && !hasBetterReason && (spared == nil || !isSavedNoLater(c, spared))
@@ -75,8 +75,9 @@ func SkipAfterBadOutput(tx txn.Tx, a *apiv1.Attempt, unaffected map[string]bool)
 }
 
 // findSpared returns the candidate up to which finite weights outweigh the doubt; nil if there is none.
-func findSpared(job *apiv1.Job, a *apiv1.Attempt, candidates []*apiv1.Checkpoint, isInDoubt func(*apiv1.Checkpoint) bool) *apiv1.Checkpoint {
+func findSpared(v *state.View, a *apiv1.Attempt, candidates []*apiv1.Checkpoint, isInDoubt func(*apiv1.Checkpoint) bool) *apiv1.Checkpoint {
 	var finite []*apiv1.Checkpoint
+	var closeCall *apiv1.Checkpoint
 	hasOther := false
 	for _, c := range candidates {
 		switch {
@@ -85,19 +86,38 @@ func findSpared(job *apiv1.Job, a *apiv1.Attempt, candidates []*apiv1.Checkpoint
 			hasOther = true
 		case c.Weights == apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_FINITE:
 			finite = append(finite, c)
+		case mayPrecedeGoodLine(v, a, c):
+			closeCall = c
 		}
 	}
 	// Without a good line, a program whose every loss is NaN could creep on from save to save.
 	hasTrained := a.BadOutput.GoodStep > 0 || a.BadOutput.GoodTime != nil
 	switch {
+	case len(finite) == 0 && !hasOther:
+		return closeCall
 	case len(finite) == 0:
 		return nil
-	case a.DivergedStep != nil && RejectsNaN(job, a): // This failure shows in the weights, so the newest finite ones are from before it.
+	case a.DivergedStep != nil && RejectsNaN(v.Job(a.JobId), a): // This failure shows in the weights, so the newest finite ones are from before it.
 		return finite[0]
 	case !hasOther && hasTrained: // The oldest is the job's best chance, and its last.
 		return finite[len(finite)-1]
 	}
 	return nil
+}
+
+// mayPrecedeGoodLine reports whether a save is in doubt only by a time that is too close to tell. A node dates a line by
+// its reading before, so the last good loss may have been printed some seconds later.
+func mayPrecedeGoodLine(v *state.View, a *apiv1.Attempt, c *apiv1.Checkpoint) bool {
+	const readingPauseS = 3
+	saved := checkpoint.Point(c)
+	isClose := a.BadOutput.GoodTime != nil && saved.SaveTime.GetSeconds() <= a.BadOutput.GoodTime.Seconds+readingPauseS
+	return v.Level() >= level.EarlierTrainings && isClose && !hasComparableStep(v, a.BadOutput, saved) && !HasDiverged(c)
+}
+
+// hasComparableStep is false for a number far beyond the log's, which counts something else, such as tokens or an environment's steps.
+func hasComparableStep(v *state.View, bad *apiv1.BadOutput, saved *apiv1.ResumePoint) bool {
+	hasOwnCounter := v.Level() >= level.EarlierTrainings && saved.Step-min(saved.Step, bad.GoodStep) > bad.GoodStep
+	return bad.GoodStep > 0 && saved.Step > 0 && !hasOwnCounter
 }
 
 // isSavedNoLater reports whether a checkpoint is of the same step as another, or was saved before it.
@@ -109,12 +129,10 @@ func isSavedNoLater(c, other *apiv1.Checkpoint) bool {
 // step: its loss was computed before its update. Without comparable step numbers the times decide.
 func MayBeSpoiled(v *state.View, a *apiv1.Attempt, saved *apiv1.ResumePoint) bool {
 	bad := a.BadOutput
-	// A number far beyond the log's counts something else, such as tokens or an environment's steps.
-	hasOwnCounter := v.Level() >= level.EarlierTrainings && saved.Step-min(saved.Step, bad.GetGoodStep()) > bad.GetGoodStep()
 	switch {
 	case bad == nil || saved.Attempt != a.Number:
 		return false
-	case bad.GoodStep > 0 && saved.Step > 0 && !hasOwnCounter:
+	case hasComparableStep(v, bad, saved):
 		return saved.Step >= bad.GoodStep
 	}
 	return saved.SaveTime == nil || !records.Later(bad.GoodTime, saved.SaveTime)
