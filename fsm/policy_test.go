@@ -304,6 +304,23 @@ func TestAFailureIsDiagnosedWhoeverRequeuesTheJob(t *testing.T) {
 	}
 }
 
+func TestAScriptThatRequeuesATrainingThatAlwaysDivergesIsHeld(t *testing.T) {
+	s := startScript(t, level.Policies, withPolicy(nil))
+	for range 12 {
+		step := s.srun("train")
+		if s.divergeAfter(25); !s.hasEnded() {
+			s.exit(step, 137)
+			s.requeueItself()
+		}
+		if s.exitScript(1); s.isHeld() {
+			return
+		}
+		s.ms += 600_000
+		s.begin()
+	}
+	t.Errorf("it goes in circles: %s", text(s.attempt()))
+}
+
 func TestAnUnfinishedRunIsContinuedOnlyWhileItGetsFurther(t *testing.T) {
 	for last, wantMessage := range map[uint64]string{100: "", 20: "step 20 of 100"} {
 		s := startScript(t, level.Policies, withPolicy(&apiv1.Policy{Rules: ruleFor(policy.UnfinishedRun, policy.Act)}))

@@ -74,7 +74,8 @@ func (m *Machine) diagnoseSelfRequeue(a *apiv1.Attempt) *apiv1.Attempt {
 	// Many programs exit with a code of their own to ask for another turn.
 	blamesNode := len(firsterrors.FaultyNodes(firsterrors.OfAttempt(v, a, step), len(a.Placement.Epochs))) > 0
 	wouldFail := diagnosis.RuleFor(job.Spec, v.Settings(), classUserCode).Action == actionFail
-	if diagnosis.HasProgressed(v, a) && !blamesNode || wouldFail && policy.Acts(job.Spec, policy.FailedStep) {
+	mayBeTurn := diagnosis.HasProgressed(v, a) && !blamesNode && step.Divergence == nil
+	if mayBeTurn || wouldFail && policy.Acts(job.Spec, policy.FailedStep) {
 		return a
 	}
 	evidence := fmt.Sprintf("step %d.%d failed, and the script requeued the job", a.JobId, step.Id)

@@ -70,6 +70,12 @@ func (s *script) sometimes(n int, trait string) bool {
 
 func (s *script) has(trait string) bool { return slices.Contains(s.traits, trait) }
 
+func (s *script) declare(line string) {
+	if !slices.Contains(s.declarations, line) {
+		s.declarations = append(s.declarations, line)
+	}
+}
+
 func (s *script) chooseShell() {
 	s.launch = `srun train "${flags[@]}" "$@"`
 	if s.sometimes(6, "no srun") {
@@ -107,7 +113,7 @@ func (s *script) chooseSweep() {
 		s.flags = append(s.flags, "--diverging", bad)
 	case "oversized trial":
 		s.flags = append(s.flags, "--oversized", bad)
-		s.declarations = append(s.declarations, "responses: {failed-step: warn}")
+		s.declare("responses: {failed-step: warn}")
 	}
 	if s.sometimes(2, "trials may fail") || kind == "oversized trial" {
 		call += ` || echo "trial $trial failed"`
@@ -115,7 +121,7 @@ func (s *script) chooseSweep() {
 	// Muster can end a trial only by killing its srun, and the script must outlive that.
 	needsEveryTrial := s.has("no srun") || s.has("set -e") && !s.has("trials may fail")
 	if kind == "diverging trial" && needsEveryTrial {
-		s.declarations = append(s.declarations, nansOnlyWarn)
+		s.declare(nansOnlyWarn)
 	}
 	s.body = []string{fmt.Sprintf("for trial in %s; do %s; done", strings.Join(trials, " "), call)}
 	s.soundTrainings = slices.DeleteFunc(trials, func(trial string) bool { return kind != "" && trial == bad })
@@ -150,6 +156,9 @@ func (s *script) chooseContinuation() {
 		if s.has("oversized trial") { // It would be tried for ever.
 			isDue = "[ $code = 3 -o $code -gt 128 ]"
 		}
+		if s.has("diverging trial") { // The script would not get past a trial that Muster kills.
+			s.declare(nansOnlyWarn)
+		}
 		s.afterLaunch = []string{"if " + isDue + " && " + mayGoOn + "; then " + requeue + "; fi"}
 	}
 }
@@ -166,11 +175,11 @@ func (s *script) chooseSaves() {
 	}
 	switch {
 	case layout == "overwritten":
-		s.declarations = append(s.declarations, elsewhere)
+		s.declare(elsewhere)
 		return
 	case s.sometimes(6, "uploader"):
 		s.flags = append(s.flags, "--upload")
-		s.declarations = append(s.declarations, elsewhere)
+		s.declare(elsewhere)
 		return
 	}
 	if kind := s.pick("", "", "link pointer", "text pointer"); kind != "" {
@@ -178,8 +187,8 @@ func (s *script) chooseSaves() {
 	}
 	if s.sometimes(3, "best link") {
 		s.flags = append(s.flags, "--link-best")
-		if s.has("diverging trial") && !slices.Contains(s.declarations, nansOnlyWarn) { // That trial must reach its export.
-			s.declarations = append(s.declarations, nansOnlyWarn)
+		if s.has("diverging trial") { // That trial must reach its export.
+			s.declare(nansOnlyWarn)
 		}
 	}
 	if s.sometimes(3, "own retention") {

@@ -27,11 +27,12 @@ func IsScript(spec *apiv1.JobSpec) bool {
 	return spec.Kind == apiv1.JobKind_JOB_KIND_BATCH && spec.Recovery.GetGroupSize() == 0
 }
 
-// FindCrashedLast returns an attempt's failed training, or else its last step if a task of that has failed by itself; otherwise nil.
+// FindCrashedLast returns an attempt's failed training, or else its last step if that has diverged or a task of it has failed by
+// itself; otherwise nil.
 func FindCrashedLast(v *state.View, a *apiv1.Attempt) *apiv1.Step {
 	last := v.LastStep(a.JobId, a.Number)
 	isOwnError := func(x *apiv1.TaskExit) bool { return !x.EndedBySupervisor && isOtherError(x) }
-	if last.GetDivergence() != nil || !slices.ContainsFunc(last.GetExits(), isOwnError) {
+	if last.GetDivergence() == nil && !slices.ContainsFunc(last.GetExits(), isOwnError) {
 		last = nil
 	}
 	return cmp.Or(Failed(v, a), last)
