@@ -1,15 +1,15 @@
 package content
 
 import (
-	"bufio"
-	"encoding/binary"
 	"errors"
 	"io"
 	"regexp"
 	"strings"
 )
 
-// MaxPickle is the largest pickle that ReadShards takes, in bytes. PyTorch's .metadata has hundreds of MiB with 10,000 ranks.
+// MaxPickle is a size in bytes.
+//
+// Deprecated: ReadShards takes a pickle of any size.
 const MaxPickle = 1 << 30
 
 // Shard is the name of a shard of PyTorch's distributed checkpoint.
@@ -20,114 +20,120 @@ var Shard = regexp.MustCompile(`^__\d+_\d+\.distcp$`)
 // out: the reader knows how long each is, and recognises the records that say in which file a tensor lies, where, and how long it is.
 //
 // It returns how many bytes it read. The error is Torn if the pickle does not end where the file does, ErrUnknown if it has instructions that
-// nobody knows or is larger than MaxPickle, or that of the reader.
+// nobody knows or names too many shards, or that of the reader.
 func ReadShards(from io.Reader, found func(shard string, size uint64)) (int64, error) {
-	p := &pickle{r: bufio.NewReaderSize(io.LimitReader(from, MaxPickle), 256<<10), memory: map[uint64]value{}, found: found}
-	for {
-		stop, err := p.step()
-		switch {
-		case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
-			if p.read >= MaxPickle {
-				return p.read, ErrUnknown
-			}
-			return p.read, cutOff
-		case err != nil:
-			return p.read, err
-		case stop:
-			if _, err := p.r.ReadByte(); err == nil {
-				return p.read, Torn("it has trailing data")
-			} else if !errors.Is(err, io.EOF) {
-				return p.read, err
-			}
-			return p.read, nil
-		}
+	p := &pickle{stream: newStream(from), memory: map[uint64]value{}, shardsByName: map[string]value{}, found: found}
+	for p.err == nil && !p.step() {
 	}
-}
-
-// value is what an instruction pushes: a word or number that matters here, or something else.
-type value struct {
-	word   string
-	number uint64
-	kind   byte
+	if errors.Is(p.err, io.EOF) {
+		return p.offset(), cutOff
+	}
+	if p.err != nil {
+		return p.offset(), p.err
+	}
+	if p.fill(1) {
+		return p.offset(), Torn("it has trailing data")
+	}
+	if !errors.Is(p.err, io.EOF) {
+		return p.offset(), p.err
+	}
+	return p.offset(), nil
 }
 
 const (
-	other byte = iota
-	word
-	number
+	// These bound the memory to about 100 MB. PyTorch writes each shard's name once, or a few times.
+	maxShards, maxRemembered = 500_000, 1 << 20
+	// longestWord is more than the name of any shard.
+	longestWord = 64
 )
 
-// pickle is a pickle that is being read.
-type pickle struct {
-	r      *bufio.Reader
-	read   int64
-	memory map[uint64]value // words to which later instructions refer by number
-	next   uint64           // number of the next thing that is remembered
-	last   [6]value         // what was pushed last, the newest at the end
-	found  func(string, uint64)
+// value is what an instruction pushes. number is that of an integer, or the index of a shard.
+type value struct {
+	kind   kind
+	number uint64
 }
 
-// Keys of the records that say where a tensor lies.
-var recordKeys = map[string]bool{"relative_path": true, "offset": true, "length": true}
+type kind byte
+
+const (
+	other kind = iota
+	integer
+	shard
+	// These are the keys of the records that say where a tensor lies.
+	pathKey
+	offsetKey
+	lengthKey
+)
+
+// pickle is a pickle that is being read. A model's has hundreds of millions of instructions, so they allocate nothing.
+type pickle struct {
+	stream
+	// memory has the words to which later instructions refer by number, from firstWord on. next is the number of the next thing.
+	memory          map[uint64]value
+	firstWord, next uint64
+	// last is a ring of what was pushed, with the newest at top.
+	last         [8]value
+	top          uint8
+	shards       []string
+	shardsByName map[string]value
+	found        func(string, uint64)
+}
 
 // operandBytes is the size of the number that follows an instruction which step knows.
-var operandBytes = [256]int{0x80: 1, 0x95: 8, 'q': 1, 'r': 4, 'h': 1, 'j': 4, 0x8c: 1, 'X': 4, 0x8d: 8, 'K': 1, 'M': 2, 'J': 4}
+var operandBytes = [256]int{0x80: 1, 0x95: 8, 'q': 1, 'r': 4, 'h': 1, 'j': 4, 0x8c: 1, 'X': 4, 0x8d: 8, 'K': 1, 'M': 2, 'J': 4, 0x8a: 1}
 
 func (p *pickle) push(v value) {
-	copy(p.last[:], p.last[1:])
-	p.last[5] = v
+	p.top++
+	p.last[p.top%8] = v
 }
 
-// take reads n bytes that make up a number, the lowest first.
-func (p *pickle) take(n int) (uint64, error) {
-	var b [8]byte
-	k, err := io.ReadFull(p.r, b[:n])
-	p.read += int64(k)
-	return binary.LittleEndian.Uint64(b[:]), err
-}
-
-func (p *pickle) skip(n uint64) error {
-	k, err := io.CopyN(io.Discard, p.r, int64(min(n, 1<<62)))
-	p.read += k
-	return err
-}
+// pushed returns what was pushed so many instructions before the last.
+func (p *pickle) pushed(before uint8) value { return p.last[(p.top-before)%8] }
 
 // line reads to the end of a line, as old instructions have it.
-func (p *pickle) line() error {
-	for {
-		b, err := p.take(1)
-		if err != nil || b == '\n' {
-			return err
-		}
+func (p *pickle) line() {
+	for p.err == nil && p.take(1) != '\n' {
 	}
 }
 
-// text reads a word and pushes it if it matters.
-func (p *pickle) text(n uint64) error {
-	const longest = 64
-	if n > longest {
-		p.push(value{})
-		return p.skip(n)
+// text reads a word of n bytes, and returns its value.
+func (p *pickle) text(n uint64) value {
+	if n > longestWord {
+		p.skip(n)
+		return value{}
 	}
-	b := make([]byte, n)
-	k, err := io.ReadFull(p.r, b)
-	p.read += int64(k)
-	v := value{}
-	if s := string(b); recordKeys[s] || Shard.MatchString(s) {
-		v = value{word: s, kind: word}
-		if !recordKeys[s] {
-			p.found(s, 0)
-		}
+	word := p.bytes(int(n))
+	switch string(word) {
+	case "relative_path":
+		return value{kind: pathKey}
+	case "offset":
+		return value{kind: offsetKey}
+	case "length":
+		return value{kind: lengthKey}
 	}
-	p.push(v)
-	return err
+	if len(word) == 0 || word[0] != '_' {
+		return value{}
+	}
+	known, isKnown := p.shardsByName[string(word)]
+	if isKnown || !Shard.Match(word) {
+		return known
+	}
+	if len(p.shards) == maxShards {
+		p.err = ErrUnknown
+		return value{}
+	}
+	name, v := string(word), value{shard, uint64(len(p.shards))}
+	p.shards, p.shardsByName[name] = append(p.shards, name), v
+	p.found(name, 0)
+	return v
 }
 
 // record tells of a tensor whose record has just been put together.
 func (p *pickle) record() {
-	l := p.last
-	if l[0].word == "relative_path" && l[1].kind == word && !recordKeys[l[1].word] && l[2].word == "offset" && l[3].kind == number && l[4].word == "length" && l[5].kind == number {
-		p.found(l[1].word, l[3].number+l[5].number)
+	name, offset, length := p.pushed(4), p.pushed(2), p.pushed(0)
+	hasKeys := p.pushed(5).kind == pathKey && p.pushed(3).kind == offsetKey && p.pushed(1).kind == lengthKey
+	if hasKeys && name.kind == shard && offset.kind == integer && length.kind == integer {
+		p.found(p.shards[name.number], offset.number+length.number)
 	}
 }
 
@@ -143,100 +149,101 @@ const (
 	extensions = "\x82\x83"                                                // one or two bytes
 )
 
-// others reads an instruction that pushes nothing of interest.
-func (p *pickle) others(op byte) error {
-	is := func(class string) bool { return strings.IndexByte(class, op) >= 0 }
-	if is(uses) {
-		return nil
+// isPlainMaker and isPlainUser make the most frequent instructions quick.
+var isPlainMaker, isPlainUser = setOf(makes), setOf(uses)
+
+func setOf(class string) (has [256]bool) {
+	for i := range len(class) {
+		has[class[i]] = true
 	}
-	p.push(value{})
-	var n uint64
-	var err error
-	switch {
-	case is(makes):
-		return nil
-	case is(bytes1):
-		n, err = p.take(1)
-	case is(bytes4):
-		n, err = p.take(4)
-	case is(bytes8):
-		n, err = p.take(8)
-	case is(lines):
-		return p.line()
-	case is(twoLines):
-		return errors.Join(p.line(), p.line())
-	case is(extensions):
-		return p.skip(uint64(op - 0x81))
-	case op == 0x84:
-		return p.skip(4)
-	case op == 'G':
-		return p.skip(8)
-	default:
-		return ErrUnknown
-	}
-	if err != nil {
-		return err
-	}
-	return p.skip(n)
+	return has
 }
 
-// step reads one instruction; stop is true at the last one.
-func (p *pickle) step() (stop bool, err error) {
-	op, err := p.take(1)
-	if err != nil {
-		return false, err
+// skipOperand reads the rest of an instruction that pushes nothing of interest.
+func (p *pickle) skipOperand(op byte) {
+	is := func(class string) bool { return strings.IndexByte(class, op) >= 0 }
+	switch {
+	case is(bytes1):
+		p.skip(p.take(1))
+	case is(bytes4):
+		p.skip(p.take(4))
+	case is(bytes8):
+		p.skip(p.take(8))
+	case is(lines):
+		p.line()
+	case is(twoLines):
+		p.line()
+		p.line()
+	case is(extensions):
+		p.skip(uint64(op - 0x81))
+	case op == 0x84:
+		p.skip(4)
+	case op == 'G':
+		p.skip(8)
+	case p.err == nil:
+		p.err = ErrUnknown
 	}
-	var n uint64
-	switch byte(op) {
+}
+
+// step reads one instruction, and reports whether it is the last.
+func (p *pickle) step() (isLast bool) {
+	op := byte(p.take(1))
+	var operand uint64
+	if size := operandBytes[op]; size > 0 {
+		operand = p.take(size)
+	}
+	switch op {
 	case '.':
-		return true, nil
+		return true
 	case 0x80, 0x95: // protocol, frame
-		_, err = p.take(operandBytes[op])
 	case 0x94: // remember what was pushed
 		p.remember(p.next)
 	case 'q', 'r':
-		n, err = p.take(operandBytes[op])
-		p.remember(n)
+		delete(p.memory, operand)
+		p.remember(operand)
 	case 'h', 'j':
-		n, err = p.take(operandBytes[op])
-		p.push(p.memory[n])
+		p.push(p.recall(operand))
 	case 0x8c, 'X', 0x8d:
-		if n, err = p.take(operandBytes[op]); err == nil {
-			err = p.text(n)
-		}
+		p.push(p.text(operand))
 	case 'K', 'M', 'J':
-		n, err = p.take(operandBytes[op])
-		p.push(value{number: n, kind: number})
+		p.push(value{integer, operand})
 	case 0x8a: // an integer of any length
-		err = p.long()
+		p.push(p.long(operand))
 	case 'u':
 		p.record()
 	default:
-		err = p.others(byte(op))
+		if isPlainUser[op] {
+			break
+		}
+		if p.push(value{}); !isPlainMaker[op] {
+			p.skipOperand(op)
+		}
 	}
-	return false, err
+	return false
 }
 
-// remember keeps what was pushed last, if it matters, under a number.
+// remember keeps what was pushed last under a number, if it is a word that matters. Forgetting one only leaves a size unknown.
 func (p *pickle) remember(n uint64) {
-	if v := p.last[5]; v.kind == word {
+	if v := p.pushed(0); v.kind >= shard && len(p.memory) < maxRemembered {
+		if len(p.memory) == 0 || n < p.firstWord {
+			p.firstWord = n
+		}
 		p.memory[n] = v
-	} else {
-		delete(p.memory, n)
 	}
 	p.next = n + 1
 }
 
-func (p *pickle) long() error {
-	n, err := p.take(1)
-	if err != nil {
-		return err
+func (p *pickle) recall(n uint64) value {
+	if n < p.firstWord {
+		return value{}
 	}
-	if n > 8 {
-		p.push(value{})
-		return p.skip(n)
+	return p.memory[n]
+}
+
+func (p *pickle) long(size uint64) value {
+	if size > 8 {
+		p.skip(size)
+		return value{}
 	}
-	v, err := p.take(int(n))
-	p.push(value{number: v, kind: number})
-	return err
+	return value{integer, p.take(int(size))}
 }
