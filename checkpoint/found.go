@@ -29,6 +29,8 @@ type Found struct {
 	Unconfirmed bool
 	// Unread tells that files could not be read, which says nothing about what is in them: the verdict is unknown.
 	Unread bool
+	// IsPostponed tells that it is unread only because a later checkpoint is sound, and the scan had done enough.
+	IsPostponed bool
 	// WeightsOnly tells that no optimizer state was found in a complete checkpoint.
 	WeightsOnly bool
 	// Weights is what a sample has shown, if one was asked for.

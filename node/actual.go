@@ -10,6 +10,9 @@ import (
 // awaitedLevel is the feature level from which controllers accept ActualAttempt.runs_prolog and awaited.
 const awaitedLevel = 9
 
+// patientChecksLevel is the feature level from which the first node can hold the prepare timeout.
+const patientChecksLevel = 10
+
 // actual describes everything on the node that is not settled. a.mu is held.
 func (a *Agent) actual() []*nodev1.ActualAttempt {
 	var all []*nodev1.ActualAttempt
@@ -36,6 +39,9 @@ func (a *Agent) actual() []*nodev1.ActualAttempt {
 		}
 		if actual.FetchesLocalCheckpoint {
 			actual.Awaited = "another node's fetch of a local checkpoint"
+		}
+		if orders[key].GetFeatureLevel() >= patientChecksLevel && a.checkpoints.IsChecking(at.describe(orders[key], a.control.settings).Name) {
+			actual.FetchesLocalCheckpoint = true // To the controllers it only means that this node bounds the wait.
 		}
 		for _, s := range at.steps {
 			if s.phase.over() && s.reported && s.settled != 0 {

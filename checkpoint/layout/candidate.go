@@ -121,9 +121,6 @@ func (c *candidate) judge() checkpoint.Found {
 }
 
 func (c *candidate) doubt(err error) *doubt {
-	if errors.Is(err, errTooMany) {
-		return unsure("%v", err)
-	}
 	if err != nil {
 		return unreadable(path.Base(c.path), err)
 	}
@@ -202,25 +199,43 @@ func (c *candidate) list() error {
 		}
 		return err
 	}
-	err := c.below(".", 0)
+	var err error
+	for level, dirs := 0, []string{"."}; level <= maxLevels && len(dirs) > 0 && err == nil; level++ {
+		dirs, err = c.listLevel(dirs)
+	}
 	slices.SortFunc(c.files, func(a, b file) int { return cmp.Compare(a.path, b.path) })
 	return err
 }
 
-func (c *candidate) below(at string, level int) error {
-	entries, err := c.look.readDir(path.Join(c.path, at))
-	if err != nil {
-		return err
+// listLevel adds the files in some of the candidate's directories, and returns the directories in those. It asks for many at a time:
+// Orbax has two directories for each host.
+func (c *candidate) listLevel(dirs []string) (below []string, err error) {
+	listings, listErrs := make([][]fs.DirEntry, len(dirs)), make([]error, len(dirs))
+	c.look.each(len(dirs), func(i int) { listings[i], listErrs[i] = c.look.readDir(path.Join(c.path, dirs[i])) })
+	if err := cmp.Or(listErrs...); err != nil {
+		return nil, err
+	}
+	var names []string
+	var entries []fs.DirEntry
+	for i, listing := range listings {
+		for _, e := range listing {
+			if name := path.Join(dirs[i], e.Name()); e.IsDir() {
+				below = append(below, name)
+			} else {
+				names, entries = append(names, name), append(entries, e)
+			}
+		}
 	}
 	infos, errs := make([]fs.FileInfo, len(entries)), make([]error, len(entries))
 	c.look.each(len(entries), func(i int) {
-		infos[i], errs[i] = entries[i].Info()
-		if errs[i] == nil && entries[i].Type()&fs.ModeSymlink != 0 {
-			infos[i], errs[i] = fs.Stat(c.look.fsys, path.Join(c.path, at, entries[i].Name()))
+		if entries[i].Type()&fs.ModeSymlink != 0 {
+			infos[i], errs[i] = fs.Stat(c.look.fsys, path.Join(c.path, names[i]))
+		} else {
+			infos[i], errs[i] = entries[i].Info()
 		}
 	})
 	for i, e := range entries {
-		name, info, err := path.Join(at, e.Name()), infos[i], errs[i]
+		name, info, err := names[i], infos[i], errs[i]
 		if err == nil && !info.IsDir() && info.ModTime().After(c.lastWrite) {
 			c.lastWrite = info.ModTime()
 		}
@@ -229,16 +244,14 @@ func (c *candidate) below(at string, level int) error {
 			c.outside = name
 		case errors.Is(err, fs.ErrNotExist): // gone since, or a link that leads nowhere: missed below if it is needed
 		case err != nil:
-			return err
-		case info.IsDir() && level < maxLevels:
-			if err := c.below(name, level+1); err != nil {
-				return err
-			}
+			return nil, err
+		case info.IsDir():
+			below = append(below, name)
 		case info.Mode().IsRegular() && c.layout.has(name):
 			c.files = append(c.files, file{path: name, size: info.Size(), changed: info.ModTime()})
 		}
 	}
-	return nil
+	return below, nil
 }
 
 // find returns the file of this path; nil if there is none.
@@ -323,11 +336,15 @@ func (c *candidate) hash() string {
 	for _, f := range c.files {
 		fmt.Fprintf(h, "%s\t%d\t%d\n", f.path, f.size, f.changed.Unix())
 	}
-	for _, f := range c.files {
-		if marker.MatchString(f.path) {
-			data, _ := c.look.head(c.on(f.path), maxHashed) // one that can't be read is in doubt already
+	const markersAtOnce = 32 // Orbax has one for each host.
+	for markers := range slices.Chunk(c.matching("", marker), markersAtOnce) {
+		heads := make([][]byte, len(markers))
+		c.look.each(len(markers), func(i int) {
+			heads[i], _ = c.look.head(c.on(markers[i].path), maxHashed) // one that can't be read is in doubt already
+		})
+		for i, f := range markers {
 			fmt.Fprintf(h, "%s\n", f.path)
-			h.Write(data)
+			h.Write(heads[i])
 		}
 	}
 	return hex.EncodeToString(h.Sum(nil))

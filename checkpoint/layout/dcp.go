@@ -2,6 +2,7 @@ package layout
 
 import (
 	"fmt"
+	"io"
 	"maps"
 	"path"
 	"regexp"
@@ -44,6 +45,9 @@ func (c *candidate) distributed(prefix string) *doubt {
 	}
 	if global == nil { // PyTorch reads the ranks' metadata only then
 		return c.distributedPerRank(prefix, shards, len(perRank))
+	}
+	if global.size > maxHashed && c.isEntered() { // It was parsed then, and neither it nor a shard has changed.
+		return nil
 	}
 	sizes := map[string]uint64{}
 	if d := c.readShardSizes(*global, shards, sizes); d != nil {
@@ -114,9 +118,13 @@ func (c *candidate) readShardSizes(metadata file, shards []file, sizes map[strin
 	if d := c.older(metadata.path, shards); d != nil {
 		return d
 	}
+	if metadata.size > maxMetadata {
+		return unsure("%s is larger than the limit of %d GiB; confirm the checkpoint from the training code with muster checkpoint commit",
+			metadata.path, maxMetadata>>30)
+	}
 	return c.inFile(metadata, func(r readerAt) error {
-		read, err := content.ReadShards(r, func(name string, size uint64) { sizes[name] = max(sizes[name], size) })
-		c.look.read.Add(read)
+		read, err := content.ReadShards(io.LimitReader(r, metadata.size+1), func(name string, size uint64) { sizes[name] = max(sizes[name], size) })
+		c.look.streamed.Add(read)
 		return err
 	})
 }

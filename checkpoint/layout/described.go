@@ -1,7 +1,6 @@
 package layout
 
 import (
-	"cmp"
 	"errors"
 	"io/fs"
 	"path"
@@ -42,23 +41,19 @@ func (l *look) walkDescribed(d *dir, level int) {
 	fitting := slices.DeleteFunc(slices.Clone(d.entries), func(e entry) bool {
 		return !l.pattern.Fits(level, e.name) || e.link && l.alias(d, e)
 	})
-	// The highest step first: if there is more than can be looked at, the newest are what matters.
-	slices.SortStableFunc(fitting, func(a, b entry) int {
-		return cmp.Compare(l.pattern.StepInName(b.name), l.pattern.StepInName(a.name))
-	})
-	for _, e := range fitting {
+	l.visitNewestFirst(d, fitting, l.pattern.StepInName, func(e entry) {
 		at := path.Join(d.path, e.name)
 		if level < l.pattern.Depth()-1 {
 			if e.dir {
 				l.walkDescribed(&dir{look: l, path: at, name: e.name, parent: d}, level+1)
 			}
-			continue
+			return
 		}
 		_, isSave := l.pattern.Step(path.Join(l.o.Root, at))
 		if c := l.newDescribed(d, at, e); isSave && !l.holds(at) && !l.again(c) {
 			l.add(c)
 		}
-	}
+	})
 }
 
 func (l *look) newDescribed(parent *dir, at string, e entry) *candidate {

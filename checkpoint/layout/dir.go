@@ -56,12 +56,15 @@ func (d *dir) list() error {
 	return nil
 }
 
-// readDir lists a directory by name, within the bound of the look: of one that has more than that nothing is returned.
+// readDir lists a directory by name, within the bound of the look: of one that has more than that nothing is returned. It is safe
+// for concurrent use.
 func (l *look) readDir(name string) ([]fs.DirEntry, error) {
-	if l.listed >= maxFiles {
+	if known, isListed := l.listings.Load(name); isListed {
+		return known.([]fs.DirEntry), nil
+	}
+	if l.listed.Add(1) > maxFiles {
 		return nil, errTooMany
 	}
-	l.listed++
 	f, err := l.fsys.Open(name)
 	if err != nil {
 		return nil, err
@@ -71,22 +74,21 @@ func (l *look) readDir(name string) ([]fs.DirEntry, error) {
 	if !ok {
 		return nil, &fs.PathError{Op: "list", Path: name, Err: errors.New("it is not a directory")}
 	}
-	left := maxFiles - l.listed
 	var entries []fs.DirEntry
-	for len(entries) <= left {
-		some, err := d.ReadDir(min(listedAtOnce, left+1-len(entries)))
+	for {
+		some, err := d.ReadDir(listedAtOnce)
 		entries = append(entries, some...)
-		if errors.Is(err, io.EOF) {
-			l.listed += len(entries)
+		switch {
+		case l.listed.Add(int64(len(some))) > maxFiles:
+			return nil, errTooMany
+		case errors.Is(err, io.EOF):
 			slices.SortFunc(entries, func(a, b fs.DirEntry) int { return cmp.Compare(a.Name(), b.Name()) })
+			l.listings.Store(name, entries)
 			return entries, nil
-		}
-		if err != nil {
+		case err != nil:
 			return nil, err
 		}
 	}
-	l.listed = maxFiles
-	return nil, errTooMany
 }
 
 // listedAtOnce is how many entries of a directory are asked for at a time: one of millions must not fill the memory.

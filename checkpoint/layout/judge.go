@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -17,14 +18,15 @@ import (
 
 // Bounds of one look.
 const (
-	maxFiles  = 500_000          // files and directories listed: 50 checkpoints of 10,000 ranks
-	maxOpened = 100_000          // files opened; the highest steps are read first
-	maxLevels = 8                // directories below the one looked at; frameworks use up to 4
-	maxRead   = 4 << 30          // bytes read
-	maxMarker = 64 << 20         // bytes of a marker that must be parsed; known ones have a few MiB
-	maxFound  = 10_000           // checkpoints returned
-	settle    = 15 * time.Second // a checkpoint that changed within this time may be changing still: ranks finish seconds apart
-	lateAfter = 30 * time.Second // clocks of the nodes that write may differ by this
+	maxFiles    = 500_000          // files and directories listed: 50 checkpoints of 10,000 ranks
+	maxOpened   = 100_000          // files opened; the highest steps are read first
+	maxLevels   = 8                // directories below the one looked at; frameworks use up to 4
+	maxRead     = 4 << 30          // bytes read
+	maxMetadata = 16 << 30         // bytes of a .metadata, which is streamed; a 70B model has 288 MB for each 1,024 ranks
+	maxMarker   = 64 << 20         // bytes of a marker that must be parsed; known ones have a few MiB
+	maxFound    = 10_000           // checkpoints returned
+	settle      = 15 * time.Second // a checkpoint that changed within this time may be changing still: ranks finish seconds apart
+	lateAfter   = 30 * time.Second // clocks of the nodes that write may differ by this
 )
 
 // Options say what is known about who writes.
@@ -58,6 +60,12 @@ type Options struct {
 	// Entered, if set, is the manifest with which the checkpoint was entered as complete. While it is still that, only some of its files are
 	// opened again.
 	Entered string
+	// Recorded is Entered for many checkpoints, by their absolute paths.
+	Recorded map[string]Recorded
+	// Rejected are the manifests of complete checkpoints that the job does not resume from.
+	Rejected []string
+	// Depth says how much work older checkpoints get.
+	Depth Depth
 	// SamplesWeights has a few megabytes read of each checkpoint that is not partial, to find out whether its weights are finite.
 	SamplesWeights bool
 	// Each, if set, calls do for every number below n, several at a time: file systems answer many questions in the time of one.
@@ -70,9 +78,16 @@ type Options struct {
 type look struct {
 	fsys   fs.FS
 	o      Options
-	listed int
+	listed atomic.Int64
 	opened atomic.Int64
-	read   atomic.Int64
+	// read counts bytes. Those that are streamed have a bound of their own.
+	read, streamed atomic.Int64
+	// listings has the directories that were listed since the last verdict, by path.
+	listings sync.Map
+	// stamps counts those that were compared.
+	stamps int
+	yield  yield
+	old    oldEntry
 	found  []checkpoint.Found
 	full   bool // there is more than is listed in one look, and that is said
 	next   *Memory
@@ -163,15 +178,9 @@ func (l *look) walk(d *dir, level int) {
 		return
 	}
 	below := slices.DeleteFunc(slices.Clone(d.entries), func(e entry) bool { return !e.dir || l.skips(d, e) })
-	// The highest step first: if there is more than can be looked at, the newest are what matters.
-	slices.SortStableFunc(below, func(a, b entry) int {
-		m, _ := stepInName(a.name)
-		n, _ := stepInName(b.name)
-		return cmp.Compare(n, m)
-	})
-	for _, e := range below {
+	l.visitNewestFirst(d, below, guessStep, func(e entry) {
 		l.walk(&dir{look: l, path: path.Join(d.path, e.name), name: e.name, parent: d}, level+1)
-	}
+	})
 }
 
 // skips tells whether a directory has none of the job's checkpoints: hidden ones, caches of downloaded models, links to what is found by its own
@@ -224,7 +233,9 @@ func (l *look) add(c *candidate) {
 		return
 	}
 	f := c.judge()
+	l.listings.Clear()
 	l.remember(c, f)
+	l.count(f, len(c.files))
 	l.keep(f)
 }
 
@@ -246,6 +257,7 @@ func (l *look) unread(d *dir, err error) {
 		return
 	}
 	l.full = l.full || tooMany
+	l.yield.doubtful++
 	l.found = append(l.found, checkpoint.Found{Path: d.path, Verdict: unknown, Unread: true, Reason: reasonOf(err)})
 }
 

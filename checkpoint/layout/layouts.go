@@ -113,7 +113,8 @@ func isOrbax(d *dir) bool {
 		return false
 	}
 	for _, e := range d.entries {
-		if e.dir && !e.link {
+		// The number may also be a job's. Its steps are no items, and listing hundreds of them would use up the look.
+		if isStep := savedName.MatchString(e.name) || plainNumber.MatchString(e.name); e.dir && !e.link && !isStep {
 			if item := d.child(e.name); item != nil && (item.has("manifest.ocdbt") || item.has("_METADATA")) {
 				return true
 			}

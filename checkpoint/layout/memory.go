@@ -2,7 +2,9 @@ package layout
 
 import (
 	"io/fs"
+	"maps"
 	"path"
+	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
 )
@@ -18,6 +20,7 @@ type Remembered struct {
 	Found  checkpoint.Found `json:"found"`
 	Beside string           `json:"beside"` // what the files beside it said that name the newest checkpoint
 	Seen   []Stamp          `json:"seen"`
+	Files  int              `json:"files"` // how many it has
 }
 
 // Stamp is a file or directory as it was.
@@ -27,7 +30,7 @@ type Stamp struct {
 	Changed int64  `json:"c"` // nanoseconds
 }
 
-// sampled is how many files of a checkpoint are compared, besides its directories: whoever writes over it begins with all of them at about the
+// sampled is how many files of a checkpoint are compared, and how many of its directories: whoever writes over it begins with all of them at about the
 // same time. A resume compares every file.
 const sampled = 16
 
@@ -42,15 +45,42 @@ func (l *look) again(c *candidate) bool {
 	if r == nil || len(r.Seen) == 0 || r.Found.Verdict != complete && r.Beside != c.beside() || c.markedBeside() != "" {
 		return false
 	}
-	for _, s := range r.Seen {
+	for _, s := range l.chooseStamps(c.path, r.Seen) {
+		l.stamps++
 		info, err := fs.Stat(l.fsys, path.Join(c.path, s.Path))
-		if err != nil || !info.IsDir() && info.Size() != s.Size || info.ModTime().UnixNano() != s.Changed {
+		if err != nil || !s.matches(info) {
 			return false
 		}
 	}
 	l.next.Checkpoints[c.path] = r
+	l.count(r.Found, r.Files)
 	l.keep(r.Found)
 	return true
+}
+
+func (s Stamp) matches(info fs.FileInfo) bool {
+	return (info.IsDir() || info.Size() == s.Size) && info.ModTime().UnixNano() == s.Changed
+}
+
+// isRemembered reports whether the entry at a path is as an earlier look has left it. The files in it may have changed.
+func (l *look) isRemembered(at string, info fs.FileInfo) bool {
+	if l.o.Memory == nil || l.o.Memory.Checkpoints[at] == nil {
+		return false
+	}
+	return slices.ContainsFunc(l.o.Memory.Checkpoints[at].Seen, func(s Stamp) bool { return s.Path == "" && s.matches(info) })
+}
+
+// chooseStamps returns the stamps to compare. Of hundreds of old checkpoints, each gets its own entry and one file in it.
+func (l *look) chooseStamps(at string, all []Stamp) []Stamp {
+	switch {
+	case l.old.info == nil || l.stamps < thoroughStamps:
+		return all
+	case l.old.path != at || !l.isRemembered(at, l.old.info):
+		return append(all[:1:1], slices.DeleteFunc(slices.Clone(all[1:]), func(s Stamp) bool { return s.Path != "" })...)
+	case l.o.Depth == Urgent || all[0].Path == "":
+		return nil
+	}
+	return all[:1]
 }
 
 // remember keeps a verdict that can only change with the files.
@@ -58,7 +88,7 @@ func (l *look) remember(c *candidate, f checkpoint.Found) {
 	if l.o.Memory == nil || f.Unread || f.Unconfirmed || l.o.Now.Sub(f.Last) < settle {
 		return
 	}
-	r := &Remembered{Found: f, Beside: c.beside()}
+	r := &Remembered{Found: f, Beside: c.beside(), Files: len(c.files)}
 	if c.marker.Path != "" {
 		if f.Verdict != complete { // Its marker may appear outside the directories that are compared.
 			return
@@ -80,7 +110,10 @@ func (l *look) remember(c *candidate, f checkpoint.Found) {
 			r.Seen = append(r.Seen, Stamp{Path: name, Size: e.size, Changed: e.changed.UnixNano()})
 		}
 	}
-	for name := range dirs {
+	for i, name := range slices.Sorted(maps.Keys(dirs)) { // The checkpoint's own comes first.
+		if i%max(1, len(dirs)/sampled) != 0 {
+			continue
+		}
 		info, err := fs.Stat(l.fsys, path.Join(c.path, name))
 		if err != nil || l.o.Now.Sub(info.ModTime()) < settle { // it may have changed after it was looked at
 			return

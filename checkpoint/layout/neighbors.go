@@ -14,7 +14,7 @@ import (
 // unconfirmed is the doubt about a checkpoint whose own files are in order, and whose neighbors do not confirm that it has
 // all of them. There is none about a checkpoint that was entered as complete: its neighbors may have been removed since.
 func (c *candidate) unconfirmed(format string, args ...any) *doubt {
-	if c.manifest == c.look.o.Entered {
+	if c.isEntered() {
 		return nil
 	}
 	const remedy = "; if it is complete, confirm it from the training code with muster checkpoint commit"

@@ -29,7 +29,8 @@ var (
 
 // singles finds checkpoints that are one file each. Not every file is one: a model without a step is where training begins, or its result.
 func (l *look) singles(d *dir) {
-	counters := d.plainCounters()
+	counters, layouts := d.plainCounters(), map[string]*layout{}
+	var files []entry
 	for _, e := range d.entries {
 		if e.dir || !singleFile.MatchString(e.name) || strings.HasPrefix(e.name, ".") || e.link && l.alias(d, e) || d.fetched(e.name+".metadata") {
 			continue
@@ -39,12 +40,14 @@ func (l *look) singles(d *dir) {
 			y = torchFile
 		}
 		if y != nil {
-			c := &candidate{look: l, path: path.Join(d.path, e.name), name: e.name, parent: d, layout: y}
-			if !l.again(c) {
-				l.add(c)
-			}
+			files, layouts[e.name] = append(files, e), y
 		}
 	}
+	l.visitNewestFirst(d, files, guessStep, func(e entry) {
+		if c := (&candidate{look: l, path: path.Join(d.path, e.name), name: e.name, parent: d, layout: layouts[e.name]}); !l.again(c) {
+			l.add(c)
+		}
+	})
 }
 
 func (l *look) singleLayout(name string) *layout {

@@ -37,6 +37,9 @@ func (c *candidate) weightsOnly() bool {
 	if c.layout == declared || c.layout == described || optimizerPath.MatchString(c.name) {
 		return false
 	}
+	if recorded, isSame := c.recorded(); isSame { // The search may have to read gigabytes.
+		return recorded.WeightsOnly
+	}
 	for _, f := range c.files {
 		// Megatron-LM's model_optim_rng.pt has that name also without an optimizer.
 		if optimizerPath.MatchString(f.path) && path.Base(f.path) != "model_optim_rng.pt" {

@@ -114,7 +114,7 @@ func (c *candidate) checkJSON(files []file) *doubt {
 
 // stride says that one in so many files is opened: all, unless they were found whole with the same sizes and times.
 func (c *candidate) stride(files []file) int {
-	if c.manifest == c.look.o.Entered {
+	if c.isEntered() {
 		return max(1, len(files)/reopened)
 	}
 	return 1

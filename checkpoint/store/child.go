@@ -26,7 +26,7 @@ import (
 
 // Bounds of the child: a user's directory must not kill the agent or slow the training.
 const (
-	softMemory = 512 << 20
+	softMemory = 192 << 20
 	hardMemory = 2 << 30
 	niceness   = 10
 )
@@ -70,6 +70,10 @@ type known struct {
 	IsShallow      bool
 	KeepsTimes     bool
 	Layout         *apiv1.SaveLayout `json:",omitempty"`
+
+	Depth    layout.Depth
+	Recorded map[string]layout.Recorded `json:",omitempty"`
+	Rejected []string                   `json:",omitempty"`
 }
 
 // entered is an entry of the ledger.
@@ -127,12 +131,17 @@ func Main() {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	time.AfterFunc(o.Limit+killWait, func() { os.Exit(1) })
 	go func() { // the caller is gone when its end of the pipe is
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		os.Exit(1)
 	}()
-	if err := json.NewEncoder(os.Stdout).Encode(o.carryOut()); err != nil {
+	var result answer
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		result = o.carryOut()
+	}()
+	if !showAdvance(os.Stdout, o.Limit+killWait, done) || json.NewEncoder(os.Stdout).Encode(result) != nil {
 		os.Exit(1)
 	}
 	os.Exit(0)
@@ -170,6 +179,7 @@ func (o *order) options(root string) layout.Options {
 	return layout.Options{
 		Each: several, Root: root, Format: o.Known.Format, Since: o.Known.Since, Spared: o.Known.Spared, Writing: o.Known.Writing, Ranks: o.Known.Ranks,
 		LikelyRanks: o.Known.LikelyRanks, SamplesWeights: o.Known.SamplesWeights, IsShallow: o.Known.IsShallow, Layout: o.Known.Layout,
+		Depth: o.Known.Depth, Recorded: o.Known.Recorded, Rejected: o.Known.Rejected,
 	}
 }
 
@@ -184,6 +194,7 @@ func several(n int, do func(i int)) {
 		group.Go(func() {
 			for i := next.Add(1) - 1; i < int64(n); i = next.Add(1) - 1 {
 				do(int(i))
+				hasAdvanced.Store(true)
 			}
 		})
 	}
@@ -219,10 +230,15 @@ func (o *order) inspect(path, manifest string) ([]checkpoint.Found, error) {
 	above := filepath.Dir(path)
 	options := o.options(above)
 	options.Only, options.Entered = filepath.Base(path), manifest
-	if _, err := os.ReadDir(above); err != nil || path == above { // only the path itself may be looked at
+	if !isListable(above) || path == above { // only the path itself may be looked at
 		options.Only, options.Root, above = "", path, path
 	}
 	return o.judge(above, options), nil
+}
+
+func isListable(dir string) bool {
+	opened, err := os.Open(dir)
+	return err == nil && opened.Close() == nil
 }
 
 // meant returns the path of a checkpoint that somebody named: where a link such as "latest" leads now.
@@ -238,14 +254,13 @@ func meant(path string) (string, error) {
 // judge looks at what lies below a directory; no link leads out of it. The paths returned are absolute, and the times the cluster's.
 func (o *order) judge(root string, options layout.Options) []checkpoint.Found {
 	var files fs.FS
+	isOfOtherUser := isOtherUsers
 	if dir, err := os.OpenRoot(root); err != nil {
 		files = closed{err}
 	} else {
 		defer dir.Close()
-		files = dir.FS()
-		if isNFS(root) {
-			files = uncachedFS{files.(fs.ReadLinkFS), root}
-		}
+		confined := newRootFS(dir)
+		files, isOfOtherUser = confined, confined.isOtherUsers
 	}
 	clock := fileClock{clusterNow: time.Now().Add(o.ClockOffset)}
 	if !o.Known.KeepsTimes || !isNFS(root) {
@@ -256,7 +271,7 @@ func (o *order) judge(root string, options layout.Options) []checkpoint.Found {
 	for i := range found {
 		clock.correct(&found[i])
 		found[i].Path = filepath.Join(root, found[i].Path)
-		found[i].OtherUser = isOtherUsers(found[i].Path)
+		found[i].OtherUser = isOfOtherUser(found[i].Path)
 		if found[i].Unread {
 			found[i].Reason = found[i].Path + ": " + found[i].Reason
 		}
@@ -409,7 +424,7 @@ func (o *order) removeOne(r removal) error {
 	names, err := dir.Readdirnames(-1)
 	for _, name := range names {
 		if strings.HasPrefix(name, removing) {
-			err = errors.Join(err, root.RemoveAll(filepath.Join(above, name)))
+			err = errors.Join(err, removeAll(root, filepath.Join(above, name)))
 		}
 	}
 	return err

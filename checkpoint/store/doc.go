@@ -2,8 +2,8 @@
 // those that retention gives up. The rules are checkpoint/layout's.
 //
 // Shared file systems hang, sometimes for ever, and they may only show a user's files to that user. So nothing is done in the calling process: a
-// child (this program again; Main takes it over) runs as the job's user, with a time limit, bounded memory and low priority. A call returns when
-// its time is over even if the kernel can't end the child; while such a child is left, further calls for the same directories are refused
+// child (this program again; Main takes it over) runs as the job's user, with bounded memory and low priority. A call returns when
+// the file system has not answered for a while, even if the kernel can't end the child; while such a child is left, further calls for the same directories are refused
 // at once instead of adding to it.
 //
 // Invariants: only directories that the caller names are looked at; files are removed below them only, never through a link, and never the

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"io/fs"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
@@ -26,15 +25,5 @@ func revalidatePath(path string) {
 		revalidatePath(parent)
 	}
 	revalidate(path)
-}
-
-// uncachedFS is a directory on NFS whose Stat asks the server, as Open always does.
-type uncachedFS struct {
-	fs.ReadLinkFS
-	root string
-}
-
-func (u uncachedFS) Stat(name string) (fs.FileInfo, error) {
-	revalidate(filepath.Join(u.root, name))
-	return fs.Stat(u.ReadLinkFS, name)
+	hasAdvanced.Store(true)
 }

@@ -109,10 +109,12 @@ func (s *pointerSearch) followDeclared(pattern *savename.Pattern) error {
 }
 
 func isOtherUsers(path string) bool {
+	defer hasAdvanced.Store(true)
 	info, err := os.Lstat(path)
-	if err != nil {
-		return false
-	}
+	return err == nil && isOthers(info)
+}
+
+func isOthers(info fs.FileInfo) bool {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	return ok && int(stat.Uid) != os.Geteuid()
 }
@@ -145,6 +147,7 @@ func (s *pointerSearch) list(dir string, visit func(path string, e fs.DirEntry) 
 			return fmt.Errorf("there are more than %d files; declare a directory that has only checkpoints", maxWalked)
 		}
 		for _, e := range entries {
+			hasAdvanced.Store(true)
 			if err := visit(filepath.Join(dir, e.Name()), e); err != nil && !isAbsent(err) {
 				return err
 			}

@@ -48,9 +48,9 @@ func (r *Request) run(ctx context.Context, o order, limit time.Duration) (*answe
 		limit = r.Limit
 	}
 	o.Limit, o.ClockOffset = limit, clustertime.Offset()
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%s: the file system did not respond within %v", where, limit))
+	ctx, cancel := WithPatience(ctx, limit)
 	defer cancel()
-	c, err := r.start(o)
+	c, err := r.start(ctx, o)
 	if err != nil {
 		return &answer{}, fmt.Errorf("scan %s: %w", where, err)
 	}
@@ -65,7 +65,7 @@ func (r *Request) run(ctx context.Context, o order, limit time.Duration) (*answe
 		case <-time.After(killWait):
 			abandon(where, ended)
 		}
-		return &answer{}, context.Cause(ctx)
+		return &answer{}, fmt.Errorf("%s: %w", where, context.Cause(ctx))
 	}
 	if err != nil {
 		return &answer{}, fmt.Errorf("scan %s: %w", where, err)
@@ -101,11 +101,11 @@ type child struct {
 }
 
 // start starts this program again, as the user if the caller is root.
-func (r *Request) start(o order) (*child, error) {
+func (r *Request) start(ctx context.Context, o order) (*child, error) {
 	c := &child{cmd: exec.Command("/proc/self/exe", childVerb)}
 	c.out.Limit, c.err.Limit = maxAnswer, 4096
 	c.cmd.Env, c.cmd.Dir = []string{childVariable + "=1", "GOTRACEBACK=none"}, "/"
-	c.cmd.Stdout, c.cmd.Stderr = &c.out, &c.err
+	c.cmd.Stdout, c.cmd.Stderr = renewingWriter{&c.out, ctx}, &c.err
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a signal to the caller's group is not meant for it
 	if os.Geteuid() == 0 {
 		c.cmd.SysProcAttr.Credential = &syscall.Credential{Uid: r.UID, Gid: r.GID, Groups: r.Groups}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/checkpoint/layout"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -43,7 +44,7 @@ func Search(ctx context.Context, r Request, places []Place) ([]checkpoint.Found,
 	if len(places) == 0 {
 		return nil, nil
 	}
-	r.IsShallow = true
+	r.IsShallow, r.Depth = true, layout.Urgent
 	a, err := r.run(ctx, order{Verb: verbSearch, Path: places[0].Path, Places: places, Known: r.known()}, searchLimit)
 	return a.Found, err
 }
@@ -68,7 +69,9 @@ func (o *order) search() (found []checkpoint.Found) {
 			for _, f := range o.judge(dir, options) {
 				isState := f.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE && !f.WeightsOnly
 				isWhole[f.Path] = isState || f.Step > 0
-				found = append(found, f)
+				if !f.IsPostponed {
+					found = append(found, f)
+				}
 			}
 		}
 		for _, info := range below {

@@ -12,13 +12,14 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/checkpoint/layout"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Time limits.
+// These say how long the file system may leave a call without any answer.
 const (
-	lookLimit   = 5 * time.Minute  // 100,000 files at 3 ms each
-	verifyLimit = 45 * time.Second // within the default prepare timeout
+	lookLimit   = 5 * time.Minute
+	verifyLimit = 45 * time.Second
 	removeLimit = 30 * time.Minute // deleting terabytes is slow
 )
 
@@ -53,7 +54,13 @@ type Request struct {
 	KeepsTimes bool
 	// Keep is the number of steps of each series that Review spares. If it is not 0, Remove removes only what Review allows.
 	Keep uint32
-	// Limit is how long it may take; 0 means the default of the call.
+	// Depth says how much work a Scan or a Search gives to checkpoints that are older than a sound one.
+	Depth layout.Depth
+	// Recorded has, by path, the checkpoints that a scan has found complete. While they are unchanged, little of them is read.
+	Recorded map[string]layout.Recorded
+	// Rejected are the manifest hashes of complete checkpoints that the job does not resume from.
+	Rejected []string
+	// Limit is how long the file system may leave it without any answer; 0 means the default of the call.
 	Limit time.Duration
 	// Memory makes the next Scan of the same directories cheap. One for each job; not for use by several goroutines at once. May be nil.
 	Memory *Memory
@@ -205,5 +212,6 @@ func (r *Request) known() known {
 	return known{
 		Format: r.Format, Since: r.Since, Spared: slices.Collect(maps.Keys(r.Settled)), Writing: r.Writing, Ranks: r.Ranks, LikelyRanks: r.LikelyRanks,
 		SamplesWeights: r.SamplesWeights, IsShallow: r.IsShallow, Layout: r.Layout, KeepsTimes: r.KeepsTimes,
+		Depth: r.Depth, Recorded: r.Recorded, Rejected: r.Rejected,
 	}
 }

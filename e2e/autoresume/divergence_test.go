@@ -58,7 +58,7 @@ func TestADivergenceIsFoundWithoutANaNInTheLog(t *testing.T) {
 	t.Log("a job that diverges again, or loads a diverged commit, is held")
 	for _, id := range []string{always, committed} {
 		s.await(id, s.output("muster", "show", "job", id), "held after", "NaN weights")
-		s.await(id, s.output("muster", "checkpoint", "list", id), "finite weights", "skipped", "diverged")
+		s.await(id, s.output("muster", "checkpoint", "list", id), "weights sampled", "skipped", "diverged")
 	}
 
 	t.Log("other jobs go on, and keep their newest sound checkpoint")

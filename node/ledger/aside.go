@@ -144,11 +144,11 @@ func (b *book) move(ctx context.Context, a Attempt, how func(mover, store.Reques
 			return asFault(err)
 		}
 	}
-	r, err := a.request()
+	r, err := b.request(a)
 	if err != nil {
 		return asFault(err)
 	}
-	r.Limit = checkTimeout
+	r.Limit = checkPatience
 	moved, err := how(files, r)
 	if err = errors.Join(err, b.tellMoved(ctx, a, moved)); err != nil {
 		message := fmt.Sprint("the job's checkpoints cannot be set aside or brought back on this node: ", err)

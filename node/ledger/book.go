@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/checkpoint/layout"
 	"github.com/muster-hpc/muster/checkpoint/store"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -23,6 +24,8 @@ type book struct {
 
 	// retell makes the next look forget what was told.
 	retell atomic.Bool
+	// isChecking is set while the attempt's preparation has waited for its checkpoints for more than a moment.
+	isChecking atomic.Bool
 
 	// Guarded by Keeper.mu.
 	now  Attempt
@@ -43,6 +46,8 @@ type book struct {
 	looked bool
 	said   string
 	memory *store.Memory
+	// recorded has, by path, the checkpoints that this node or an earlier one has found complete.
+	recorded map[string]layout.Recorded
 	// lookedAlone is set once a scan has begun after all earlier attempts were cleaned up.
 	lookedAlone bool
 	// found is the last scan, other jobs' checkpoints included. kept is what retention did not remove though the controllers named it.
@@ -114,7 +119,7 @@ func (b *book) tend(ctx context.Context) {
 
 // lookNow is one look at an interval.
 func (b *book) lookNow(ctx context.Context, a Attempt) {
-	limited, cancel := context.WithTimeout(ctx, lookTimeout)
+	limited, cancel := store.WithPatience(ctx, lookPatience)
 	defer cancel()
 	err := b.look(ctx, limited, a, false)
 	if ctx.Err() != nil {
@@ -149,11 +154,14 @@ func (b *book) look(ctx, limited context.Context, a Attempt, last bool) error {
 // scan returns the job's checkpoints as entries of the ledger; the verdict of those that could not be read is unset. A directory that cannot be
 // looked at hides those of the others not: the error is returned beside them. writing: tasks live that may go on writing.
 func (b *book) scan(limited context.Context, a Attempt, writing bool) ([]*apiv1.Checkpoint, error) {
-	r, err := a.request()
+	r, err := b.request(a)
 	if err != nil {
 		return nil, err
 	}
 	r.Writing, r.Memory, r.Settled = writing, b.memory, b.listComplete()
+	if !writing { // A restart waits for this scan.
+		r.Depth = layout.Urgent
+	}
 	var searchErr error
 	if a.isSearched() {
 		r.IsShallow = true
@@ -162,6 +170,7 @@ func (b *book) scan(limited context.Context, a Attempt, writing bool) ([]*apiv1.
 	began := time.Now()
 	found, err := b.k.cfg.Files.Scan(limited, r)
 	b.noteReplaced(found)
+	b.noteVerdicts(a, found)
 	b.settling, b.scanTook = map[string]bool{}, time.Since(began)
 	found, outage := a.withoutOutages(limited, found)
 	err = errors.Join(err, outage, searchErr)
@@ -211,7 +220,7 @@ func sameSight(a, b *apiv1.Checkpoint) bool {
 // tell puts checkpoints into the journal and remembers that.
 func (b *book) tell(ctx context.Context, a Attempt, changed []*apiv1.Checkpoint) error {
 	if !a.Started { // These are what a lost node has not reported.
-		limited, cancel := context.WithTimeout(ctx, checkTimeout/2)
+		limited, cancel := store.WithPatience(ctx, checkPatience/2)
 		defer cancel()
 		b.sampleWeights(limited, a, changed)
 	}
@@ -259,6 +268,10 @@ func (b *book) changes(found []*apiv1.Checkpoint, now time.Time, last bool) []*a
 		populated[path.Dir(c.GetPath())] = true
 		k := b.known[c.GetPath()]
 		if c.GetVerdict() == 0 {
+			continue
+		}
+		if isBehind(k) && c.GetModifyTime().AsTime().Before(b.started()) {
+			b.know(c)
 			continue
 		}
 		if k.GetVerdict() == c.GetVerdict() && k.GetManifestHash() == c.GetManifestHash() {

@@ -4,8 +4,8 @@
 // that retention has given up.
 //
 // Invariants:
-//   - Files are looked at as the job's user and by somebody who can be given up (Files): a file system that does not answer costs its time
-//     limit, never more.
+//   - Files are looked at as the job's user and by somebody who can be given up (Files): a scan goes on for as long as the file system
+//     answers. If the scan of a declared directory fails before a restart, the job waits.
 //   - A change is told once, also if the agent is killed: what was told is on disk, and what still waits in the journal counts as told.
 //   - The last look is over, or its time is, before Last returns; the agent reports an attempt as reaped after that only.
 //   - A checkpoint that is being written is not told before it is complete, or nobody will write it any more. The exception is

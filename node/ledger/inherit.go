@@ -1,6 +1,8 @@
 package ledger
 
 import (
+	"maps"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/checkpoint/store"
@@ -16,5 +18,6 @@ func (b *book) inheritMemory(before *book) {
 	judgesAlike := proto.Equal(before.now.options(), b.now.options()) && before.now.likelyRanks() == b.now.likelyRanks()
 	if judgesAlike {
 		b.memory, before.memory = before.memory, new(store.Memory) // A memory must have only one user.
+		b.recorded = maps.Clone(before.recorded)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/checkpoint/layout"
 	"github.com/muster-hpc/muster/checkpoint/store"
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/rights"
@@ -23,11 +24,10 @@ import (
 const (
 	// defaultInterval is the pause between looks where neither job nor cluster say one.
 	defaultInterval = 30 * time.Second
-	// lookTimeout bounds a scan while the job runs, and lastTimeout the final one, by which a hung file system delays the next attempt.
-	lookTimeout = 2 * time.Minute
+	// A scan is given up when the file system has not answered for lookPatience while the job runs, or for checkPatience before a restart.
+	lookPatience, checkPatience = 2 * time.Minute, 20 * time.Second
+	// lastTimeout bounds the final scan of an attempt, for which its cleanup waits. The scan before the restart makes up for it.
 	lastTimeout = 20 * time.Second
-	// checkTimeout bounds each of the two scans before a restart, so that both fit the default prepare timeout.
-	checkTimeout = 20 * time.Second
 	// settleTimeout is how long a restarting attempt waits for the controllers to offer what was just found. It outlasts an election.
 	settleTimeout = 5 * time.Second
 	// quietAfter is how long a partial checkpoint must not have changed until it is told: nobody goes on writing it.
@@ -202,7 +202,7 @@ func (k *Keeper) open(a Attempt) *book {
 	if b := k.books[a.Name]; b != nil {
 		return b
 	}
-	b := &book{k: k, now: a, news: wake.NewSignal(), before: map[string]sight{}, memory: new(store.Memory), toldFindings: map[findingKey]bool{}}
+	b := &book{k: k, now: a, news: wake.NewSignal(), before: map[string]sight{}, memory: new(store.Memory), recorded: map[string]layout.Recorded{}, toldFindings: map[findingKey]bool{}}
 	b.known = k.load(a)
 	b.inheritMemory(k.forgotten)
 	k.books[a.Name] = b
@@ -226,6 +226,15 @@ func (k *Keeper) Checked(a Attempt) (check *logv1.ResumeCheck, ready bool, faile
 		return resumecheck.Pending(), b.checked, b.failed // What was found may not be true any more when the attempt starts.
 	}
 	return b.check, b.checked, b.failed
+}
+
+// IsChecking reports whether the checkpoints of a preparing attempt are being looked at. That ends by itself if the file
+// system stops answering.
+func (k *Keeper) IsChecking(name string) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	b := k.books[name]
+	return b != nil && b.isChecking.Load()
 }
 
 // Last makes the last look at the checkpoints of an attempt of which no process is left. It returns when everything is in the journal, or

@@ -69,3 +69,19 @@ func TestAJobThatStartsOverReportsTheCheckpointsItCannotUse(t *testing.T) {
 		})
 	}
 }
+
+func TestAFailedScanIsNoEmptyDirectory(t *testing.T) {
+	for _, hangs := range []bool{true, false} {
+		inTime(t, func(ctx context.Context, w *world) {
+			w.hangs = hangs
+			k, a := w.keeper(), attempt(2, false, func(a *Attempt) { a.Order.Alone = true })
+			k.Tend(ctx, a)
+			pass(checkPatience / 2)
+			wasChecking := k.IsChecking(a.Name)
+			pass(time.Minute)
+			if _, isReady, err := k.Checked(a); !isReady || (err != nil) != hangs || wasChecking != hangs || k.IsChecking(a.Name) {
+				t.Errorf("hangs: %t; was checking: %t; ready %t, %v", hangs, wasChecking, isReady, err)
+			}
+		})
+	}
+}

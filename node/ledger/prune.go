@@ -106,7 +106,7 @@ func (b *book) certainlyOwn(a Attempt, named []*apiv1.Checkpoint) []*apiv1.Check
 
 // remove removes the entries if the policy lets it, and returns the reasons for those that are kept.
 func (b *book) remove(ctx context.Context, a Attempt, entries []*apiv1.Checkpoint) (map[string]string, error) {
-	r, err := a.request()
+	r, err := b.request(a)
 	if err != nil {
 		return nil, err
 	}

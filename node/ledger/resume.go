@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/checkpoint/layout"
 	"github.com/muster-hpc/muster/checkpoint/store"
 	"github.com/muster-hpc/muster/node/internal/storage"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 	"github.com/muster-hpc/muster/proto/resumecheck"
 )
 
@@ -30,6 +32,7 @@ func (b *book) prepare(ctx context.Context) {
 	if b.isChecked(b.attempt()) {
 		return
 	}
+	defer b.showChecking()()
 	a, failed := b.updateLedger(ctx)
 	var check *logv1.ResumeCheck
 	if failed == nil && ctx.Err() == nil {
@@ -49,6 +52,23 @@ func (b *book) prepare(ctx context.Context) {
 	b.news.Notify() // A wait for the ledger may have taken the signal of a new order.
 }
 
+// showChecking has the controllers told of a check that takes long, so that their prepare timeout waits for it.
+func (b *book) showChecking() (stop func()) {
+	const quickCheck = 2 * time.Second
+	shown := make(chan struct{})
+	timer := time.AfterFunc(quickCheck, func() {
+		b.isChecking.Store(true)
+		b.k.cfg.Changed()
+		close(shown)
+	})
+	return func() {
+		if !timer.Stop() {
+			<-shown
+		}
+		b.isChecking.Store(false)
+	}
+}
+
 // updateLedger brings back the checkpoints that count again, and tells those that nobody has told yet. It returns the order to which
 // that has led. After an error, checkpoints may be out of sight.
 func (b *book) updateLedger(ctx context.Context) (Attempt, error) {
@@ -59,9 +79,11 @@ func (b *book) updateLedger(ctx context.Context) (Attempt, error) {
 		}
 		if b.mustCatchUp(a) {
 			err := b.catchUp(ctx, a)
-			if outage, ok := errors.AsType[*storage.Fault](err); ok {
+			// A scan that has failed may have missed the job's best checkpoint, or a torn one that its program would load.
+			_, isOutage := errors.AsType[*storage.Fault](err)
+			if isOutage || err != nil && a.declared() && !policy.Observes(a.spec()) {
 				b.looked, b.lookedAlone = false, false
-				return b.attempt(), outage
+				return b.attempt(), asFault(err)
 			}
 			if err != nil && ctx.Err() == nil {
 				b.k.cfg.Log.Warn("cannot check whether a job has checkpoints that are missing from its ledger", "job", a.job(), "err", err)
@@ -87,7 +109,7 @@ func (b *book) reportUnused(ctx context.Context, a Attempt) {
 	if err != nil {
 		return
 	}
-	r.Since, r.Limit = time.Time{}, lookTimeout
+	r.Since, r.Limit, r.Depth = time.Time{}, lookPatience, layout.Urgent
 	found, _ := b.k.cfg.Files.Scan(ctx, r) // The regular scans report what cannot be read.
 	found = slices.DeleteFunc(found, func(f checkpoint.Found) bool {
 		return f.Verdict != complete || f.OtherUser || !f.Last.Before(started.AsTime())
@@ -132,11 +154,11 @@ func (b *book) verify(ctx context.Context, a Attempt, candidates []*apiv1.Checkp
 
 // compare compares the candidates with their files, and fails if an outage may explain a difference.
 func (b *book) compare(ctx context.Context, a Attempt, candidates []*apiv1.Checkpoint) (*store.Check, error) {
-	r, err := a.request()
+	r, err := b.request(a)
 	if err != nil {
 		return nil, err
 	}
-	limited, cancel := context.WithTimeout(ctx, checkTimeout)
+	limited, cancel := store.WithPatience(ctx, checkPatience)
 	defer cancel()
 	found, err := b.k.cfg.Files.Verify(limited, r, candidates)
 	if err != nil {
@@ -165,7 +187,7 @@ func signature(order *nodev1.DesiredAttempt) string {
 func (b *book) catchUp(ctx context.Context, a Attempt) error {
 	ctx, stop := a.limitIfFound(ctx)
 	defer stop()
-	limited, cancel := context.WithTimeout(ctx, checkTimeout)
+	limited, cancel := store.WithPatience(ctx, checkPatience)
 	defer cancel()
 	found, err := b.scan(limited, a, false)
 	if err != nil {
@@ -208,8 +230,8 @@ func (b *book) tellBetter(ctx context.Context, a Attempt, found []*apiv1.Checkpo
 	if err := b.tell(ctx, a, slices.Concat(parts[max(0, len(parts)-maxTold):], better)); err != nil || len(better) == 0 {
 		return err
 	}
-	best, layout := better[len(better)-1], a.options().GetLayout()
-	if layout != nil && checkpoint.LacksCommit(best, a.Order.GetResumeCandidates(), layout) { // They will not offer it.
+	best, described := better[len(better)-1], a.options().GetLayout()
+	if described != nil && checkpoint.LacksCommit(best, a.Order.GetResumeCandidates(), described) { // They will not offer it.
 		return nil
 	}
 	return b.settle(ctx, best)

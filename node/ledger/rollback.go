@@ -11,7 +11,7 @@ import (
 // FindFault returns why a running attempt could not be rolled back to a checkpoint; nothing if it could, or if
 // the time ran out.
 func (k *Keeper) FindFault(ctx context.Context, a Attempt, target *apiv1.Checkpoint) string {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, checkPatience)
 	defer cancel()
 	var check *store.Check
 	request, err := a.request()

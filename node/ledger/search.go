@@ -52,7 +52,7 @@ func (a Attempt) hasFoundDirectories() bool { return len(a.Order.GetFoundDirecto
 // limitIfFound bounds a part of an attempt's preparation.
 func (a Attempt) limitIfFound(ctx context.Context) (context.Context, context.CancelFunc) {
 	if a.hasFoundDirectories() {
-		return context.WithTimeout(ctx, foundTimeout)
+		return store.WithPatience(ctx, foundTimeout)
 	}
 	return context.WithCancel(ctx)
 }

@@ -26,7 +26,7 @@ func (a Attempt) checkStorage(ctx context.Context, dir string, need storage.Need
 func (a Attempt) withoutOutages(ctx context.Context, found []checkpoint.Found) ([]checkpoint.Found, error) {
 	if ctx.Err() != nil {
 		// The scan ran out of time in one directory. What it found in the others still counts; the check has its own time limit.
-		if errors.Is(ctx.Err(), context.Canceled) {
+		if !errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
 			return nil, ctx.Err()
 		}
 		ctx = context.WithoutCancel(ctx)

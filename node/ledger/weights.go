@@ -105,7 +105,7 @@ func (b *book) sampleOnce(ctx context.Context, a Attempt, c *apiv1.Checkpoint) c
 		return sample
 	}
 	files, canInspect := b.k.cfg.Files.(inspector)
-	r, err := a.request()
+	r, err := b.request(a)
 	if !canInspect || err != nil || ctx.Err() != nil {
 		return checkpoint.Found{}
 	}

@@ -68,6 +68,11 @@ func (m *Manager) CheckResume(at hook.Attempt) (check *logv1.ResumeCheck, isDone
 	return check, isReady && err == nil
 }
 
+// IsChecking reports whether a preparing attempt's checkpoints are being looked at, which has a time limit of its own.
+func (m *Manager) IsChecking(name string) bool {
+	return m.cfg.Ledger != nil && m.cfg.Ledger.IsChecking(name)
+}
+
 // FindFault compares a checkpoint of a running attempt with its files. canScan is false if the agent scans nothing.
 func (m *Manager) FindFault(ctx context.Context, at hook.Attempt, c *apiv1.Checkpoint) (fault string, canScan bool) {
 	if m.cfg.Ledger == nil {

@@ -469,7 +469,7 @@ func describeWeights(e *apiv1.Checkpoint) []string {
 	case e.Weights == apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_NAN:
 		return []string{"diverged"}
 	case e.Weights == apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_FINITE:
-		return []string{"finite weights"}
+		return []string{"weights sampled"}
 	case e.FiniteLossFollowed:
 		return []string{"finite loss"}
 	}

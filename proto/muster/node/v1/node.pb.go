@@ -653,8 +653,8 @@ type ActualAttempt struct {
 	Awaited string `protobuf:"bytes,411,opt,name=awaited,proto3" json:"awaited,omitempty"`
 	// The newest local checkpoint of which every node holds its part; only on the first node while the attempt prepares.
 	LocalResume *v1.ResumePoint `protobuf:"bytes,8,opt,name=local_resume,json=localResume,proto3" json:"local_resume,omitempty"`
-	// A node is fetching its part of a local checkpoint, and makes progress. Meanwhile the prepare timeout does not run. Only on the first
-	// node, from feature level 10.
+	// A node is fetching its part of a local checkpoint, or this one is checking the shared ones, and makes progress. Meanwhile the prepare
+	// timeout does not run. Only on the first node, from feature level 10.
 	FetchesLocalCheckpoint bool `protobuf:"varint,9,opt,name=fetches_local_checkpoint,json=fetchesLocalCheckpoint,proto3" json:"fetches_local_checkpoint,omitempty"`
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache

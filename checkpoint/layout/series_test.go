@@ -1,0 +1,119 @@
+package layout
+
+import (
+	"fmt"
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+	"time"
+
+	"github.com/muster-hpc/muster/checkpoint"
+)
+
+// asking counts the files that are opened or asked for by name.
+type asking struct {
+	fstest.MapFS
+	questions *int
+}
+
+func (a asking) Open(name string) (fs.File, error) {
+	*a.questions++
+	return a.MapFS.Open(name)
+}
+
+func (a asking) Stat(name string) (fs.FileInfo, error) {
+	*a.questions++
+	return a.MapFS.Stat(name)
+}
+
+// saveWide writes a distributed checkpoint at once, and dates its directory too.
+func (t *tree) saveWide(dir string, ranks int) {
+	t.pause()
+	var names []string
+	for rank := range ranks {
+		names = append(names, fmt.Sprintf("__%d_0.distcp", rank))
+		t.MapFS[path.Join(dir, names[rank])] = &fstest.MapFile{Data: shard(), ModTime: t.clock}
+	}
+	t.MapFS[dir+"/.metadata"] = &fstest.MapFile{Data: append([]byte("\x8c\x09optimizer"), metadata(names...)...), ModTime: t.clock}
+	t.MapFS[dir] = &fstest.MapFile{Mode: fs.ModeDir, ModTime: t.clock}
+}
+
+func listJudged(found []checkpoint.Found) string {
+	var paths []string
+	for _, f := range found {
+		if !f.IsPostponed {
+			paths = append(paths, f.Path)
+		}
+	}
+	return strings.Join(paths, " ")
+}
+
+func TestAnUrgentLookStopsAtTheFirstSoundSaveOfEachTraining(t *testing.T) {
+	const ranks = 600
+	for name, c := range map[string]struct {
+		saves []string
+		// torn lacks a shard, and rejected is complete but of no use.
+		torn, rejected string
+		want           string
+	}{
+		"one training":     {saves: []string{"step_1", "step_2", "step_3"}, want: "step_3"},
+		"a torn save":      {saves: []string{"step_1", "step_2", "step_3"}, torn: "step_3", want: "step_2 step_3"},
+		"a rejected save":  {saves: []string{"step_1", "step_2", "step_3"}, rejected: "step_3", want: "step_2 step_3"},
+		"after a rollback": {saves: []string{"step_1", "step_3", "step_2"}, want: "step_2 step_3"},
+		"trials":           {saves: []string{"1/step_1", "1/step_2", "2/step_1", "2/step_2"}, want: "1/step_2 2/step_2"},
+	} {
+		tree, options := newTree(), Options{Root: "/r", Now: now, Depth: Urgent}
+		for _, dir := range c.saves {
+			tree.saveWide(dir, ranks)
+		}
+		delete(tree.MapFS, c.torn+"/__7_0.distcp")
+		if c.rejected != "" {
+			options.Rejected = []string{Judge(tree.MapFS, Options{Root: "/r", Now: now, Only: c.rejected})[0].Manifest}
+		}
+		found := Judge(tree.MapFS, options)
+		isMissed := func(f checkpoint.Found) bool { return f.IsPostponed && !f.Unread }
+		if got := listJudged(found); got != c.want || slices.ContainsFunc(found, isMissed) || len(found) == len(strings.Fields(c.want)) {
+			t.Errorf("%s: judged %q, want %q:%s", name, got, c.want, describe(found))
+		}
+	}
+}
+
+func TestALookWithoutNewsAsksTwiceForEachCheckpoint(t *testing.T) {
+	const kept, ranks = 120, 20
+	tree, questions := newTree(), 0
+	for step := range kept {
+		tree.saveWide(fmt.Sprint("step_", step+1), ranks)
+	}
+	options := Options{Root: "/r", Now: now.Add(time.Hour), Depth: Gradual, Memory: &Memory{}}
+	first := Judge(tree.MapFS, options)
+	if second := Judge(asking{tree.MapFS, &questions}, options); !same(first, second) || questions > 2*kept+100 {
+		t.Errorf("%d questions for %d checkpoints", questions, len(second))
+	}
+	tree.pause()
+	for _, name := range tree.within("step_1") {
+		if shardFile.MatchString(path.Base(name)) || path.Base(name) == ".metadata" {
+			tree.write(name, nil)
+		}
+	}
+	if found := Judge(tree.MapFS, options); found[0].Verdict != partial {
+		t.Errorf("a save over the oldest is not noticed: %+v", found[0])
+	}
+}
+
+func TestLargeMetadataIsParsedOnlyUntilItIsRecorded(t *testing.T) {
+	tree := newTree()
+	tree.saveWide("step_1", 2)
+	file := tree.MapFS["step_1/.metadata"]
+	file.Data = append([]byte(strings.Repeat("N0", maxHashed)), file.Data...)
+	first := tree.look(Options{})[0]
+	file.Data[maxHashed+1] = 0xff // Only a parse can see it.
+	for manifest, want := range map[string]bool{first.Manifest: true, "another": false} {
+		found := Judge(tree.MapFS, Options{Root: "/r", Now: now, Recorded: map[string]Recorded{"/r/step_1": {Manifest: manifest}}})
+		if isComplete := found[0].Verdict == complete; isComplete != want || first.Verdict != complete {
+			t.Errorf("recorded as %s: %+v", manifest, found[0])
+		}
+	}
+}
