@@ -250,6 +250,10 @@ bench-slurm: build ## compare with Debian's Slurm on this machine (needs root); 
 bench-recovery: build ## time from a failure to the next training step, beside torchrun and Slurm (needs root); CELLS='muster.*crash' selects
 	$(GO) test -tags integration -count 1 -timeout 1h -v ./e2e/nextstep -run '/($(CELLS))' -rounds 5
 
+.PHONY: bench-checkpoints
+bench-checkpoints: build-cluster ## cost of a restart at up to 16,384 ranks on slow storage (needs root); CELLS='megatron-1024' selects
+	$(GO) test -tags integration -count 1 -timeout 1h -v ./e2e/bigsaves -run 'CostOfARestart/($(CELLS))' -measure
+
 .PHONY: profile
 profile: build ## record the CPU profile for profile-guided builds anew (about 3 minutes); commit the result
 	GO='$(GO)' ops/deploy/pgo/record.sh $(PROFILE)

@@ -208,6 +208,7 @@ var outside = []struct {
 	{"connectrpc.com/connect", []string{"rpc", "node/serve", "node/internal/extension", "ops/console", "proto/muster", "e2e", "cmd"}},
 	{"maragu.dev/gomponents", []string{"ops/console"}},
 	{"github.com/chromedp", []string{"e2e"}},
+	{"github.com/hanwen/go-fuse", []string{"e2e"}},
 	{"github.com/NVIDIA/go-nvml", []string{"node/gpu", "cmd/muster-gpu"}},
 	{"github.com/coreos/go-oidc", []string{"rpc/internal/oidcauth", "ops/console/internal/session", "e2e"}},
 	{"github.com/google/go-containerregistry", []string{"cmd/internal/image", "ops/deploy/image", "e2e"}},
