@@ -38,7 +38,7 @@ const maxOtherFailedNodes = 64
 func (m *Machine) diagnoseAttempt(job *apiv1.Job, a *apiv1.Attempt, e ending) followUp {
 	d := diagnosis.With(&apiv1.Diagnosis{Symptom: cmp.Or(e.symptom, e.class)}, evidenceOfEnding(&m.s.View, a, e), diagnosis.OfBadOutput(a))
 	if e.class == classHang {
-		d = diagnosis.With(d, hangs.Evidence(a.Hang, len(a.Placement.Epochs))...)
+		d = diagnosis.With(d, hangs.Evidence(&m.s.View, a.Hang, len(a.Placement.Epochs))...)
 	}
 	mayHaveExitRule := e.class == classUserCode && diagnosis.MayHaveExitRule(job.Spec, m.s.Settings(), e.exit.code)
 	needsEvidence := mayHaveExitRule || diagnosis.NeedsEvidence(job.Spec, m.s.Settings(), e.class) ||

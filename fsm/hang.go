@@ -59,7 +59,7 @@ func (m *Machine) endHungTasks(a *apiv1.Attempt) {
 		return
 	}
 	if step := m.s.Step(a.JobId, a.Number, *a.Hang.StepId); step.GetState() == apiv1.StepState_STEP_STATE_RUNNING && !step.Ending {
-		d := diagnosis.With(&apiv1.Diagnosis{Symptom: classHang}, hangs.Evidence(a.Hang, len(step.Placement.Epochs))...)
+		d := diagnosis.With(&apiv1.Diagnosis{Symptom: classHang}, hangs.Evidence(&m.s.View, a.Hang, len(step.Placement.Epochs))...)
 		m.storeGroupDiagnosis(m.orderStepEnd(step, apiv1.StepState_STEP_STATE_FAILED, a.Hang.Message), d)
 	}
 }

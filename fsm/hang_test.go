@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -41,14 +42,15 @@ func TestAHangBlamesTheFewNodesThatTheOthersWaitFor(t *testing.T) {
 		lagging []uint32
 		blamed  []string
 	}{
-		"all alike":          {},
-		"a further process":  {stacks: map[uint32][]*apiv1.Stack{1: {waiting, {Frames: "logger", Processes: 1}}}},
-		"one rank elsewhere": {stacks: map[uint32][]*apiv1.Stack{1: {waiting, {Frames: "logger", Processes: 1}}, 6: stalled}, blamed: []string{"n6"}},
-		"many elsewhere":     {stacks: map[uint32][]*apiv1.Stack{2: stalled, 3: stalled, 4: stalled}},
-		"one behind":         {behind: []uint32{7}, blamed: []string{"n7"}},
-		"one lags in NCCL":   {lagging: []uint32{5}, behind: []uint32{7}, blamed: []string{"n5"}},
-		"half lag in NCCL":   {lagging: []uint32{1, 2, 3, 4}},
-		"half behind":        {behind: []uint32{1, 2, 3, 4}},
+		"all alike":           {},
+		"a further process":   {stacks: map[uint32][]*apiv1.Stack{1: {waiting, {Frames: "logger", Processes: 1}}}},
+		"one rank elsewhere":  {stacks: map[uint32][]*apiv1.Stack{1: {waiting, {Frames: "logger", Processes: 1}}, 6: stalled}, blamed: []string{"n6"}},
+		"many elsewhere":      {stacks: map[uint32][]*apiv1.Stack{2: stalled, 3: stalled, 4: stalled}},
+		"one behind":          {behind: []uint32{7}, blamed: []string{"n7"}},
+		"one lags in NCCL":    {lagging: []uint32{5}, behind: []uint32{7}, blamed: []string{"n5"}},
+		"stacks against NCCL": {stacks: map[uint32][]*apiv1.Stack{6: stalled}, lagging: []uint32{1}, blamed: []string{"n6"}},
+		"half lag in NCCL":    {lagging: []uint32{1, 2, 3, 4}},
+		"half behind":         {behind: []uint32{1, 2, 3, 4}},
 	} {
 		r, job, fence, nodes := startLongRun(t, 8)
 		r.ms += 900_000
@@ -74,6 +76,32 @@ func TestAHangBlamesTheFewNodesThatTheOthersWaitFor(t *testing.T) {
 		if a.Failure != classHang || !slices.Equal(a.Diagnosis.BlamedNodes, c.blamed) || len(a.Hang.Behind) != len(c.behind) || a.FaultTime.Seconds != last.Seconds {
 			t.Errorf("%s: %s", name, text(a))
 		}
+	}
+}
+
+func TestNCCLIsAskedOnlyAfterTheVerdict(t *testing.T) {
+	w := startWatchedRun(t, withPolicy(nil))
+	w.train(100)
+	w.survive(activity{works: true, hasNCCL: true}, hourS)
+	for range 2 * hourS / 5 {
+		if w.current().Hang == nil {
+			w.play(activity{hasNCCL: true}, 5)
+		}
+	}
+	hang := w.current().Hang
+	if w.play(activity{hasNCCL: true}, 10) != 0 || len(hang.GetUnanswered()) != 3 || w.current().Inspection != nil {
+		t.Fatalf("the nodes are not asked as those of a hung job: %s", text(w.current()))
+	}
+	for _, node := range hang.Unanswered {
+		part := &logv1.HangInspected{Number: hang.Number}
+		if node == 2 {
+			part.Lag = &apiv1.CollectiveLag{Rank: 9, Collectives: 1}
+		}
+		w.report(node, w.job, w.fence, part)
+	}
+	a := w.cleanUp(w.job, w.fence, hang.Unanswered)
+	if a.Failure != classHang || !slices.Equal(a.Diagnosis.BlamedNodes, []string{"n2"}) || !strings.Contains(a.Hang.Message, "no sign of progress") {
+		t.Error(text(a))
 	}
 }
 

@@ -185,6 +185,9 @@ func (w *progressWatcher) review() {
 	if w == nil {
 		return
 	}
+	if hang := w.attempt.Hang; w.m.s.Level() >= level.LateCollectiveCounts && hangs.IsOpen(hang) && hang.StepId == nil {
+		return // The verdict is made.
+	}
 	watch := w.judge.Watch
 	if due := cmp.Or(w.inspection.GetDeadline(), watch.ReviewTime); due == nil || records.Later(due, w.m.now()) {
 		return
@@ -254,6 +257,7 @@ func (w *progressWatcher) conclude() {
 		},
 	})
 	report.LastTime, report.Message = watch.LastSignTime, cmp.Or(verdict, watch.WarningMessage)
+	asksNCCL := w.m.s.Level() >= level.LateCollectiveCounts && watch.Answers.GetOffersCollectiveCounts()
 	watch.Answers, w.inspection, w.lastInspection = nil, nil, report
 	if verdict == "" {
 		w.store()
@@ -262,6 +266,10 @@ func (w *progressWatcher) conclude() {
 	report.Number = w.attempt.Hang.GetNumber() + 1
 	if watch.Step > 0 {
 		report.Message += fmt.Sprintf("; the last training step was %d", watch.Step)
+	}
+	if asksNCCL { // The nodes are inspected once more, now as those of a job that is known to hang.
+		w.m.inspectHang(w.m.changeAttempt(w.attempt, func(a *apiv1.Attempt) { a.Watch, a.Inspection = watch, nil }), nil, report.Message)
+		return
 	}
 	w.m.endHungTasks(w.m.changeAttempt(w.attempt, func(a *apiv1.Attempt) { a.Watch, a.Hang = watch, report }))
 }

@@ -23,6 +23,7 @@ type activity struct {
 	showsError, isExcused bool
 	// The first withoutStorage nodes cannot reach the job's storage.
 	withoutStorage uint32
+	hasNCCL        bool
 	// isAgentAway is about the last node. oldAgent is the number of a node with an older release.
 	isAgentAway bool
 	oldAgent    uint32
@@ -131,7 +132,7 @@ func (w *watchedRun) runProgram(doing activity, s int64) {
 func (w *watchedRun) answerInspection(doing activity) {
 	inspection := w.current().Inspection
 	for _, node := range slices.Clone(inspection.GetUnanswered()) {
-		work := &apiv1.WorkSigns{HasLiveTrainers: !doing.hasExited, HasExitedTrainers: doing.hasExited}
+		work := &apiv1.WorkSigns{HasLiveTrainers: !doing.hasExited, HasExitedTrainers: doing.hasExited, OffersCollectiveCounts: doing.hasNCCL}
 		switch {
 		case node != 2:
 			work.Verdict, work.StillS = apiv1.WorkSigns_VERDICT_STILL, 24*hourS

@@ -369,6 +369,8 @@ const (
 	EvaluatedModels = 12
 	// VanishedSaves believes a node that the newest checkpoint is gone.
 	VanishedSaves = 12
+	// LateCollectiveCounts asks NCCL only after the verdict on a hang, and lets odd stacks outrank its counts.
+	LateCollectiveCounts = 12
 	// Policies stores with each job what Muster may do to it, and records what it has done or would have.
 	Policies = 12
 )

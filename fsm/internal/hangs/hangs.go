@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -152,10 +153,12 @@ func lacksStackOf(g, usual *apiv1.StackGroup) bool {
 	})
 }
 
-// Evidence returns the nodes of a complete report that have stalled first: the few that NCCL waits for, or else those with
-// odd stacks, or else the few that are behind. Stacks are the job's data, so the messages do not quote them.
-func Evidence(h *apiv1.HangReport, nodes int) (found []*apiv1.Evidence) {
-	if lagging := findLaggingNodes(h.GetLags(), nodes); len(lagging) > 0 {
+// Evidence returns the nodes of a complete report that have stalled first: those with odd stacks, or else the few
+// that NCCL waits for, or else the few that are behind. NCCL counts launches on the CPU, so it can name a sound rank.
+// Stacks are the job's data, so the messages do not quote them.
+func Evidence(v *state.View, h *apiv1.HangReport, nodes int) (found []*apiv1.Evidence) {
+	stacksDecide := v.Level() >= level.LateCollectiveCounts && slices.ContainsFunc(h.GetGroups(), (*apiv1.StackGroup).GetIsOdd)
+	if lagging := findLaggingNodes(h.GetLags(), nodes); len(lagging) > 0 && !stacksDecide {
 		return lagging
 	}
 	add := func(node, message string) {

@@ -27,6 +27,8 @@ func AddWork(sum *apiv1.WorkSigns, node string, answer *apiv1.WorkSigns) *apiv1.
 		NodesWithoutStorage: sum.GetNodesWithoutStorage() + min(answer.NodesWithoutStorage, 1),
 		ShowsError:          sum.GetShowsError() || answer.ShowsError,
 		ExcuseMessage:       sum.GetExcuseMessage(),
+
+		OffersCollectiveCounts: sum.GetOffersCollectiveCounts() || answer.OffersCollectiveCounts,
 	}
 	if len(answer.ExcuseMessage) <= bounds.MaxNameBytes {
 		next.ExcuseMessage = cmp.Or(next.ExcuseMessage, answer.ExcuseMessage)

@@ -35,7 +35,7 @@ var lineRules = []rule{
 	{"NVLINK", kindNode, []string{
 		"uncorrectable nvlink error detected", "error: uncorrectable nvlink", "cuda_error_nvlink_uncorrectable",
 	}},
-	{"DEVICE_LOST", kindNode, []string{"fallen off the bus", "gpu is lost", "tpu initialization failed"}},
+	{"DEVICE_LOST", kindNode, []string{"fallen off the bus", "gpu is lost"}},
 	// Megatron-LM has got the same wrong result twice on one GPU, and exits in order to try another.
 	{"RERUN", kindNode, []string{"need to rerun on a different gpu", "got rescheduled on the same gpu"}},
 	// These wrap or report the error that matters, or answer a signal.
@@ -45,7 +45,7 @@ var lineRules = []rule{
 	}},
 	{"STORAGE", kindService, []string{
 		"stale file handle", "disk quota exceeded", "no space left on device", "input/output error",
-		"transport endpoint shutdown",
+		"transport endpoint shutdown", "iostream error", "unexpected pos ",
 	}},
 	{"COLLECTIVE_TIMEOUT", kindTimeout, []string{
 		"collective operation timeout", "for recv operation to complete", "for send operation to complete",
@@ -69,6 +69,7 @@ var lineRules = []rule{
 	}},
 	{"CRASH", kindUnclear, []string{
 		"illegal memory access", "illegal instruction", "segmentation fault", "bus error", "fatal python error",
+		"tpu initialization failed",
 	}},
 }
 

@@ -17,17 +17,25 @@ const (
 	maxAskingNodes = 256
 )
 
-// findLag returns the rank among the tasks that NCCL shows the others to wait for; nil if there is none.
-func findLag(ctx context.Context, order *nodev1.DesiredAttempt, tasks []*nodev1.TaskUsage) *apiv1.CollectiveLag {
-	if order.GetFeatureLevel() < collectiveCountsLevel || environ.CountNodes(order.GetNodeList()) > maxAskingNodes {
-		return nil
-	}
-	var pids []int
+func mayAskNCCL(order *nodev1.DesiredAttempt) bool {
+	return order.GetFeatureLevel() >= collectiveCountsLevel && environ.CountNodes(order.GetNodeList()) <= maxAskingNodes
+}
+
+func listPIDs(tasks []*nodev1.TaskUsage) (pids []int) {
 	for _, task := range tasks {
 		for _, pid := range task.Pids {
 			pids = append(pids, int(pid))
 		}
 	}
+	return pids
+}
+
+// findLag returns the rank among the tasks that NCCL shows the others to wait for; nil if there is none.
+func findLag(ctx context.Context, order *nodev1.DesiredAttempt, tasks []*nodev1.TaskUsage) *apiv1.CollectiveLag {
+	if !mayAskNCCL(order) {
+		return nil
+	}
+	pids := listPIDs(tasks)
 	status, err := nccl.Query(ctx, pids)
 	if err != nil {
 		return nil // Most jobs have no NCCL.

@@ -16,6 +16,10 @@ const (
 	relaxedInterval = time.Minute
 	// maxSampleSpan is the most that one sample adds to a standstill. Beyond it, the machine itself may have stood still.
 	maxSampleSpan = 3 * worksigns.Interval
+	// A job hangs only if all its nodes stand still. From wideNodes on, some node would always have had a stray sample. So
+	// there one sample between two that stand still does not count, unless the node has had another within strayDistance.
+	wideNodes     = 64
+	strayDistance = 5 * time.Minute
 )
 
 // meter is a worksigns.Meter.
@@ -34,8 +38,6 @@ type gauge struct {
 	stopped     chan struct{}
 	// hasBarAdvanced is cleared by each sample.
 	hasBarAdvanced atomic.Bool
-	// countsCollectives follows the job's policy, which may change while it runs.
-	countsCollectives atomic.Bool
 
 	// run owns the rest.
 	meter meter
@@ -44,7 +46,12 @@ type gauge struct {
 	sampled time.Time
 	still   time.Duration
 	// busySamples counts the samples since the last one that stood still.
-	busySamples int
+	busySamples    int
+	forgivesStrays bool
+	// beforeStray is the standstill that goes on if the last sample turns out to be a stray one. lastBusy is when the last
+	// sample that did not stand still was taken, apart from the first of a silence.
+	beforeStray time.Duration
+	lastBusy    time.Time
 }
 
 func newGauge(m meter) *gauge {
@@ -87,7 +94,7 @@ func (g *gauge) run(ctx context.Context) {
 	var notedNs int64
 	for ctx.Err() == nil {
 		if signNs := g.signNs.Load(); signNs != notedNs {
-			notedNs, g.still = signNs, 0
+			notedNs, g.still, g.beforeStray = signNs, 0, 0
 			g.meter.NoteProgress(ctx, time.Unix(0, signNs))
 		}
 		var due <-chan time.Time
@@ -122,17 +129,26 @@ func (g *gauge) sample(ctx context.Context) {
 	g.sampled = time.Now()
 	g.finding = g.meter.Sample(ctx)
 	// An evaluation that waits for a GPU or a service may show nothing else.
-	if g.hasBarAdvanced.Swap(false) {
+	hasBarAdvanced := g.hasBarAdvanced.Swap(false)
+	if hasBarAdvanced {
 		g.finding.Verdict, g.finding.Message = worksigns.Working, "a progress bar or an evaluation advances"
 	}
 	if before.IsZero() { // There is nothing to compare with yet.
 		g.finding.Verdict, g.finding.Message = worksigns.Unknown, ""
 	}
 	if g.finding.Verdict == worksigns.Still && !g.finding.WaitsForJob {
-		g.still, g.busySamples = g.still+min(g.sampled.Sub(before), maxSampleSpan), 0
-	} else {
-		g.still, g.busySamples = 0, g.busySamples+1
+		g.still, g.beforeStray, g.busySamples = g.beforeStray+g.still+min(g.sampled.Sub(before), maxSampleSpan), 0, 0
+		return
 	}
+	g.beforeStray = 0
+	if !before.IsZero() {
+		isCertain := hasBarAdvanced || g.finding.WaitsForJob
+		if g.forgivesStrays && !isCertain && g.sampled.Sub(g.lastBusy) >= strayDistance {
+			g.beforeStray = g.still
+		}
+		g.lastBusy = g.sampled
+	}
+	g.still, g.busySamples = 0, g.busySamples+1
 }
 
 func (g *gauge) describe() *apiv1.WorkSigns {

@@ -2,6 +2,8 @@ package jobwatch
 
 import (
 	"context"
+	"math"
+	"math/rand/v2"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -54,4 +56,57 @@ func TestAStandstillCountsOnlyWhileItIsMeasuredWithoutABreak(t *testing.T) {
 			t.Errorf("%d samples in an hour of work", m.samples.Load())
 		}
 	})
+}
+
+// noisyMeter stands still, except in a share of its samples, and in one of every period.
+type noisyMeter struct {
+	random         *rand.Rand
+	strayShare     float64
+	period, number int
+}
+
+func (*noisyMeter) NoteProgress(context.Context, time.Time) {}
+
+func (m *noisyMeter) Sample(context.Context) worksigns.Finding {
+	m.number++
+	if m.random.Float64() < m.strayShare || m.period > 0 && m.number%m.period == 0 {
+		return worksigns.Finding{Verdict: worksigns.Working}
+	}
+	return worksigns.Finding{Verdict: worksigns.Still}
+}
+
+func TestStraySamplesOfAWideJobHideNoHangButAWorkingRankDoes(t *testing.T) {
+	const nodes, neededS = 2048, 308
+	for name, c := range map[string]struct {
+		forgives bool
+		// period is that of the first node's work, in samples.
+		period      int
+		standsStill bool
+	}{
+		"noise": {true, 0, true}, "noise that counts": {false, 0, false}, "a rank works every four minutes": {true, 24, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			random := rand.New(rand.NewPCG(1, 2))
+			gauges := make([]*gauge, nodes)
+			for i := range gauges { // Some node has a stray sample about every 20 s.
+				gauges[i] = newGauge(&noisyMeter{random: random, strayShare: 0.00025})
+				gauges[i].forgivesStrays = c.forgives
+			}
+			gauges[0].meter.(*noisyMeter).period = c.period
+			hasStoodStill := false
+			for sample := range 90 {
+				time.Sleep(worksigns.Interval)
+				leastS := uint32(math.MaxUint32)
+				for _, g := range gauges {
+					g.sample(t.Context())
+					leastS = min(leastS, g.describe().StillS)
+				}
+				// The first piece of work cannot be told from noise, but no verdict comes before the limit anyway.
+				hasStoodStill = hasStoodStill || leastS >= neededS && sample >= 47
+			}
+			if hasStoodStill != c.standsStill {
+				t.Errorf("%s: all nodes have stood still: %v", name, hasStoodStill)
+			}
+		})
+	}
 }

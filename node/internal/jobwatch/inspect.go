@@ -65,16 +65,15 @@ func mayProbe(order *nodev1.DesiredAttempt) bool {
 	return !policy.Observes(spec) || policy.Acts(spec, policy.Timeout)
 }
 
-// probe adds the stacks and NCCL's lag to the answer of an inspection.
+// probe adds the stacks to the answer of an inspection, and NCCL's lag if the job is known to hang.
 func (w *Watcher) probe(ctx context.Context, at hook.Attempt, probed *probes, part *logv1.HangInspected) {
 	var measuring sync.WaitGroup
 	all, _ := w.cfg.Usage(at.Job, nil)
 	watch := at.Order.GetWatch()
 	isHung := !watch.GetMayBeSound()
-	looksHung := isHung || w.hasStoodStill(at, part.LastTime)
-	isProbed := isHung || looksHung && probed.begin(watch.GetLastSignTime().AsTime(), time.Now())
-	if isProbed {
-		measuring.Go(func() { probed.lag.Store(findLag(ctx, at.Order, all)) })
+	isProbed := isHung || w.hasStoodStill(at, part.LastTime) && probed.begin(watch.GetLastSignTime().AsTime(), time.Now())
+	if isHung {
+		measuring.Go(func() { part.Lag = findLag(ctx, at.Order, all) })
 	}
 	isScript := func(t *nodev1.TaskUsage) bool { return t.StepId == environ.BatchStep }
 	tasks := slices.DeleteFunc(slices.Clone(all), isScript)
@@ -88,9 +87,6 @@ func (w *Watcher) probe(ctx context.Context, at hook.Attempt, probed *probes, pa
 		})
 	}
 	measuring.Wait()
-	if looksHung {
-		part.Lag = probed.lag.Load()
-	}
 }
 
 func (w *Watcher) forgetInspections(at hook.Attempt) {

@@ -4,26 +4,24 @@ import (
 	"cmp"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/node/internal/hook"
-	"github.com/muster-hpc/muster/node/internal/nccl"
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// defaultStillS is the limit of a job without a stored policy, unless the site sets hang_still_s.
-const defaultStillS = 210
+const (
+	// defaultStillS is the limit of a job without a stored policy, unless the site sets hang_still_s.
+	defaultStillS = 210
+	// firstProbePause is much longer than a hung job has to stand still.
+	firstProbePause = 15 * time.Minute
+)
 
-// probes says when to ask NCCL and to trigger the flight recorder. Both make the ranks do something, so a job that was
-// probed at every inspection would never stand still for long. It is safe for concurrent use.
+// probes says when to trigger the flight recorder. That makes the ranks write, so a job that was probed at every
+// inspection would never stand still for long. It is safe for concurrent use.
 type probes struct {
-	// lag is NCCL's last answer.
-	lag atomic.Pointer[apiv1.CollectiveLag]
-
 	mu sync.Mutex
 	// last is the time of the last probe, in the silence that began at silentSince.
 	last, silentSince time.Time
@@ -53,6 +51,6 @@ func (p *probes) begin(silentSince, now time.Time) bool {
 	if now.Sub(p.last) < p.pause {
 		return false
 	}
-	p.last, p.pause = now, max(2*p.pause, nccl.QuietPause)
+	p.last, p.pause = now, max(2*p.pause, firstProbePause)
 	return true
 }

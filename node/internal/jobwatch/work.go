@@ -8,7 +8,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/hook"
+	"github.com/muster-hpc/muster/node/internal/nccl"
 	"github.com/muster-hpc/muster/node/internal/worksigns"
 	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -74,20 +76,18 @@ func (w *Watcher) tendGauge(ctx context.Context, at hook.Attempt) {
 	if order.LastSignTime != nil && !order.MeasuresWork {
 		g.noteSign(clustertime.ToLocal(order.LastSignTime.AsTime()))
 	}
-	g.countsCollectives.Store(at.Order.GetNodeIndex() == 0 && mayProbe(at.Order))
 	g.setMeasuring(order.MeasuresWork)
 }
 
 func (w *Watcher) startGauge(ctx context.Context, at hook.Attempt) *gauge {
-	var g *gauge
-	g = newGauge(worksigns.NewMeter(worksigns.Config{
+	g := newGauge(worksigns.NewMeter(worksigns.Config{
 		Tasks: func() []*nodev1.TaskUsage {
 			tasks, _ := w.cfg.Usage(at.Job, nil)
 			return tasks
 		},
-		FabricRoot:        w.cfg.FabricRoot,
-		CountsCollectives: func() bool { return g.countsCollectives.Load() },
+		FabricRoot: w.cfg.FabricRoot,
 	}))
+	g.forgivesStrays = environ.CountNodes(at.Order.GetNodeList()) >= wideNodes
 	ctx, stop := context.WithCancel(ctx)
 	w.cfg.Spawn(func() { g.run(ctx) })
 
@@ -121,6 +121,10 @@ func (w *Watcher) describeWork(
 	}
 	work.ExcuseMessage = cmp.Or(announced.GetExcuseMessage(), work.ExcuseMessage)
 	work.ShowsError = w.showsError(at, heard)
+	if work.Verdict == apiv1.WorkSigns_VERDICT_STILL && mayAskNCCL(at.Order) {
+		tasks, _ := w.cfg.Usage(at.Job, nil)
+		work.OffersCollectiveCounts = nccl.IsOffered(listPIDs(tasks))
+	}
 	return work
 }
 

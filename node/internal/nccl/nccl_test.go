@@ -126,15 +126,14 @@ func startRank(t *testing.T, held, named *mock) []int {
 
 func TestOnlyTheRanksThatOthersWaitForLag(t *testing.T) {
 	for name, c := range map[string]struct {
-		answer   string
-		launched uint64
-		want     map[uint32]uint64
+		answer string
+		want   map[uint32]uint64
 	}{
-		"equal counts": {formatJSON(map[int]int{1: 9, 2: 9}), 20, nil},
-		"one behind":   {formatJSON(map[int]int{1: 9, 2: 7, 3: 9}), 28, map[uint32]uint64{2: 2}},
-		"one silent":   {formatJSON(map[int]int{1: 9, 2: silent}), 10, map[uint32]uint64{2: 0}},
-		"a chain":      {formatJSON(map[int]int{1: 4, 2: 5}, map[int]int{2: 8, 3: 9}), 30, map[uint32]uint64{1: 1}},
-		"before 2.28":  {textReport, 90, map[uint32]uint64{1: 0, 3: 2, 5: 90}},
+		"equal counts": {formatJSON(map[int]int{1: 9, 2: 9}), nil},
+		"one behind":   {formatJSON(map[int]int{1: 9, 2: 7, 3: 9}), map[uint32]uint64{2: 2}},
+		"one silent":   {formatJSON(map[int]int{1: 9, 2: silent}), map[uint32]uint64{2: 0}},
+		"a chain":      {formatJSON(map[int]int{1: 4, 2: 5}, map[int]int{2: 8, 3: 9}), map[uint32]uint64{1: 1}},
+		"before 2.28":  {textReport, map[uint32]uint64{1: 0, 3: 2, 5: 90}},
 	} {
 		m := startMock(t, "127.0.0.1:0", c.answer)
 		status, err := Query(t.Context(), startRank(t, m, m))
@@ -144,8 +143,8 @@ func TestOnlyTheRanksThatOthersWaitForLag(t *testing.T) {
 				lags[lag.Rank] = lag.Collectives
 			}
 		}
-		if err != nil || status.Launched != c.launched || !maps.Equal(lags, c.want) {
-			t.Errorf("%s: %d collectives, and the lags %v (%v)", name, status.Launched, lags, err)
+		if err != nil || !maps.Equal(lags, c.want) {
+			t.Errorf("%s: the lags are %v (%v)", name, lags, err)
 		}
 	}
 }

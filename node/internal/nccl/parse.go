@@ -61,7 +61,6 @@ func parseJSON(answer io.Reader) (Status, error) {
 			m := rank.toMember()
 			c.members = append(c.members, m)
 			c.highest = max(c.highest, m.launched)
-			status.Launched += m.launched
 		}
 		for _, rank := range listed.Missing {
 			if rank.Status.IsUnresponsive || rank.Status.IsDead { // The others have left the communicator.
@@ -102,7 +101,6 @@ func parseText(answer io.Reader) (Status, error) {
 		if match := countPattern.FindStringSubmatch(line); match != nil {
 			next.launched = parseNumber(match[1])
 			section.highest = max(section.highest, next.launched)
-			status.Launched = max(status.Launched, next.launched)
 		}
 		if match := rankPattern.FindStringSubmatch(line); match != nil {
 			next.rank, next.process = uint32(parseNumber(match[1])), process{match[3], int(parseNumber(match[2]))}

@@ -25,10 +25,6 @@ const (
 	maxAnswerBytes = 32 << 20
 )
 
-// QuietPause is the least time between queries of a job that stands still. A query makes NCCL's threads talk on all nodes,
-// which looks like work, so the pause is much longer than a hung job has to stand still.
-const QuietPause = 15 * time.Minute
-
 // ErrNotOffered means that the job has no RAS port of its own on this node.
 var ErrNotOffered = errors.New("the job's processes have no NCCL RAS port of their own")
 
@@ -47,6 +43,12 @@ func Query(ctx context.Context, pids []int) (Status, error) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	return requestStatus(conn)
+}
+
+// IsOffered reports whether Query would find a port. It does not touch the job.
+func IsOffered(pids []int) bool {
+	_, err := findListener(pids)
+	return err == nil
 }
 
 func findListener(pids []int) (netip.AddrPort, error) {

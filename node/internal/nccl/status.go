@@ -8,9 +8,6 @@ import (
 
 // Status is what NCCL knows of all ranks of a job.
 type Status struct {
-	// Launched rises while the ranks launch collectives.
-	Launched uint64
-
 	communicators []communicator
 }
 

@@ -28,8 +28,9 @@ var (
 )
 
 const (
-	// fabricFloor, in bytes per second, lies above the subnet manager's queries and the pings of file systems.
-	fabricFloor = 256 << 10
+	// fabricFloor, in bytes per second, lies above the subnet manager's queries, the pings of file systems, and the polls
+	// of 16,384 ranks over IPoIB, which take about 3 MB/s on the node with their store.
+	fabricFloor = 16 << 20
 	// pagedFloor is high, because the kernel may count a huge page for one line of a logger.
 	pagedFloor = 1 << 20
 
@@ -80,9 +81,6 @@ func (i interval) judgeJob(program processSet) Finding {
 	if i.before.time.IsZero() {
 		return found(Unknown, "the job's processes have been sampled only once")
 	}
-	if i.before.collectives > 0 && i.now.collectives > i.before.collectives {
-		return found(Working, "NCCL launches collectives")
-	}
 	for counter, before := range i.before.fabric {
 		if i.rate(before, i.now.fabric[counter]) >= fabricFloor {
 			return found(Working, "the node's RDMA ports carry data")
@@ -130,19 +128,21 @@ func (i interval) judgeProcess(id processID, isProgram bool) Finding {
 }
 
 func (i interval) findCounterSign(before, now process, least floors) string {
-	// The keep-alives of a thousand ranks add up, so each connection counts alone.
-	var transferred float64
+	// The keep-alives of a thousand ranks add up, so each connection counts alone. The kernel also counts their bytes
+	// as read and written.
+	var transferred, onAllSockets float64
 	for inode, bytes := range now.connections {
-		transferred = max(transferred, i.rate(before.connections[inode], bytes))
+		rate := i.rate(before.connections[inode], bytes)
+		transferred, onAllSockets = max(transferred, rate), onAllSockets+rate
 	}
 	endedThreadsShare := i.share(before.cpu, now.cpu)
 	for tid, t := range now.threads {
 		endedThreadsShare -= i.share(before.threads[tid].cpu, t.cpu)
 	}
 	switch {
-	case i.rate(before.written, now.written) >= least.written:
+	case i.rate(before.written, now.written)-onAllSockets >= least.written:
 		return "writes"
-	case i.rate(before.read, now.read) >= least.read:
+	case i.rate(before.read, now.read)-onAllSockets >= least.read:
 		return "reads"
 	case i.rate(before.paged, now.paged) >= pagedFloor, i.rate(before.mainPaged, now.mainPaged) >= least.read:
 		return "uses storage"
@@ -161,6 +161,8 @@ func (i interval) findCounterSign(before, now process, least floors) string {
 func (i interval) judgeThread(before, now thread, leastShare float64, isProgram bool) Finding {
 	isBusy := i.isBusy(before, now)
 	switch {
+	case now.isStore: // Every rank polls it once a second. Any other use shows on that rank's connection.
+		return still
 	case (isProgram || isBusy) && countChanges(before.stack, now.stack) > loopBlocks:
 		return found(Working, "has a stack that moves")
 	case now.profile.showsCalls(rise(before.sleeps, now.sleeps)):
@@ -169,7 +171,7 @@ func (i interval) judgeThread(before, now thread, leastShare float64, isProgram 
 		return judgeBusyThread(now.profile)
 	case runsInBursts(before, now) && i.share(before.cpu, now.cpu) >= leastShare:
 		return found(Working, "computes")
-	case isProgram && before.state == 'D' && now.state == 'D':
+	case isProgram && before.waitsForStorage && now.waitsForStorage:
 		// No counter moves during a long fsync.
 		return found(Unknown, "waits in the kernel for storage or a device, which may be slow or stuck")
 	}

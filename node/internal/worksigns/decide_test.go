@@ -81,19 +81,34 @@ func TestOnlyWorkCounts(t *testing.T) {
 func TestTheNodesCountersShowWorkOnlyAboveTheirNoise(t *testing.T) {
 	const start = 1 << 30
 	for name, c := range map[string]struct {
-		fabric, collectives uint64
-		want                Verdict
+		fabric uint64
+		want   Verdict
 	}{
-		"noise":       {start + 50_000, 7, Still},
-		"a reset":     {0, 7, Still},
-		"traffic":     {2 * start, 7, Working},
-		"collectives": {start, 8, Working},
+		"noise":                     {start + 50_000, Still},
+		"the polls of 16,384 ranks": {start + 30_000_000, Still},
+		"a reset":                   {0, Still},
+		"traffic":                   {2 * start, Working},
 	} {
 		before, now := newSample(1), newSample(2)
-		before.fabric, before.collectives = map[string]uint64{"port": start}, 7
-		now.fabric, now.collectives = map[string]uint64{"port": c.fabric}, c.collectives
+		before.fabric, now.fabric = map[string]uint64{"port": start}, map[string]uint64{"port": c.fabric}
 		if got := decide(roles{}, before, now); got.Verdict != c.want {
 			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
+
+func TestThePollsOfThousandsOfRanksAreNoWork(t *testing.T) {
+	const ranks, pollBytes = 16_384, 32 * 10
+	for fileBytes, want := range map[uint64]Verdict{0: Still, 10 << 20: Working} {
+		store := process{residentBytes: modelBytes, read: ranks*pollBytes + fileBytes, connections: map[uint64]uint64{}}
+		for inode := range uint64(ranks) {
+			store.connections[inode] = pollBytes
+		}
+		store.cpu, store.threads = Interval/3, map[int]thread{99: {cpu: Interval / 3, sleeps: 100_000, isStore: true}}
+		before, now := newSample(1), newSample(2)
+		now.processes[rank] = store
+		if got := decide(roles{}, before, now); got.Verdict != want {
+			t.Errorf("beside %d bytes from a file: %+v", fileBytes, got)
 		}
 	}
 }
@@ -109,7 +124,7 @@ func TestWhatCannotBeSeenDoesNotStandStill(t *testing.T) {
 	for cause, i := range map[string]interval{
 		"only once":           {sample{}, newSample(2)},
 		"may not read":        {newSample(1), unreadable},
-		"storage":             {withThread(1, thread{state: 'D'}), withThread(2, thread{state: 'D'})},
+		"storage":             {withThread(1, thread{waitsForStorage: true}), withThread(2, thread{waitsForStorage: true})},
 		"perf_event_paranoid": {newSample(1), withThread(2, thread{cpu: Interval, profile: profile{isRefused: true}})},
 	} {
 		if got := decide(roles{}, i.before, i.now); got.Verdict != Unknown || !strings.Contains(got.Message, cause) {

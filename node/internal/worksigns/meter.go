@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/node/internal/links"
-	"github.com/muster-hpc/muster/node/internal/nccl"
 	"github.com/muster-hpc/muster/ops/procstat"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -18,9 +17,6 @@ const (
 	firstLearningPause, maxLearningPause = 2 * time.Second, time.Minute
 	// readLimit bounds a call. Files in /proc block for as long as a process is stuck with its memory map locked.
 	readLimit = 5 * time.Second
-
-	// NCCL is asked after each risingCountsPause while its counts rise, and has countsLimit to answer.
-	risingCountsPause, countsLimit = 2 * Interval, 2 * time.Second
 )
 
 // Verdict says what a job did between two samples.
@@ -54,8 +50,6 @@ type Config struct {
 	Tasks func() []*nodev1.TaskUsage
 	// FabricRoot is links.SysfsRoot, or an imitation of it.
 	FabricRoot string
-	// CountsCollectives is true on at most one node of the attempt, because NCCL answers for all of them. It may be nil.
-	CountsCollectives func() bool
 }
 
 // Meter measures the work of one attempt on this node. It is not safe for concurrent use.
@@ -70,10 +64,8 @@ type Meter struct {
 	roles         roles
 	learningPause time.Duration
 	// last is the last sample since the steps stopped.
-	last       sample
-	profilers  map[int]profiler
-	countPause time.Duration
-	nextCount  time.Time
+	last      sample
+	profilers map[int]profiler
 }
 
 // NewMeter returns a Meter that has seen no step.
@@ -120,14 +112,12 @@ func (m *Meter) Sample(ctx context.Context) Finding {
 	m.hasProgressed = false
 	return m.runBounded(ctx, func() Finding {
 		if isFirst {
-			m.last, m.nextCount, m.countPause = sample{}, time.Time{}, 0
+			m.last = sample{}
 		}
-		pids := m.listPIDs()
-		before, now := m.last, readCounters(pids)
+		before, now := m.last, readCounters(m.listPIDs())
 		if usesRDMA := now.addDetails(before); usesRDMA { // Otherwise the node's traffic is not this job's.
 			now.fabric = m.fabric.Read()
 		}
-		now.collectives = m.countCollectives(ctx, pids, before.collectives)
 		now.addProfiles(m.profilers)
 		m.last, m.profilers = now, startProfilers(interval{before, now}, m.roles.findProgram(now))
 		return decide(m.roles, before, now)
@@ -165,21 +155,4 @@ func (m *Meter) listPIDs() (pids []int) {
 		}
 	}
 	return pids
-}
-
-// countCollectives returns the last count, unless a query is due and finds a higher one.
-func (m *Meter) countCollectives(ctx context.Context, pids []int, last uint64) uint64 {
-	if m.cfg.CountsCollectives == nil || !m.cfg.CountsCollectives() || time.Now().Before(m.nextCount) {
-		return last
-	}
-	ctx, cancel := context.WithTimeout(ctx, countsLimit)
-	defer cancel()
-	status, err := nccl.Query(ctx, pids)
-	if err != nil || status.Launched <= last {
-		m.countPause = max(2*m.countPause, nccl.QuietPause) // A longer silence needs a longer standstill.
-		m.nextCount = time.Now().Add(m.countPause)
-		return last
-	}
-	m.nextCount = time.Now().Add(risingCountsPause)
-	return status.Launched
 }

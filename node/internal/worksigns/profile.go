@@ -33,6 +33,7 @@ var libraries = [codeKinds][]string{
 	waitingCode: {
 		"libcuda.", "libcudart", "libnccl", "libamdhip", "libhsa-runtime", "librccl", "libze_",
 		"libibverbs", "libmlx5", "libefa", "libfabric", "libucp", "libucs", "libuct",
+		"libnvshmem", "nvshmem_", "libcxi", "libbnxt_re", "libsharp", "libucc",
 		"libmpi.", "libmpich", "libopen-pal", "mca_", "libgomp", "libomp", "libiomp",
 	},
 }

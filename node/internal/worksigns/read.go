@@ -30,6 +30,9 @@ const (
 // onlookers only start or watch other processes, which are sampled themselves. pt_elastic is torchrun.
 var onlookers = []string{"srun", "muster-srun", "muster-pmix", "pt_elastic", "py-spy"}
 
+// fuseWaits are the kernel's functions in which a thread waits for a FUSE file system. Such a wait looks like any other sleep.
+var fuseWaits = []string{"request_wait_answer", "fuse_simple_request", "__fuse_simple_request", "__fuse_request_send", "fuse_set_nowrite"}
+
 // mayWaitForJob reports whether a command line, if it runs for long, waits for a job. Its options do not tell, because
 // --wait may also be in the submitted script or in the environment.
 func mayWaitForJob(commandLine string) bool {
@@ -216,5 +219,11 @@ func readThread(pid, tid int, before thread) (t thread, exists bool) {
 		return t, false
 	}
 	t.state, t.sleeps = state[0], findNumber(status, "voluntary_ctxt_switches")
+	t.isStore = strings.HasPrefix(findField(status, "Name"), "pt_tcpstore")
+	t.waitsForStorage = t.state == 'D' || t.state == 'I' // Lustre waits in the state of an idle thread.
+	if t.state == 'S' {
+		channel, _ := readProc(pid, dir+"/wchan") // It may have exited.
+		t.waitsForStorage = slices.Contains(fuseWaits, channel)
+	}
 	return t, true
 }

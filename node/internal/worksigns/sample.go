@@ -8,8 +8,6 @@ type sample struct {
 	processes map[processID]process
 	// fabric has the bytes of each of the node's RDMA counters.
 	fabric map[string]uint64
-	// collectives is NCCL's count; 0 if it is unknown.
-	collectives uint64
 	// gap says what could not be read, and what helps.
 	gap string
 	// waitsForJob is set if a command waits for another job.
@@ -55,6 +53,10 @@ type thread struct {
 	sleeps      uint64
 	// state is the kernel's letter.
 	state byte
+	// waitsForStorage is set if it sleeps until a file system or a device answers.
+	waitsForStorage bool
+	// isStore is set for the server of PyTorch's TCPStore.
+	isStore bool
 	// stack has a checksum for each block of its stack, by address. It is read for main threads.
 	stack   map[uint64]uint64
 	profile profile

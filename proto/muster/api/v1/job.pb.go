@@ -2683,9 +2683,11 @@ type WorkSigns struct {
 	// such reason (feature level 12).
 	ExcuseMessage string `protobuf:"bytes,7,opt,name=excuse_message,json=excuseMessage,proto3" json:"excuse_message,omitempty"`
 	// The output has an uncaught error after its last sign of progress (feature level 12).
-	ShowsError    bool `protobuf:"varint,8,opt,name=shows_error,json=showsError,proto3" json:"shows_error,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ShowsError bool `protobuf:"varint,8,opt,name=shows_error,json=showsError,proto3" json:"shows_error,omitempty"`
+	// NCCL could be asked which rank is behind. That can crash a job, so it is done only after a verdict (feature level 12).
+	OffersCollectiveCounts bool `protobuf:"varint,9,opt,name=offers_collective_counts,json=offersCollectiveCounts,proto3" json:"offers_collective_counts,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *WorkSigns) Reset() {
@@ -2771,6 +2773,13 @@ func (x *WorkSigns) GetExcuseMessage() string {
 func (x *WorkSigns) GetShowsError() bool {
 	if x != nil {
 		return x.ShowsError
+	}
+	return false
+}
+
+func (x *WorkSigns) GetOffersCollectiveCounts() bool {
+	if x != nil {
+		return x.OffersCollectiveCounts
 	}
 	return false
 }
@@ -14730,7 +14739,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x1b\n" +
 	"\ttrained_s\x18\x02 \x01(\rR\btrainedS\x12\"\n" +
 	"\rstill_limit_s\x18\x03 \x01(\rR\vstillLimitS\x12&\n" +
-	"\x0fworking_limit_s\x18\x04 \x01(\rR\rworkingLimitS\"\x9e\x03\n" +
+	"\x0fworking_limit_s\x18\x04 \x01(\rR\rworkingLimitS\"\xd8\x03\n" +
 	"\tWorkSigns\x12:\n" +
 	"\averdict\x18\x01 \x01(\x0e2 .muster.api.v1.WorkSigns.VerdictR\averdict\x12\x17\n" +
 	"\astill_s\x18\x02 \x01(\rR\x06stillS\x12\x18\n" +
@@ -14740,7 +14749,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x15nodes_without_storage\x18\x06 \x01(\rR\x13nodesWithoutStorage\x12%\n" +
 	"\x0eexcuse_message\x18\a \x01(\tR\rexcuseMessage\x12\x1f\n" +
 	"\vshows_error\x18\b \x01(\bR\n" +
-	"showsError\"J\n" +
+	"showsError\x128\n" +
+	"\x18offers_collective_counts\x18\t \x01(\bR\x16offersCollectiveCounts\"J\n" +
 	"\aVerdict\x12\x17\n" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fVERDICT_WORKING\x10\x01\x12\x11\n" +
