@@ -37,6 +37,7 @@ func (d *dir) list() error {
 	if err != nil {
 		return err
 	}
+	d.look.listings[d.path] = entries
 	for _, e := range entries {
 		out := entry{name: e.Name(), dir: e.IsDir(), link: e.Type()&fs.ModeSymlink != 0}
 		if out.link {
@@ -59,8 +60,8 @@ func (d *dir) list() error {
 // readDir lists a directory by name, within the bound of the look: of one that has more than that nothing is returned. It is safe
 // for concurrent use.
 func (l *look) readDir(name string) ([]fs.DirEntry, error) {
-	if known, isListed := l.listings.Load(name); isListed {
-		return known.([]fs.DirEntry), nil
+	if known, isListed := l.listings[name]; isListed {
+		return known, nil
 	}
 	if l.listed.Add(1) > maxFiles {
 		return nil, errTooMany
@@ -83,7 +84,6 @@ func (l *look) readDir(name string) ([]fs.DirEntry, error) {
 			return nil, errTooMany
 		case errors.Is(err, io.EOF):
 			slices.SortFunc(entries, func(a, b fs.DirEntry) int { return cmp.Compare(a.Name(), b.Name()) })
-			l.listings.Store(name, entries)
 			return entries, nil
 		case err != nil:
 			return nil, err

@@ -7,7 +7,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -82,8 +81,8 @@ type look struct {
 	opened atomic.Int64
 	// read counts bytes. Those that are streamed have a bound of their own.
 	read, streamed atomic.Int64
-	// listings has the directories that were listed since the last verdict, by path.
-	listings sync.Map
+	// listings has what dir.list has found since the last verdict, by path. A candidate need not list that again.
+	listings map[string][]fs.DirEntry
 	// stamps counts those that were compared.
 	stamps int
 	yield  yield
@@ -109,7 +108,7 @@ func (l *look) each(n int, do func(i int)) {
 // Judge finds the checkpoints below a directory and gives each a verdict, ordered by path. Paths are relative to the directory; that of the
 // directory itself is ".". What can't be read is reported as unknown, with Unread set.
 func Judge(fsys fs.FS, o Options) []checkpoint.Found {
-	l := &look{fsys: fsys, o: o, next: newMemory(), pattern: savename.Compile(o.Layout)}
+	l := &look{fsys: fsys, o: o, next: newMemory(), listings: map[string][]fs.DirEntry{}, pattern: savename.Compile(o.Layout)}
 	root := &dir{look: l, path: ".", name: path.Base(o.Root)}
 	switch {
 	case o.Only != "":
@@ -233,7 +232,7 @@ func (l *look) add(c *candidate) {
 		return
 	}
 	f := c.judge()
-	l.listings.Clear()
+	clear(l.listings)
 	l.remember(c, f)
 	l.count(f, len(c.files))
 	l.keep(f)

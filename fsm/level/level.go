@@ -632,8 +632,10 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.BadOutput.is_failure_line":   Policies,
 	"muster.api.v1.WorkSigns.excuse_message":    Policies,
 	"muster.api.v1.WorkSigns.shows_error":       Policies,
-	"muster.log.v1.TaskReport.finding":          Policies,
-	"muster.log.v1.TaskReport.training_end":     Policies,
+
+	"muster.api.v1.WorkSigns.offers_collective_counts": LateCollectiveCounts,
+	"muster.log.v1.TaskReport.finding":                 Policies,
+	"muster.log.v1.TaskReport.training_end":            Policies,
 
 	"muster.api.v1.Settings.one_fabric":  NetworkRules,
 	"muster.api.v1.Settings.block_sizes": NetworkRules,
