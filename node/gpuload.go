@@ -1,6 +1,11 @@
 package node
 
-import nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+import (
+	"slices"
+
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+)
 
 // GPULoad returns the GPU probe's latest sample of each whole GPU; nothing if the node's GPUs are only declared.
 func (a *Agent) GPULoad() []*nodev1.GpuLoad {
@@ -29,4 +34,34 @@ func loadByNumber(inventory *nodev1.GpuInventory, health *nodev1.GpuHealth) []*n
 		})
 	}
 	return loads
+}
+
+// watchGPUMemory is jobwatch.Config.WatchGPUMemory.
+func (a *Agent) watchGPUMemory(order *nodev1.DesiredAttempt) func() bool {
+	if a.cfg.Accelerators == nil {
+		return nil
+	}
+	var last *nodev1.GpuHealth
+	return func() bool {
+		inventory, _ := a.cfg.Accelerators.Inventory()
+		before := last
+		last = a.cfg.Accelerators.Readings()
+		isNew := last != before // A probe that is stuck in the driver leaves its last reading.
+		return isNew && hasActiveMemory(order.GetGpuMask(), inventory, last)
+	}
+}
+
+// hasActiveMemory reports whether one of some GPUs reads or writes its memory. A kernel that waits for a peer makes its GPU
+// 100 % busy, but only polls a flag.
+func hasActiveMemory(gpus notation.Mask, inventory *nodev1.GpuInventory, health *nodev1.GpuHealth) bool {
+	const leastPercent = 2
+	for _, device := range inventory.GetDevices() {
+		isActive := func(r *nodev1.GpuReading) bool {
+			return r.Uuid == device.Uuid && r.GetMemoryUtilizationPercent() >= leastPercent
+		}
+		if device.Number != nil && gpus.Has(int(*device.Number)) && slices.ContainsFunc(health.GetGpus(), isActive) {
+			return true
+		}
+	}
+	return false
 }

@@ -16,19 +16,20 @@ import (
 
 func newWatcher(a *Agent) *jobwatch.Watcher {
 	return jobwatch.New(jobwatch.Config{
-		Append:       a.append,
-		Remember:     a.rememberProgress,
-		Usage:        a.Usage,
-		Steps:        a.runningSteps,
-		UserOf:       a.userOf,
-		LacksStorage: a.lacksStorage,
-		FabricRoot:   fabricRoot(a.cfg.Dir),
-		Sync:         a.news.Notify,
-		Spawn:        a.wg.Go,
-		JobPath:      a.paths.jobPath,
-		NoticeFile:   a.records.noticeFile,
-		Log:          a.log,
-		StepDir:      a.records.stepDir,
+		Append:         a.append,
+		Remember:       a.rememberProgress,
+		Usage:          a.Usage,
+		Steps:          a.runningSteps,
+		UserOf:         a.userOf,
+		LacksStorage:   a.lacksStorage,
+		WatchGPUMemory: a.watchGPUMemory,
+		FabricRoot:     fabricRoot(a.cfg.Dir),
+		Sync:           a.news.Notify,
+		Spawn:          a.wg.Go,
+		JobPath:        a.paths.jobPath,
+		NoticeFile:     a.records.noticeFile,
+		Log:            a.log,
+		StepDir:        a.records.stepDir,
 		FindPrivate: func(order *nodev1.DesiredAttempt, path string) (root, rest string, err error) {
 			dir, isPrivate := a.paths.inPrivate(path)
 			if !isPrivate {

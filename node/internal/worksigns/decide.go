@@ -81,6 +81,9 @@ func (i interval) judgeJob(program processSet) Finding {
 	if i.before.time.IsZero() {
 		return found(Unknown, "the job's processes have been sampled only once")
 	}
+	if i.now.usesGPUMemory { // Long calls of a GPU look like a wait from the CPU.
+		return found(Working, "a GPU's memory is active")
+	}
 	for counter, before := range i.before.fabric {
 		if i.rate(before, i.now.fabric[counter]) >= fabricFloor {
 			return found(Working, "the node's RDMA ports carry data")

@@ -97,6 +97,14 @@ func TestTheNodesCountersShowWorkOnlyAboveTheirNoise(t *testing.T) {
 	}
 }
 
+func TestActivityOfAGPUsMemoryIsWork(t *testing.T) {
+	now := newSample(2)
+	now.usesGPUMemory = true
+	if got := decide(roles{}, newSample(1), now); got.Verdict != Working {
+		t.Errorf("%+v", got)
+	}
+}
+
 func TestThePollsOfThousandsOfRanksAreNoWork(t *testing.T) {
 	const ranks, pollBytes = 16_384, 32 * 10
 	for fileBytes, want := range map[uint64]Verdict{0: Still, 10 << 20: Working} {

@@ -50,6 +50,8 @@ type Config struct {
 	Tasks func() []*nodev1.TaskUsage
 	// FabricRoot is links.SysfsRoot, or an imitation of it.
 	FabricRoot string
+	// UsesGPUMemory reports whether one of the attempt's GPUs reads or writes its memory. It may be nil.
+	UsesGPUMemory func() bool
 }
 
 // Meter measures the work of one attempt on this node. It is not safe for concurrent use.
@@ -118,6 +120,7 @@ func (m *Meter) Sample(ctx context.Context) Finding {
 		if usesRDMA := now.addDetails(before); usesRDMA { // Otherwise the node's traffic is not this job's.
 			now.fabric = m.fabric.Read()
 		}
+		now.usesGPUMemory = m.cfg.UsesGPUMemory != nil && m.cfg.UsesGPUMemory()
 		now.addProfiles(m.profilers)
 		m.last, m.profilers = now, startProfilers(interval{before, now}, m.roles.findProgram(now))
 		return decide(m.roles, before, now)
