@@ -29,6 +29,9 @@ const (
 const (
 	// These are numbers of files. At 2 ms for each, a gradual look takes some seconds.
 	gradualEffort, urgentEffort = 50_000, 1000
+	// An urgent look asks when an older entry was written only for the next steps and the lowest. A training goes back to one
+	// of the former, or begins anew with the latter.
+	urgentNext, urgentLowest = 128, 16
 	// thoroughStamps is how many stamps a look compares before it takes only two of each older checkpoint.
 	thoroughStamps = 50
 )
@@ -86,6 +89,8 @@ type numbered struct {
 	series string
 	// info is nil until it is needed, or if there is none.
 	info fs.FileInfo
+	// isFarBack is set if the look does not ask for info.
+	isFarBack bool
 }
 
 func guessStep(name string) uint64 {
@@ -111,7 +116,12 @@ func (l *look) visitNewestFirst(d *dir, entries []entry, stepOf func(name string
 		hadSound := len(newest) > 0
 		l.visitStep(d, rest[:end], newest, visit)
 		if rest = rest[end:]; !hadSound && len(newest) > 0 {
-			l.each(len(rest), func(i int) { rest[i].info, _ = fs.Stat(l.fsys, path.Join(d.path, rest[i].name)) })
+			l.each(len(rest), func(i int) {
+				e := &rest[i]
+				if e.isFarBack = l.o.Depth == Urgent && i >= urgentNext && i < len(rest)-urgentLowest; !e.isFarBack {
+					e.info, _ = fs.Stat(l.fsys, path.Join(d.path, e.name))
+				}
+			})
 		}
 	}
 }
@@ -123,8 +133,9 @@ func (l *look) visitStep(d *dir, entries []numbered, newest map[string]yield, vi
 		at, later := path.Join(d.path, e.name), newest[e.series]
 		// After a rollback, a lower step is the newer save.
 		isOld := later.sound > 0 && e.info != nil && !e.info.ModTime().After(later.lastWrite)
-		if isOld && !l.mayAfford(later.files) && !l.isRemembered(at, e.info) {
-			l.postpone(at, e)
+		isTooCostly := isOld && !l.mayAfford(later.files) && !l.isRemembered(at, e.info)
+		if isTooCostly || later.sound > 0 && e.isFarBack {
+			l.postpone(at, e.step)
 			continue
 		}
 		outer := l.old
@@ -162,19 +173,18 @@ func (l *look) mayAfford(files int) bool {
 	return spent < gradualEffort
 }
 
-// postpone reports an entry as unread, and keeps what is remembered of the checkpoints in it.
-func (l *look) postpone(at string, e numbered) {
+// postpone reports an entry as unread, and keeps what is remembered of it and of the checkpoints in it.
+func (l *look) postpone(at string, step uint64) {
 	if len(l.found) < maxFound {
 		l.found = append(l.found, checkpoint.Found{
-			Path: at, Step: e.step, Verdict: unknown, Unread: true, IsPostponed: true,
-			Reason: "it has not been checked yet", First: e.info.ModTime(), Last: e.info.ModTime(),
+			Path: at, Step: step, Verdict: unknown, Unread: true, IsPostponed: true, Reason: "it has not been checked yet",
 		})
 	}
 	if l.o.Memory == nil {
 		return
 	}
 	for inner, r := range l.o.Memory.Checkpoints {
-		if strings.HasPrefix(inner, at) && strings.HasPrefix(inner[len(at):], "/") {
+		if rest, isBelow := strings.CutPrefix(inner, at); isBelow && (rest == "" || rest[0] == '/') {
 			l.next.Checkpoints[inner] = r
 		}
 	}

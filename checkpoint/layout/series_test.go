@@ -81,6 +81,21 @@ func TestAnUrgentLookStopsAtTheFirstSoundSaveOfEachTraining(t *testing.T) {
 	}
 }
 
+func TestAnUrgentLookAmongHundredsFindsATrainingThatBeganAnew(t *testing.T) {
+	tree, questions := newTree(), 0
+	for step := range 400 {
+		tree.saveWide(fmt.Sprint("step_", step+2), 1)
+	}
+	tree.saveWide("step_1", 1)
+	options := Options{Root: "/r", Now: tree.clock.Add(time.Hour), Depth: Gradual, Memory: &Memory{}}
+	Judge(tree.MapFS, options)
+	options.Depth = Urgent
+	found := Judge(asking{tree.MapFS, &questions}, options)
+	if found[0].Verdict != complete || len(found) != 401 || len(options.Memory.Checkpoints) != 401 || questions > 250 {
+		t.Errorf("%d questions, %d found, %d remembered; the newest is %+v", questions, len(found), len(options.Memory.Checkpoints), found[0])
+	}
+}
+
 func TestALookWithoutNewsAsksTwiceForEachCheckpoint(t *testing.T) {
 	const kept, ranks = 120, 20
 	tree, questions := newTree(), 0

@@ -268,13 +268,20 @@ func (o *order) judge(root string, options layout.Options) []checkpoint.Found {
 	}
 	options.Now, options.Since = clock.now(), clock.toFileTime(options.Since)
 	found := layout.Judge(files, options)
+	hasOwn := false
 	for i := range found {
 		clock.correct(&found[i])
 		found[i].Path = filepath.Join(root, found[i].Path)
-		found[i].OtherUser = isOfOtherUser(found[i].Path)
+		if !found[i].IsPostponed {
+			found[i].OtherUser = isOfOtherUser(found[i].Path)
+			hasOwn = hasOwn || !found[i].OtherUser
+		}
 		if found[i].Unread {
 			found[i].Reason = found[i].Path + ": " + found[i].Reason
 		}
+	}
+	for i := range found { // Some mounts show one owner for all files, and a postponed checkpoint must not seem to differ.
+		found[i].OtherUser = found[i].OtherUser || !hasOwn
 	}
 	return found
 }
