@@ -92,7 +92,7 @@ func TestAProgramThatPicksItsCheckpointFindsTheChosenOne(t *testing.T) {
 		}
 		p.save(20)
 		p.muster("restart", "--now")
-		p.finds("checkpoint-10 checkpoint-20 latest checkpoint-20 from 20.")
+		p.finds("checkpoint-10 checkpoint-20 latest checkpoint-10 from 20.") // A pointer to a sound save stays.
 		p.Must(p.Dir, "scancel", p.id)
 		p.WaitState(cluster.Slack(time.Minute), p.id, "CANCELLED")
 
