@@ -48,6 +48,8 @@ type stage struct {
 	attempt, placement uint32
 	attemptState       apiv1.AttemptState
 	stepState          apiv1.StepState
+	// isStepKilled is set if Muster ends only the step, as for a divergence that repeats.
+	isStepKilled bool
 }
 
 // run is one life of the tasks.
@@ -124,7 +126,8 @@ func (w *world) followJob() {
 		w.inspectHang(a)
 	}
 	w.followPairSearch(a)
-	now := stage{a.Number, a.Fence.Placement, a.State, w.view.Step(a.JobId, a.Number, 0).GetState()}
+	step := w.view.Step(a.JobId, a.Number, 0)
+	now := stage{a.Number, a.Fence.Placement, a.State, step.GetState(), step.GetDivergence() != nil}
 	before := w.training.seen
 	if w.training.seen = now; now == before {
 		return
@@ -147,6 +150,8 @@ func (w *world) followJob() {
 		w.createStep(a)
 	case now.stepState == apiv1.StepState_STEP_STATE_PREPARING:
 		w.prepare(a, 0)
+	case now.stepState == apiv1.StepState_STEP_STATE_RUNNING && now.isStepKilled:
+		w.killTasks(w.training.run, false)
 	case now.stepState == apiv1.StepState_STEP_STATE_RUNNING:
 		w.startTasks(a)
 	default: // srun has returned.
@@ -321,13 +326,16 @@ func (w *world) reportStepEnd(n *node, a *apiv1.Attempt, ended *logv1.StepEnded)
 	w.reportTask(n, a, &logv1.TaskReport{Event: &logv1.TaskReport_StepEnded{StepEnded: ended}})
 }
 
-func (w *world) selfFence(r *run) {
-	if w.training.run != r {
+func (w *world) selfFence(r *run) { w.killTasks(r, true) }
+
+// killTasks ends the tasks on all nodes, unless they have ended. r may be nil.
+func (w *world) killTasks(r *run, atDeadline bool) {
+	if r == nil || w.training.run != r {
 		return
 	}
 	w.endTasks(r)
 	for rank, n := range r.nodes {
-		w.reportStepEnd(n, r.attempt, &logv1.StepEnded{Exits: killed(rank), Deadline: true})
+		w.reportStepEnd(n, r.attempt, &logv1.StepEnded{Exits: killed(rank), Deadline: atDeadline})
 	}
 }
 
