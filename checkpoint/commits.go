@@ -7,10 +7,11 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// LacksCommit reports whether a scanned save counts as torn although its files do not show that: the program commits the saves of its
-// series, and this one directly follows the last commit. layout is the job's, and may be nil.
+// LacksCommit reports whether a scanned save counts as torn although its files do not show that: the program commits
+// the saves of its series, and this one directly follows the last commit. layout is the job's, and may be nil.
 //
-// A commit may also fail, so the rule never takes more than one save, and only while the commit before it is left to resume from.
+// A commit may also fail, so the rule never takes more than one save, and only while the commit before it is left
+// to resume from.
 func LacksCommit(scanned *apiv1.Checkpoint, ledger []*apiv1.Checkpoint, layout *apiv1.SaveLayout) bool {
 	hasOnlyItsName := scanned.GetFormat() == described && scanned.GetVerdict() == complete && layout.GetMarker() == ""
 	if scanned.GetVerdict() != unknown && !hasOnlyItsName || !slices.ContainsFunc(ledger, IsCommitted) {

@@ -19,8 +19,8 @@ type partRules struct{ hasStages, hasExports bool }
 // wholeStateName is a name that has no word for what it holds, such as ckpt_step400.pt, and so names no part.
 var wholeStateName = regexp.MustCompile(`(?i)^(ckpt|checkpoint|snapshot|global|steps?|iter(ation)?|epoch|pth?|tar|[^a-z])*$`)
 
-// isWholeState reports whether a save needs no weights beside it. A file with nothing but the optimizer is not weights only either, so
-// the name must tell.
+// isWholeState reports whether a save needs no weights beside it. A file with nothing but the optimizer is not
+// weights only either, so the name must tell.
 func isWholeState(c *apiv1.Checkpoint, series string) bool {
 	isNamedSo := wholeStateName.MatchString(path.Base(series)) && !strings.Contains(strings.ToLower(path.Base(path.Dir(series))), "optim")
 	return isNamedSo && !c.GetWeightsOnly()

@@ -80,7 +80,12 @@ type pickle struct {
 }
 
 // operandBytes is the size of the number that follows an instruction which step knows.
-var operandBytes = [256]int{0x80: 1, 0x95: 8, 'q': 1, 'r': 4, 'h': 1, 'j': 4, 0x8c: 1, 'X': 4, 0x8d: 8, 'K': 1, 'M': 2, 'J': 4, 0x8a: 1}
+var operandBytes = [256]int{
+	0x80: 1, 0x95: 8, // protocol, frame
+	'q': 1, 'r': 4, 'h': 1, 'j': 4, // the number under which something is remembered
+	0x8c: 1, 'X': 4, 0x8d: 8, 0x8a: 1, // the length of a word, or of a long integer
+	'K': 1, 'M': 2, 'J': 4, // an integer
+}
 
 func (p *pickle) push(v value) {
 	p.top++

@@ -22,7 +22,8 @@ type Pattern struct {
 
 type level struct {
 	*regexp.Regexp
-	// isHidden is set if the name begins with a dot. As in a shell, * does not match that dot, so it never finds Muster's own files.
+	// isHidden is set if the name begins with a dot. As in a shell, * does not match that dot, so it never finds
+	// Muster's own files.
 	isHidden bool
 }
 
