@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,6 +16,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/freeport"
 	"github.com/muster-hpc/muster/node/run"
 )
 
@@ -469,8 +472,15 @@ func TestRendezvousAndOutputOfAParallelStep(t *testing.T) {
 	f.mu.Lock()
 	port := f.actual[0].GetSteps()[0].GetPort()
 	f.mu.Unlock()
-	if port < portMin || port > portMax {
+	if port < freeport.Min || port > freeport.Max {
 		t.Fatalf("the port is %d", port)
+	}
+	address := fmt.Sprint("127.0.0.1:", port)
+	if _, err := net.Dial("tcp", address); !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("a rank that is earlier than rank 0 must be refused, so that it tries again: %v", err)
+	}
+	if _, err := net.Listen("tcp", address); !errors.Is(err, syscall.EADDRINUSE) {
+		t.Errorf("another program must not get the port: %v", err)
 	}
 	f.update(func() { f.desired[0].Steps[0].MasterAddress, f.desired[0].Steps[0].MasterPort = "127.0.0.1", port })
 	f.want(19, running)

@@ -42,10 +42,6 @@ const (
 	leftoverTimeout = 10 * time.Second
 	// reserveBytes is the journal space set aside for a step before it is prepared, so that its end can be recorded on a full disk.
 	reserveBytes = 32 << 10
-	// portMin and portMax bound rendezvous ports: below the range from which the kernel takes ports by itself.
-	portMin, portMax = 20000, 31999
-	// portTries bounds the search for a free one.
-	portTries = 200
 	// defaultPrologTimeout bounds each program around a task unless the cluster sets another bound.
 	defaultPrologTimeout = 300 * time.Second
 	// limitSlack is the difference from which a supervisor is told that its time limit was set before the step's start was known.

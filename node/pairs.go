@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"github.com/muster-hpc/muster/node/internal/freeport"
 	"github.com/muster-hpc/muster/node/internal/pairtest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -23,9 +24,9 @@ func (a *Agent) testPairs(ctx context.Context, at *attempt) {
 		return nil
 	}
 	report := func(answer *apiv1.PairAnswer) {
-		if listener, port, err := listenOnFreePort(); err == nil { // Without a port, the next test has no result.
+		if reservation, port, err := freeport.Reserve(); err == nil { // Without a port, the next test has no result.
 			answer.Port = port
-			_ = listener.Close()
+			_ = reservation.Close()
 		}
 		a.append(ctx, &logv1.TaskReport{JobId: job, Fence: fence, Event: &logv1.TaskReport_PairAnswer{PairAnswer: answer}})
 		a.mu.Lock()

@@ -5,12 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strconv"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -20,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/binding"
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/containers"
+	"github.com/muster-hpc/muster/node/internal/freeport"
 	"github.com/muster-hpc/muster/node/internal/mpi"
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/internal/taskdefaults"
@@ -347,24 +345,14 @@ func (a *Agent) findPort(s *step) error {
 	if !environ.WantsPort(order, order.GetSteps()[0]) {
 		return nil
 	}
-	listener, port, err := listenOnFreePort()
+	reservation, port, err := freeport.Reserve()
 	if err != nil {
 		return err
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	s.port, s.record.Port = listener, port
+	s.port, s.record.Port = reservation, port
 	return nil
-}
-
-func listenOnFreePort() (listener net.Listener, port uint32, err error) {
-	for range portTries {
-		port := portMin + rand.IntN(portMax-portMin+1)
-		if listener, err = net.Listen("tcp", ":"+strconv.Itoa(port)); err == nil {
-			return listener, uint32(port), nil
-		}
-	}
-	return nil, 0, fmt.Errorf("find a free port for the rendezvous: %w", err)
 }
 
 // makeDir makes the step's directory and its record. What an earlier placement left there is removed: it is over.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
+	"io"
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -49,8 +49,8 @@ type step struct {
 	readyBy     time.Time
 	// imageProgress is ActualStep.image_progress.
 	imageProgress containers.Progress
-	// port is the listener that keeps the rendezvous port until the start.
-	port net.Listener
+	// port keeps the rendezvous port until the start.
+	port io.Closer
 
 	// What is to be told the supervisor.
 	start    *supervisorv1.Start

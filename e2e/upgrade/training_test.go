@@ -7,8 +7,10 @@ import (
 
 // rankScript runs examples/train, of which only rank 0 prints. In the first attempt the other ranks' own logs have a NaN
 // that the training has got over. Release 0.10 does not read those files, and an upgrade must not hold them against the job.
+// The ranks wait for rank 0, because agents up to 0.11 reset a connection that reaches MASTER_PORT before that has started.
 const rankScript = `#!/bin/bash
 echo $$ >>$SLURM_JOB_NAME.pids.$SLURM_PROCID
+until [ -e $SLURM_JOB_NAME.pids.0 ]; do sleep 0.05; done
 if [ $SLURM_PROCID != 0 ] && [ -z "$SLURM_RESTART_COUNT" ] && [[ $1 = */0.10.0/* ]]; then
 	exec >$SLURM_JOB_NAME.log.$SLURM_PROCID
 	printf 'step: %d  loss: %s\n' 1 2.3 2 nan 3 2.2
