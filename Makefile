@@ -282,7 +282,7 @@ lint: ## formatting, vet, staticcheck, protos, generated code, go.mod, compatibi
 
 # Older examples and test programs are checked for errors only.
 TYPED_PYTHON = $(wildcard examples/ray/*.py) examples/pytorch/groups.py rpc/python/muster_client e2e/pytorch/testdata/faulty.py $(addprefix ops/deploy/site/,power-fence check-dcgm check-nccl)
-TYPED_PYTHON += $(wildcard e2e/nextstep/testdata/*.py e2e/programs/testdata/*.py)
+TYPED_PYTHON += $(wildcard e2e/nextstep/testdata/*.py e2e/programs/testdata/*.py e2e/outage/testdata/*.py)
 PYTHON_LINT = $(or $(MUSTER_FRAMEWORKS),/opt/muster-frameworks)/lint/bin
 
 .PHONY: lint-python

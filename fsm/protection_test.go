@@ -7,6 +7,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/nodestatus"
 )
 
 func (s *scriptRun) protection() *apiv1.Protection { return ProtectionOf(s.check(), s.m.s.Job(s.job)) }
@@ -129,6 +130,21 @@ func TestProtectionNamesWhatTheOptionsRuleOut(t *testing.T) {
 	}
 	s.logSteps(10)
 	s.expectAnswers("!hangs !nans !crash")
+}
+
+func TestProtectionSaysThatANodeCannotSeeASpin(t *testing.T) {
+	s := startScript(t, level.ObservedProtection)
+	hangs := func() *apiv1.ProtectionCheck { return s.protection().Checks[2] }
+	if hangs().Remedy != "" {
+		t.Errorf("a sound node gives %s", text(hangs()))
+	}
+	node := s.m.s.Node(s.m.s.Attempt(s.job, 1).Placement.Groups[0].Nodes[0])
+	node.Spec.Limitations = []string{nodestatus.SpinLimitation + "allow it"}
+	p := ProtectionOf(&s.m.s.View, s.m.s.Job(s.job))
+	node.Spec.Limitations = nil
+	if c := p.Checks[2]; !strings.Contains(c.Message, "cannot tell a rank") || !strings.HasSuffix(c.Remedy, "allow it") {
+		t.Errorf("got %s", text(c))
+	}
 }
 
 func TestProtectionHasTheRemedyOfTheFramework(t *testing.T) {

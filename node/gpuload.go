@@ -5,6 +5,7 @@ import (
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // GPULoad returns the GPU probe's latest sample of each whole GPU; nothing if the node's GPUs are only declared.
@@ -51,13 +52,11 @@ func (a *Agent) watchGPUMemory(order *nodev1.DesiredAttempt) func() bool {
 	}
 }
 
-// hasActiveMemory reports whether one of some GPUs reads or writes its memory. A kernel that waits for a peer makes its GPU
-// 100 % busy, but only polls a flag.
+// hasActiveMemory reports whether one of some GPUs reads or writes its memory.
 func hasActiveMemory(gpus notation.Mask, inventory *nodev1.GpuInventory, health *nodev1.GpuHealth) bool {
-	const leastPercent = 2
 	for _, device := range inventory.GetDevices() {
 		isActive := func(r *nodev1.GpuReading) bool {
-			return r.Uuid == device.Uuid && r.GetMemoryUtilizationPercent() >= leastPercent
+			return r.Uuid == device.Uuid && r.GetMemoryUtilizationPercent() >= policy.WorkingGPUMemoryPercent
 		}
 		if device.Number != nil && gpus.Has(int(*device.Number)) && slices.ContainsFunc(health.GetGpus(), isActive) {
 			return true

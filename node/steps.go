@@ -28,6 +28,8 @@ type step struct {
 	phase  Phase
 	// orderedAt is when the agent acted on the order to prepare it, or on the order to start it, on the boot-time clock.
 	orderedAt time.Duration
+	// observed is the last state of its supervisor; nil before the first.
+	observed *supervisorv1.StepState
 	// final is how it ended; nil before.
 	final *supervisorv1.StepState
 	// failed is why it was given up while its supervisor prepared; it goes before what the supervisor says.
@@ -240,6 +242,7 @@ func (a *Agent) observe(s *step, state *supervisorv1.StepState) (final bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	was := s.phase
+	s.observed = state
 	a.tell(s, state)
 	s.startNS, s.pmiPort, s.alivePort = state.GetStartBootNs(), state.GetPmiPort(), state.GetAlivePort()
 	s.signalled = max(s.signalled, state.GetSignalsDelivered())

@@ -37,6 +37,7 @@ func (a *Agent) runningSteps(job uint32, only *uint32) []usage.Step {
 			order := s.record.GetOrder()
 			found := usage.Step{
 				ID: id, Cookie: s.record.GetCookie(), Ranks: order.GetSteps()[0].GetRanks(), FeatureLevel: order.GetFeatureLevel(),
+				State: s.observed,
 			}
 			if a.cfg.Groups != nil {
 				found.Cgroup = a.cfg.Groups.Find(cgroup.Name{Job: key.job, Attempt: key.attempt, Step: id, IsStep: true})

@@ -23,7 +23,7 @@ func newWatcher(a *Agent) *jobwatch.Watcher {
 		UserOf:         a.userOf,
 		LacksStorage:   a.lacksStorage,
 		WatchGPUMemory: a.watchGPUMemory,
-		FabricRoot:     fabricRoot(a.cfg.Dir),
+		WatchFabric:    func() func() map[string]uint64 { return a.health.links.WatchTraffic().Read },
 		Sync:           a.news.Notify,
 		Spawn:          a.wg.Go,
 		JobPath:        a.paths.jobPath,

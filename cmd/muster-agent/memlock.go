@@ -30,11 +30,14 @@ func (d *declared) hostLimitations(spec *apiv1.NodeSpec) []string {
 	}
 	// Declared CPUs alone do not make a node a simulated one: every pod has them.
 	isSimulated := d.Memory != ""
-	var memlock unix.Rlimit
-	if isSimulated || unix.Getrlimit(unix.RLIMIT_MEMLOCK, &memlock) != nil {
+	if isSimulated {
 		return limitations
 	}
-	if memlock.Cur>>20 < spec.GetMemoryMb() {
+	if limitation := findSpinLimitation(); limitation != "" {
+		limitations = append(limitations, limitation)
+	}
+	var memlock unix.Rlimit
+	if unix.Getrlimit(unix.RLIMIT_MEMLOCK, &memlock) == nil && memlock.Cur>>20 < spec.GetMemoryMb() {
 		limitations = append(limitations, fmt.Sprintf("tasks can lock only %d KiB of memory, so RDMA and NCCL may fail; start the agent "+
 			"with LimitMEMLOCK=infinity (systemd) or `ulimit -l unlimited`, or give its pod the capability SYS_RESOURCE", memlock.Cur>>10))
 	}

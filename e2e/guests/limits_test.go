@@ -74,7 +74,7 @@ func checkContainer(l lab) {
 func checkQualification(l lab) {
 	before := l.login.run("ls -A")
 	l.login.want(`set -o pipefail; muster doctor --deep --nodes n1,n2 2>&1 | awk '$3 == "n[1-2]:" { print $2 "=" $1 }' | xargs`,
-		"launch=ok cpus=ok memory=ok gpu=skipped gpu-denial=skipped storage=ok container=ok restart=ok")
+		"launch=ok cpus=ok memory=ok gpu=skipped gpu-denial=skipped hangs=ok storage=ok container=ok restart=ok")
 	l.login.want("squeue -h; ls -A", before)
 	l.awaitIdle()
 }

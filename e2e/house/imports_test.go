@@ -124,7 +124,7 @@ var rules = []rule{
 	{"rpc/internal/oidcauth", []string{"proto", "ops/oidcclient"}},
 	{"rpc", []string{"proto", "rpc", "ops/clustertime"}},
 	{"node/run", []string{"proto/muster/supervisor", "proto/muster/api", "proto/notation", "ops/mounts", "ops/procstat", "ops/atomicfile", "ops/sysmon", "node/run",
-		"node/internal/flock"}},
+		"node/internal/flock", "node/internal/procowner"}},
 	{"node/gpu", []string{"proto/muster/node", "proto/muster/api", "proto/notation", "proto/wiring", "ops/atomicfile", "ops/clustertime", "node/gpu"}},
 	{"node", []string{"proto", "checkpoint", "rpc", "node", "ops/imagespec", "ops/jobtrace", "ops/nss", "ops/mounts", "ops/filepattern", "ops/stepbinding", "ops/procstat", "ops/atomicfile", "ops/sysmon", "ops/wake", "ops/subprocess", "ops/clustertime"}},
 	{"ops/console/internal/session", []string{"proto", "rpc", "ops/console", "ops/oidcclient"}},

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strconv"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/muster-hpc/muster/node/internal/procowner"
 	"github.com/muster-hpc/muster/node/run/cgroup"
 	"github.com/muster-hpc/muster/ops/procstat"
 )
@@ -103,12 +103,9 @@ func killMarked(mark []byte) ([]int, error) {
 	return left, nil
 }
 
-// readEnviron returns a process's environment; nothing if it has exited or belongs to another user.
+// readEnviron returns a process's environment; nothing if it has exited or is not the agent's to read.
 func readEnviron(pid int) []byte {
-	read := func(thread int) []byte {
-		environ, _ := os.ReadFile(filepath.Join("/proc", strconv.Itoa(thread), "environ")) // empty on failure
-		return environ
-	}
+	read := func(thread int) []byte { return []byte(procowner.ReadFile(thread, "environ")) }
 	if environ := read(pid); len(environ) > 0 {
 		return environ
 	}

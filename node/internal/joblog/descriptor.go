@@ -5,6 +5,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/node/internal/procowner"
 )
 
 // descriptor is a file descriptor of another process.
@@ -24,15 +26,20 @@ type descriptorState struct {
 func (d descriptor) link() string { return fmt.Sprintf("/proc/%d/fd/%s", d.pid, d.number) }
 
 // isOpen reports whether the number still stands for the same file.
-func (d descriptor) isOpen() bool {
-	path, _ := os.Readlink(d.link())
-	return path == d.path
-}
+func (d descriptor) isOpen() bool { return procowner.Readlink(d.pid, "fd/"+d.number) == d.path }
 
 // openHandle refers to the file without opening it, which for a device could have effects.
-func (d descriptor) openHandle() (*os.File, error) { return os.OpenFile(d.link(), unix.O_PATH, 0) }
+func (d descriptor) openHandle() (handle *os.File, err error) {
+	procowner.Do(d.pid, func() { handle, err = os.OpenFile(d.link(), unix.O_PATH, 0) })
+	return handle, err
+}
 
 func (d descriptor) readState() (s descriptorState, ok bool) {
+	procowner.Do(d.pid, func() { s, ok = d.parseInfo() })
+	return s, ok
+}
+
+func (d descriptor) parseInfo() (s descriptorState, ok bool) {
 	// This runs for each writer in each round, and os.ReadFile makes three times as many system calls.
 	fd, err := unix.Open(fmt.Sprintf("/proc/%d/fdinfo/%s", d.pid, d.number), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {

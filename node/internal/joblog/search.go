@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/node/internal/procowner"
 )
 
 const (
@@ -67,7 +69,7 @@ func (s *search) run(ctx context.Context, user userThreads, processes func() map
 		p := &pass{user: user, byName: map[mountedPath]*finding{}}
 		for step, pids := range processes() {
 			for _, pid := range slices.Sorted(slices.Values(pids)) {
-				p.searchProcess(step, pid)
+				procowner.Do(pid, func() { p.searchProcess(step, pid) })
 			}
 		}
 		p.cost = readThreadTime() - began

@@ -2,6 +2,7 @@ package jobwatch
 
 import (
 	"context"
+	"slices"
 
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/nccl"
@@ -31,7 +32,8 @@ func listPIDs(tasks []*nodev1.TaskUsage) (pids []int) {
 }
 
 // findLag returns the rank among the tasks that NCCL shows the others to wait for; nil if there is none.
-func findLag(ctx context.Context, order *nodev1.DesiredAttempt, tasks []*nodev1.TaskUsage) *apiv1.CollectiveLag {
+// NCCL counts launches, so a sound rank that waits for its GPU falls behind those that queue more. g may be nil.
+func findLag(ctx context.Context, order *nodev1.DesiredAttempt, tasks []*nodev1.TaskUsage, g *gauge) *apiv1.CollectiveLag {
 	if !mayAskNCCL(order) {
 		return nil
 	}
@@ -40,7 +42,7 @@ func findLag(ctx context.Context, order *nodev1.DesiredAttempt, tasks []*nodev1.
 	if err != nil {
 		return nil // Most jobs have no NCCL.
 	}
-	lag, found := status.FindLag(pids)
+	lag, found := status.FindLag(slices.DeleteFunc(pids, g.waitsForDevice))
 	if !found {
 		return nil
 	}

@@ -2,6 +2,7 @@ package jobwatch
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -38,6 +39,8 @@ type gauge struct {
 	stopped     chan struct{}
 	// hasBarAdvanced is cleared by each sample.
 	hasBarAdvanced atomic.Bool
+	// deviceWaiters are those of the last sample; nil before the first of a silence.
+	deviceWaiters atomic.Pointer[[]int]
 
 	// run owns the rest.
 	meter meter
@@ -89,12 +92,22 @@ func (g *gauge) standsStill() bool {
 	return g != nil && g.read().Verdict == apiv1.WorkSigns_VERDICT_STILL
 }
 
+// waitsForDevice reports whether a process spun in a driver during the last sample. It is false for a nil gauge.
+func (g *gauge) waitsForDevice(pid int) bool {
+	if g == nil {
+		return false
+	}
+	waiters := g.deviceWaiters.Load()
+	return waiters != nil && slices.Contains(*waiters, pid)
+}
+
 func (g *gauge) run(ctx context.Context) {
 	defer close(g.stopped)
 	var notedNs int64
 	for ctx.Err() == nil {
 		if signNs := g.signNs.Load(); signNs != notedNs {
 			notedNs, g.still, g.beforeStray = signNs, 0, 0
+			g.deviceWaiters.Store(nil)
 			g.meter.NoteProgress(ctx, time.Unix(0, signNs))
 		}
 		var due <-chan time.Time
@@ -128,6 +141,7 @@ func (g *gauge) sample(ctx context.Context) {
 	before := g.sampled
 	g.sampled = time.Now()
 	g.finding = g.meter.Sample(ctx)
+	g.deviceWaiters.Store(new(g.finding.DeviceWaiters))
 	// An evaluation that waits for a GPU or a service may show nothing else.
 	hasBarAdvanced := g.hasBarAdvanced.Swap(false)
 	if hasBarAdvanced {

@@ -110,3 +110,24 @@ func TestStraySamplesOfAWideJobHideNoHangButAWorkingRankDoes(t *testing.T) {
 		})
 	}
 }
+
+type spinningMeter struct{ fixedMeter }
+
+func (*spinningMeter) Sample(context.Context) worksigns.Finding {
+	return worksigns.Finding{Verdict: worksigns.Still, DeviceWaiters: []int{7}}
+}
+
+func TestOnlyARankThatSpinsInThisSilenceWaitsForItsDevice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGauge(&spinningMeter{})
+		go g.run(t.Context())
+		g.read()
+		if !g.waitsForDevice(7) || g.waitsForDevice(8) {
+			t.Error("the sample's waiters are not those of the gauge")
+		}
+		g.noteSign(time.Now())
+		if synctest.Wait(); g.waitsForDevice(7) {
+			t.Error("a wait has outlasted a step")
+		}
+	})
+}

@@ -73,7 +73,7 @@ func (w *Watcher) probe(ctx context.Context, at hook.Attempt, probed *probes, pa
 	isHung := !watch.GetMayBeSound()
 	isProbed := isHung || w.hasStoodStill(at, part.LastTime) && probed.begin(watch.GetLastSignTime().AsTime(), time.Now())
 	if isHung {
-		measuring.Go(func() { part.Lag = findLag(ctx, at.Order, all) })
+		measuring.Go(func() { part.Lag = findLag(ctx, at.Order, all, w.gauges.find(at.Name)) })
 	}
 	isScript := func(t *nodev1.TaskUsage) bool { return t.StepId == environ.BatchStep }
 	tasks := slices.DeleteFunc(slices.Clone(all), isScript)

@@ -47,9 +47,9 @@ type Config struct {
 	StepDir func(order *nodev1.DesiredAttempt) string
 	// NoticeFile is the path of an attempt's notice file.
 	NoticeFile func(job, attempt uint32) string
-	// FabricRoot is where the fabric's counters are read.
-	FabricRoot string
-	Log        *slog.Logger
+	// WatchFabric returns worksigns.Config.ReadFabric for an attempt.
+	WatchFabric func() func() map[string]uint64
+	Log         *slog.Logger
 }
 
 // Watcher watches the attempts of one node. It is safe for concurrent use.

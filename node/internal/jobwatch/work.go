@@ -85,7 +85,7 @@ func (w *Watcher) startGauge(ctx context.Context, at hook.Attempt) *gauge {
 			tasks, _ := w.cfg.Usage(at.Job, nil)
 			return tasks
 		},
-		FabricRoot:    w.cfg.FabricRoot,
+		ReadFabric:    w.cfg.WatchFabric(),
 		UsesGPUMemory: w.cfg.WatchGPUMemory(at.Order),
 	}))
 	g.forgivesStrays = environ.CountNodes(at.Order.GetNodeList()) >= wideNodes

@@ -8,6 +8,7 @@ import (
 	"path"
 	"reflect"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/muster-hpc/muster/node/internal/conditions"
@@ -52,12 +53,15 @@ type Monitor struct {
 	// links are indexed by their ID.
 	links  map[string]*link
 	stored memory
+	// fabricIDs are those of the links that jobs communicate over, as of the last reading.
+	fabricIDs atomic.Pointer[[]string]
 }
 
 // New reads which ports have been active. It starts nothing.
 func New(cfg Config) *Monitor {
 	m := &Monitor{cfg: cfg, requests: make(chan func()), links: map[string]*link{}}
 	m.stored = readMemory(cfg.Memory)
+	m.fabricIDs.Store(new([]string))
 	for _, known := range m.stored.Ports {
 		m.links[known.ID] = &link{identity: known, wasActive: true, downReadings: 1}
 	}
@@ -114,6 +118,11 @@ func (m *Monitor) read(now time.Time, readsCounters bool) {
 	}
 	m.remember()
 	used, unused := m.cfg.Fabric.choose(m.listLinks())
+	var ids []string
+	for _, l := range used {
+		ids = append(ids, l.ID)
+	}
+	m.fabricIDs.Store(&ids)
 	m.cfg.Conditions.Replace(Owner, judge(m.cfg.Fabric, used, unused, now))
 }
 

@@ -2,6 +2,7 @@ package links
 
 import (
 	"path/filepath"
+	"slices"
 	"strconv"
 )
 
@@ -14,21 +15,25 @@ var trafficCounters = map[string]uint64{
 	"hw_counters/rx_bytes":    1,
 }
 
-// Traffic reads how much data the node's ports have carried. It is not safe for concurrent use.
+// Traffic reads how much data the fabric's ports have carried. It is not safe for concurrent use.
 type Traffic struct {
-	// Root is SysfsRoot, or an imitation of it.
-	Root string
-
+	monitor      *Monitor
 	isUnreadable map[string]bool
+}
+
+// WatchTraffic returns a Traffic that leaves out the ports for storage and logins. If the Monitor takes no port for the
+// fabric's, all count.
+func (m *Monitor) WatchTraffic() *Traffic {
+	return &Traffic{monitor: m, isUnreadable: map[string]bool{}}
 }
 
 // Read returns the bytes of each counter, by its path. They are not added up, because each may be reset on its own.
 func (t *Traffic) Read() map[string]uint64 {
-	if t.isUnreadable == nil {
-		t.isUnreadable = map[string]bool{}
-	}
-	bytes := map[string]uint64{}
-	for _, p := range listPorts(t.Root) {
+	bytes, fabric := map[string]uint64{}, *t.monitor.fabricIDs.Load()
+	for _, p := range listPorts(t.monitor.cfg.Root) {
+		if len(fabric) > 0 && !slices.Contains(fabric, p.id) {
+			continue
+		}
 		for name, unit := range trafficCounters {
 			path := filepath.Join(p.dir, name)
 			if t.isUnreadable[path] {

@@ -8,11 +8,11 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"os"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/muster-hpc/muster/node/internal/procowner"
 	"github.com/muster-hpc/muster/node/internal/sockets"
 )
 
@@ -81,8 +81,7 @@ func findListener(pids []int) (netip.AddrPort, error) {
 
 // readPort returns the port on which a process's NCCL would listen; 0 if its setting is malformed.
 func readPort(pid int) uint16 {
-	environ, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid)) // It may have exited.
-	for variable := range strings.SplitSeq(string(environ), "\x00") {
+	for variable := range strings.SplitSeq(procowner.ReadFile(pid, "environ"), "\x00") {
 		if address, isSet := strings.CutPrefix(variable, "NCCL_RAS_ADDR="); isSet {
 			_, text, _ := net.SplitHostPort(address)
 			port, _ := strconv.ParseUint(text, 10, 16)

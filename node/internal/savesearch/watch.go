@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint/store"
+	"github.com/muster-hpc/muster/node/internal/procowner"
 	"github.com/muster-hpc/muster/ops/clustertime"
 )
 
@@ -56,9 +57,11 @@ func (w *Watch) Sample(uid uint32, pids []int) {
 	processes := map[int]process{}
 	slices.Sort(pids) // The ranks are older than their data loaders.
 	for _, pid := range pids[:min(len(pids), maxProcesses)] {
-		if p, isAlive := readProcess(pid, w.processes[pid], host); isAlive && belongsTo(uid, pid) {
-			processes[pid] = p
-		}
+		procowner.Do(pid, func() {
+			if p, isAlive := readProcess(pid, w.processes[pid], host); isAlive && belongsTo(uid, pid) {
+				processes[pid] = p
+			}
+		})
 	}
 	w.record(now, processes)
 }

@@ -11,6 +11,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/node/internal/procowner"
 )
 
 // Socket is a TCP socket.
@@ -26,12 +28,17 @@ func Listeners() (map[uint64]Socket, error) { return list(unix.BPF_TCP_LISTEN) }
 // Connections returns the established sockets by inode.
 func Connections() (map[uint64]Socket, error) { return list(unix.BPF_TCP_ESTABLISHED) }
 
-// maxDescriptors bounds the work for one process. The store of a job with 16,000 ranks fits.
-const maxDescriptors = 1 << 14
+// maxDescriptors bounds the work for one process. The store of a job with 16,384 ranks, and three connections from each, fits.
+const maxDescriptors = 1 << 16
 
 // HeldBy returns the inodes of a process's sockets, and whether it has opened an RDMA device. It returns nothing for a
 // process that has exited, or is not the caller's to read.
 func HeldBy(pid int) (inodes []uint64, usesRDMA bool) {
+	procowner.Do(pid, func() { inodes, usesRDMA = readDescriptors(pid) })
+	return inodes, usesRDMA
+}
+
+func readDescriptors(pid int) (inodes []uint64, usesRDMA bool) {
 	dir, err := os.Open(fmt.Sprintf("/proc/%d/fd", pid))
 	if err != nil {
 		return nil, false

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/muster-hpc/muster/node/internal/procowner"
 	"github.com/muster-hpc/muster/node/internal/usage"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/container/oci"
@@ -73,7 +74,7 @@ func killLeftovers(ctx context.Context, cookie string) {
 
 func (p process) hasOwnNamespace(kind string) bool {
 	// A kernel without this kind has neither link. If the process has exited, entering fails.
-	its, _ := os.Readlink(p.path("ns/" + kind))
+	its := procowner.Readlink(int(p.pid), "ns/"+kind)
 	ours, _ := os.Readlink("/proc/thread-self/ns/" + kind)
 	return its != ours
 }

@@ -25,6 +25,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-hpc/muster/node/health"
+	"github.com/muster-hpc/muster/node/internal/procowner"
 	"github.com/muster-hpc/muster/node/internal/usage"
 	"github.com/muster-hpc/muster/node/rights"
 	"github.com/muster-hpc/muster/ops/procstat"
@@ -80,17 +81,14 @@ func (p process) lookup(name string) string {
 func (p process) path(name string) string { return fmt.Sprintf("/proc/%d/%s", p.pid, name) }
 
 func (p process) isPython() bool {
-	program, _ := os.Readlink(p.path("exe")) // It may have exited.
-	return strings.HasPrefix(filepath.Base(program), "python")
+	return strings.HasPrefix(filepath.Base(procowner.Readlink(int(p.pid), "exe")), "python")
 }
 
 // listProcesses prefers a process's RANK to its task's, because torchrun starts several ranks in one task.
 func listProcesses(tasks []*nodev1.TaskUsage) (all []process) {
 	for _, task := range tasks {
 		for _, pid := range task.Pids {
-			p := process{pid: pid, rank: task.Rank, task: task}
-			environ, _ := os.ReadFile(p.path("environ")) // It may have exited.
-			p.environ = string(environ)
+			p := process{pid: pid, rank: task.Rank, task: task, environ: procowner.ReadFile(int(pid), "environ")}
 			if rank, err := strconv.ParseUint(p.lookup("RANK"), 10, 32); err == nil {
 				p.rank = uint32(rank)
 			}
@@ -194,7 +192,7 @@ func (r Request) dump(ctx context.Context, p process) (frames string, err error)
 		return shorten(strings.Split(output, "\n")), err
 	}
 	output, err := runForOutput(subprocess.Command(ctx, "/bin/sh", "-c", runPySpy, pid))
-	if isNotFound(err) {
+	if isNotFound(err) || err != nil && procowner.IsNeeded() {
 		output, err = r.runInside(ctx, p, "/bin/sh", "-c", runPySpy, pid)
 	}
 	switch {

@@ -20,6 +20,8 @@ type origin struct {
 	// inode is that of /proc/PID, and changes when the kernel reuses the id.
 	inode  uint64
 	parent int
+	// isPMIxServer is set for the one child of a supervisor that belongs to no task.
+	isPMIxServer bool
 	// cookie is empty unless the environment names a step and a rank.
 	cookie string
 	rank   uint32
@@ -65,7 +67,7 @@ func (o *origin) read(pid int) {
 	if err != nil {
 		return
 	}
-	o.parent = stat.Parent
+	o.parent, o.isPMIxServer = stat.Parent, stat.Name == "muster-pmix"
 	env := readEnviron(pid)
 	cookie := env.lookup(run.CookieVariable)
 	if rank, err := strconv.ParseUint(env.lookup("SLURM_PROCID"), 10, 32); err == nil && cookie != "" {
@@ -95,23 +97,31 @@ func listProcessInodes() map[int]uint64 {
 	}
 }
 
-// pidsByCookie returns the processes of each rank: those with the cookie, and their descendants.
-func (c census) pidsByCookie(cookie string) map[uint32][]int {
+// listByRank returns the processes of each rank of a step.
+func (c census) listByRank(step Step) map[uint32][]int {
 	byRank := map[uint32][]int{}
 	for pid := range c {
-		if rank, ok := c.findRank(pid, cookie); ok {
+		if rank, ok := c.findRank(pid, step); ok {
 			byRank[rank] = append(byRank[rank], pid)
 		}
 	}
 	return byRank
 }
 
-// findRank returns the rank of the nearest ancestor of a process that has the cookie, itself included.
-func (c census) findRank(pid int, cookie string) (uint32, bool) {
+// findRank goes up from a process until one has the step's cookie, or is a child of its supervisor.
+func (c census) findRank(pid int, step Step) (uint32, bool) {
 	for depth := 0; pid > 1 && depth < len(c); depth++ { // Reused ids can form a cycle.
 		o := c[pid]
-		if o.cookie != "" && o.cookie == cookie {
+		if o.cookie != "" && o.cookie == step.Cookie {
 			return o.rank, true
+		}
+		if o.parent != 0 && o.parent == int(step.State.GetPid()) && len(step.Ranks) > 0 {
+			for _, task := range step.State.Tasks {
+				if int(task.Pid) == pid {
+					return task.Rank, true
+				}
+			}
+			return step.Ranks[0], !o.isPMIxServer // The supervisor adopts the orphans of its tasks.
 		}
 		pid = o.parent
 	}

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"syscall"
 
+	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
+
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/run"
@@ -29,6 +31,8 @@ type Step struct {
 	// Cookie is the value of run.CookieVariable in the environment of its tasks.
 	Cookie string
 	Ranks  []uint32
+	// State is the last one of its supervisor, which has the process ids. It may be nil.
+	State *supervisorv1.StepState
 	// Cgroup is nil on a node without cgroups.
 	Cgroup *cgroup.Group
 	// FeatureLevel is the one that the cluster had when the step was prepared.
@@ -100,7 +104,7 @@ func (s Step) findPIDs(all func() census) map[uint32][]int {
 	if byRank := s.pidsFromCgroup(); len(byRank) > 0 {
 		return byRank
 	}
-	return all().pidsByCookie(s.Cookie)
+	return all().listByRank(s)
 }
 
 // pidsFromCgroup returns the processes of each rank; nothing if tasks have no cgroups of their own.

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // floors are the least activities that are work. Shares are of one CPU, and the others are per second.
@@ -28,9 +30,6 @@ var (
 )
 
 const (
-	// fabricFloor, in bytes per second, lies above the subnet manager's queries, the pings of file systems, and the polls
-	// of 16,384 ranks over IPoIB, which take about 3 MB/s on the node with their store.
-	fabricFloor = 16 << 20
 	// pagedFloor is high, because the kernel may count a huge page for one line of a logger.
 	pagedFloor = 1 << 20
 
@@ -74,6 +73,11 @@ func decide(r roles, before, now sample) Finding {
 	finding.SawTrainers = len(trainers) > 0
 	finding.TrainersExited = finding.SawTrainers && now.countAlive(trainers) == 0
 	finding.WaitsForJob = now.waitsForJob
+	for id, p := range now.processes {
+		if main := p.threads[id.pid].profile; main.code[waitingCode] > 0 && main.showsSpin() {
+			finding.DeviceWaiters = append(finding.DeviceWaiters, id.pid)
+		}
+	}
 	return finding
 }
 
@@ -85,7 +89,7 @@ func (i interval) judgeJob(program processSet) Finding {
 		return found(Working, "a GPU's memory is active")
 	}
 	for counter, before := range i.before.fabric {
-		if i.rate(before, i.now.fabric[counter]) >= fabricFloor {
+		if i.rate(before, i.now.fabric[counter]) >= policy.WorkingFabricBytes {
 			return found(Working, "the node's RDMA ports carry data")
 		}
 	}
@@ -208,9 +212,11 @@ func judgeBusyThread(p profile) Finding {
 	const doubt = "is busy, and may compute or spin"
 	switch {
 	case p.isRefused:
-		return found(Unknown, doubt+"; allow the agent perf_event_open (kernel.perf_event_paranoid=2), or set --hang-timeout")
+		return found(Unknown, doubt+"; allow the agent perf_event_open (kernel.perf_event_paranoid=2, or CAP_PERFMON), or set --hang-timeout")
 	case p.showsSpin():
 		return still
+	case p.code[waitingCode] > 0 && p.otherLibrary != "":
+		return found(Unknown, doubt+" in "+p.otherLibrary+", which Muster does not know; set --hang-timeout to limit that")
 	}
 	return found(Unknown, doubt+"; set --hang-timeout to limit that")
 }

@@ -8,7 +8,8 @@
 // Invariants:
 //   - The verdict is Still only if every process could be read. A busy thread stands still only if it was seen to spin.
 //   - No process is stopped or signalled, and no program is run.
-//   - Of a job's memory only checksums are kept, and no message quotes anything of the job but a process id.
+//   - Of a job's memory only checksums are kept, and no message quotes anything of the job but a process id and the name
+//     of a shared library.
 //
 // Package jobwatch calls it. It ends nothing, and leaves it to its caller how long a job may stand still.
 package worksigns

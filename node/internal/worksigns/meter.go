@@ -2,9 +2,10 @@ package worksigns
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
-	"github.com/muster-hpc/muster/node/internal/links"
 	"github.com/muster-hpc/muster/ops/procstat"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -42,14 +43,16 @@ type Finding struct {
 	SawTrainers, TrainersExited bool
 	// WaitsForJob reports that a command such as sbatch --wait waits for another job.
 	WaitsForJob bool
+	// DeviceWaiters are the processes whose main thread has spun in a driver or in a library of collectives.
+	DeviceWaiters []int
 }
 
 // Config connects a Meter to an attempt.
 type Config struct {
 	// Tasks lists the attempt's processes on this node.
 	Tasks func() []*nodev1.TaskUsage
-	// FabricRoot is links.SysfsRoot, or an imitation of it.
-	FabricRoot string
+	// ReadFabric returns the bytes of each counter of the fabric's ports.
+	ReadFabric func() map[string]uint64
 	// UsesGPUMemory reports whether one of the attempt's GPUs reads or writes its memory. It may be nil.
 	UsesGPUMemory func() bool
 }
@@ -62,7 +65,6 @@ type Meter struct {
 
 	// reading is full while a goroutine of runBounded runs. That goroutine owns the fields below.
 	reading       chan struct{}
-	fabric        links.Traffic
 	roles         roles
 	learningPause time.Duration
 	// last is the last sample since the steps stopped.
@@ -72,7 +74,7 @@ type Meter struct {
 
 // NewMeter returns a Meter that has seen no step.
 func NewMeter(cfg Config) *Meter {
-	return &Meter{cfg: cfg, reading: make(chan struct{}, 1), fabric: links.Traffic{Root: cfg.FabricRoot}}
+	return &Meter{cfg: cfg, reading: make(chan struct{}, 1)}
 }
 
 // NoteProgress takes in that the attempt has made a step at a time, on any node. Most calls return at once.
@@ -90,7 +92,7 @@ func (m *Meter) NoteProgress(ctx context.Context, at time.Time) {
 			return Finding{}
 		}
 		m.learningPause = min(max(2*m.learningPause, firstLearningPause), maxLearningPause)
-		now := readCounters(m.listPIDs())
+		now := m.readCounters()
 		now.dropStartedAfter(at)
 		m.roles = m.roles.learn(now)
 		return Finding{}
@@ -116,9 +118,9 @@ func (m *Meter) Sample(ctx context.Context) Finding {
 		if isFirst {
 			m.last = sample{}
 		}
-		before, now := m.last, readCounters(m.listPIDs())
+		before, now := m.last, m.readCounters()
 		if usesRDMA := now.addDetails(before); usesRDMA { // Otherwise the node's traffic is not this job's.
-			now.fabric = m.fabric.Read()
+			now.fabric = m.cfg.ReadFabric()
 		}
 		now.usesGPUMemory = m.cfg.UsesGPUMemory != nil && m.cfg.UsesGPUMemory()
 		now.addProfiles(m.profilers)
@@ -151,11 +153,18 @@ func (m *Meter) runBounded(ctx context.Context, read func() Finding) Finding {
 	}
 }
 
-func (m *Meter) listPIDs() (pids []int) {
+func (m *Meter) readCounters() sample {
+	var pids []int
+	isSeen := map[uint32]bool{} // by step
 	for _, task := range m.cfg.Tasks() {
+		isSeen[task.StepId] = isSeen[task.StepId] || len(task.Pids) > 0
 		for _, pid := range task.Pids {
 			pids = append(pids, int(pid))
 		}
 	}
-	return pids
+	s := readCounters(pids)
+	if slices.Contains(slices.Collect(maps.Values(isSeen)), false) {
+		s.gap = "the agent sees no process of a running step; let it read /proc, or set --hang-timeout"
+	}
+	return s
 }

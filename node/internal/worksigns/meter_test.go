@@ -191,6 +191,14 @@ func TestABlockedReadIsUnknownAndNotRepeated(t *testing.T) {
 	})
 }
 
+func TestAStepWhoseProcessesAreNotSeenDoesNotStandStill(t *testing.T) {
+	m := NewMeter(Config{Tasks: func() []*nodev1.TaskUsage { return []*nodev1.TaskUsage{{}} }})
+	m.Sample(t.Context())
+	if got := m.Sample(t.Context()); got.Verdict != Unknown || !strings.Contains(got.Message, "sees no process") {
+		t.Errorf("%+v", got)
+	}
+}
+
 // BenchmarkEightRanks has 100 threads and four data loaders in each rank.
 func BenchmarkEightRanks(b *testing.B) {
 	m := startJob(b, python(`os.fork(); os.fork(); os.fork()
@@ -198,7 +206,7 @@ if all(os.fork() for _ in range(4)):
     for _ in range(100): threading.Thread(target=time.sleep, args=[999]).start()
 while True: time.sleep(0.05)`))
 	for name, call := range map[string]func(){
-		"with steps": func() { roles{}.learn(readCounters(m.listPIDs())) },
+		"with steps": func() { roles{}.learn(m.readCounters()) },
 		"quiet":      func() { m.Sample(b.Context()) },
 	} {
 		b.Run(name, func(b *testing.B) {

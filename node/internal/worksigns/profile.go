@@ -1,8 +1,10 @@
 package worksigns
 
 import (
+	"cmp"
 	"errors"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -37,6 +39,9 @@ var libraries = [codeKinds][]string{
 		"libmpi.", "libmpich", "libopen-pal", "mca_", "libgomp", "libomp", "libiomp",
 	},
 }
+
+// libraryName leaves out the job's own programs, because every user may see a message.
+var libraryName = regexp.MustCompile(`^lib[\w+-]{1,40}\.so`)
 
 func classifyCode(file string) codeKind {
 	isItsName := func(prefix string) bool { return strings.HasPrefix(path.Base(file), prefix) }
@@ -99,8 +104,12 @@ func (p profiler) finish(mappings []mapping) profile {
 			byPage[l[0]/pageBytes]++
 		}
 		for page, looks := range byPage {
-			kind := classifyCode(findMapping(mappings, page*pageBytes).file)
+			file := findMapping(mappings, page*pageBytes).file
+			kind := classifyCode(file)
 			result.code[kind] += looks
+			if name := libraryName.FindString(path.Base(file)); kind == otherCode && name != "" {
+				result.otherLibrary = min(name, cmp.Or(result.otherLibrary, name))
+			}
 			if kind == frameworkCode {
 				result.frameworkPages++
 			}

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/muster-hpc/muster/node/internal/procowner"
 	"github.com/muster-hpc/muster/node/internal/sockets"
 	"github.com/muster-hpc/muster/ops/procstat"
 )
@@ -57,8 +58,13 @@ func mayWaitForJob(commandLine string) bool {
 }
 
 // readProc reads a short file with three system calls. os.ReadFile needs ten, which adds up over thousands of threads.
-func readProc(pid int, name string) (string, error) {
-	fd, err := unix.Open("/proc/"+strconv.Itoa(pid)+"/"+name, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+func readProc(pid int, name string) (text string, err error) {
+	procowner.Do(pid, func() { text, err = readShort("/proc/" + strconv.Itoa(pid) + "/" + name) })
+	return text, err
+}
+
+func readShort(path string) (string, error) {
+	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return "", err
 	}
@@ -165,10 +171,10 @@ func (s *sample) addDetails(before sample) (usesRDMA bool) {
 		threads += len(p.threads)
 
 		if p.mappings = old.mappings; p.virtualBytes != old.virtualBytes { // A framework has thousands.
-			p.mappings = readMappings(id.pid)
+			procowner.Do(id.pid, func() { p.mappings = readMappings(id.pid) })
 		}
 		if main, exists := p.threads[id.pid]; exists && main.stack == nil {
-			main.stack = readMainStack(id.pid, p)
+			procowner.Do(id.pid, func() { main.stack = readMainStack(id.pid, p) })
 			p.threads[id.pid] = main
 		}
 

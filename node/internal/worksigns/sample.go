@@ -69,6 +69,8 @@ type profile struct {
 	code [codeKinds]int
 	// frameworkPages counts the different pages of a framework's code among them.
 	frameworkPages int
+	// otherLibrary is the first by name of the shared libraries that had other code; empty if none had.
+	otherLibrary string
 	// states counts the looks at its registers, and repeated those that found only values that another look has too.
 	states, repeated int
 	// isRefused is set if the kernel allows no profile.

@@ -7,6 +7,8 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+
+	"github.com/muster-hpc/muster/cmd/internal/image/squashfs"
 )
 
 // checkContainers asks the agent's program, which knows the options of its configuration file. A site need not run containers, so a
@@ -24,6 +26,9 @@ func checkContainers(ctx context.Context, c *check, agent, configuration string)
 	verdict, remedy, isFault := strings.Cut(strings.TrimSpace(string(output)), "\nremedy: ")
 	if isFault {
 		c.warn(verdict, remedy)
+	}
+	if squashfs.HasRisk() {
+		c.warn(squashfs.Risk, squashfs.Remedy)
 	}
 	return verdict
 }

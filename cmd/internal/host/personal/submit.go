@@ -104,8 +104,8 @@ func planOuterJob(o Options, so SubmitOptions) (*outerJob, error) {
 	if err != nil {
 		return nil, err
 	}
-	if startcheck.UsesContainers(spec, call.Script()) && !squashfs.CanUnpackSafely() {
-		say("warning: nodes that are set up like this host cannot unpack .sqsh and .sif images safely; %s", squashfs.Remedy)
+	if startcheck.UsesContainers(spec, call.Script()) && squashfs.HasRisk() {
+		say("warning: on this host, %s; %s", squashfs.Risk, squashfs.Remedy)
 	}
 	if callsSbatch.MatchString(call.Script()) {
 		say("warning: the script calls sbatch; such jobs run inside this allocation and must fit it. Submit larger ones from the login host")

@@ -51,6 +51,7 @@ func (t *nodeTest) examine(parent context.Context) (report doctor.Report) {
 		record("cpus", t.checkCPUs)
 		record("gpu", t.checkGPU)
 		record("gpu-denial", t.checkGPUDenial)
+		record("hangs", t.checkHangs)
 		record("storage", t.checkStorage)
 		record("container", t.checkContainer)
 		record("memory", t.checkMemory) // Its start clears a launch failure that the container has charged to the node.

@@ -31,7 +31,7 @@ const (
 )
 
 // checkOrder is the order of the report.
-var checkOrder = []string{"launch", "cpus", "memory", "gpu", "gpu-denial", "storage", "container", "restart", "pair", "cleanup", "run"}
+var checkOrder = []string{"launch", "cpus", "memory", "gpu", "gpu-denial", "hangs", "storage", "container", "restart", "pair", "cleanup", "run"}
 
 // Options select the nodes and say how jobs are submitted. Only Timeout and Progress are required.
 type Options struct {
@@ -221,6 +221,10 @@ func pass(evidence string) doctor.Finding {
 
 func skip(reason, remedy string) doctor.Finding {
 	return doctor.Finding{Status: doctor.Skipped, Message: reason, Remedy: remedy}
+}
+
+func warn(risk, remedy string) doctor.Finding {
+	return doctor.Finding{Status: doctor.Warning, Message: risk, Remedy: remedy}
 }
 
 func fail(cause, remedy string) doctor.Finding {

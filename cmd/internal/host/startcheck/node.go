@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/host/doctor"
 	"github.com/muster-hpc/muster/ops/version"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/nodestatus"
 )
 
 // DescribeSystem returns a node's versions, for a bug report.
@@ -84,6 +85,11 @@ func (r *Results) AddJoined(n *apiv1.Node, granted int) {
 		r.Add(name, warn(gpus, message, "see `nvidia-smi` there; "+remedy))
 	} else {
 		r.Add(name, pass(gpus, strings.TrimSpace(fmt.Sprintf("%d GPUs %s", offered, strings.Join(n.Spec.GetProfile(), " ")))))
+	}
+	// Without GPUs a rank sleeps while it waits.
+	if remedy, isLimited := nodestatus.FindSpinRemedy(n.Spec); isLimited && offered > 0 {
+		r.Add(name, warn(gpus, "Muster cannot tell a rank that waits for a GPU from one that computes, so such a hang may last four hours",
+			"give the job a --hang-timeout, or have the site "+remedy))
 	}
 	for _, condition := range n.Conditions {
 		if condition.Severity > apiv1.ConditionSeverity_CONDITION_SEVERITY_INFO {

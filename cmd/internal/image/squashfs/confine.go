@@ -2,6 +2,7 @@ package squashfs
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
 	"runtime"
 	"slices"
@@ -23,12 +24,16 @@ const (
 		unix.LANDLOCK_ACCESS_FS_MAKE_SYM | unix.LANDLOCK_ACCESS_FS_REFER
 )
 
-// Remedy is for a host that cannot unpack.
+// Risk is the warning for a host that cannot unpack safely.
+const Risk = "unsquashfs is older than 4.5.1 and the kernel cannot confine it, so a crafted .sqsh or .sif image may overwrite its user's files"
+
+// Remedy removes the Risk.
 const Remedy = "put squashfs-tools 4.5.1 or later in the job's PATH (conda-forge has it), or unpack the image and give its directory"
 
-// CanUnpackSafely reports whether this host has Landlock, or else an unsquashfs in PATH that needs none.
-func CanUnpackSafely() bool {
-	return landlockVersion() >= minLandlockVersion || isSafeUnconfined("unsquashfs")
+// HasRisk reports whether this host has no Landlock, and an unsquashfs in PATH that needs it.
+func HasRisk() bool {
+	program, err := exec.LookPath("unsquashfs")
+	return err == nil && landlockVersion() < minLandlockVersion && !isSafeUnconfined(program)
 }
 
 // startConfined starts unsquashfs so that it writes only below dir. The command needs a Stdout and a Stderr, because the confined thread
@@ -36,8 +41,9 @@ func CanUnpackSafely() bool {
 func startConfined(command *exec.Cmd, dir string) error {
 	version := landlockVersion()
 	if version < minLandlockVersion {
-		if !isSafeUnconfined(command.Path) {
-			return imagespec.Failf(imagespec.CauseOther, "this node cannot unpack squashfs files safely; %s", Remedy)
+		// For other users the risk is that of enroot, which calls the same program. `muster doctor host` warns of it.
+		if os.Geteuid() == 0 && !isSafeUnconfined(command.Path) {
+			return imagespec.Failf(imagespec.CauseOther, "this node cannot unpack squashfs files safely as root; %s", Remedy)
 		}
 		return command.Start()
 	}

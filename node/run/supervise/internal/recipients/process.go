@@ -1,7 +1,6 @@
 package recipients
 
 import (
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -9,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/muster-hpc/muster/node/internal/procowner"
 	"github.com/muster-hpc/muster/ops/procstat"
 )
 
@@ -61,11 +61,7 @@ func Read(pids []int) (roots []*Process) {
 }
 
 func describe(stat procstat.Stat) *Process {
-	dir := "/proc/" + strconv.Itoa(stat.PID) + "/"
-	read := func(name string) string {
-		text, _ := os.ReadFile(dir + name) // What the kernel withholds counts as absent.
-		return string(text)
-	}
+	read := func(name string) string { return procowner.ReadFile(stat.PID, name) } // What the kernel withholds counts as absent.
 	status, arguments := read("status"), read("cmdline")
 	p := &Process{
 		Stat: stat, executable: stat.Name, waitsIn: read("wchan"),
@@ -74,8 +70,8 @@ func describe(stat procstat.Stat) *Process {
 		elasticRun: between("\x00"+read("environ"), "\x00TORCHELASTIC_RUN_ID=", "\x00"),
 	}
 	p.isDeepSpeedLauncher = strings.Contains(arguments, "\x00deepspeed.launcher.launch\x00")
-	p.input, _ = os.Readlink(dir + "fd/0")
-	if path, err := os.Readlink(dir + "exe"); err == nil {
+	p.input = procowner.Readlink(stat.PID, "fd/0")
+	if path := procowner.Readlink(stat.PID, "exe"); path != "" {
 		p.executable = filepath.Base(strings.TrimSuffix(path, " (deleted)"))
 	}
 	return p
