@@ -31,9 +31,11 @@ type Found struct {
 	Unread bool
 	// IsPostponed tells that it is unread only because a later checkpoint is sound, and the scan had done enough.
 	IsPostponed bool
+	// IsRemembered tells that the verdict is an earlier scan's, and that only some of its files were compared.
+	IsRemembered bool
 	// WeightsOnly tells that no optimizer state was found in a complete checkpoint.
 	WeightsOnly bool
-	// Weights is what a sample has shown, if one was asked for.
+	// Weights is what a sample has shown, if one was asked for, or if large metadata had to be parsed anyway.
 	Weights apiv1.CheckpointWeights
 	// OtherUser tells that it belongs to another user than the one who looked.
 	OtherUser bool

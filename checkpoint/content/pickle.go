@@ -22,7 +22,17 @@ var Shard = regexp.MustCompile(`^__\d+_\d+\.distcp$`)
 // It returns how many bytes it read. The error is Torn if the pickle does not end where the file does, ErrUnknown if it has instructions that
 // nobody knows or names too many shards, or that of the reader.
 func ReadShards(from io.Reader, found func(shard string, size uint64)) (int64, error) {
-	p := &pickle{stream: newStream(from), memory: map[uint64]value{}, shardsByName: map[string]value{}, found: found}
+	return ReadItems(from, found, func([]byte, string, uint64, uint64) {})
+}
+
+// ReadItems is ReadShards that also tells the name and the place of most parts of tensors. The name is valid only during the call.
+func ReadItems(
+	from io.Reader, found func(shard string, size uint64), item func(name []byte, shard string, offset, length uint64),
+) (int64, error) {
+	p := &pickle{
+		stream: newStream(from), memory: map[uint64]value{}, shardsByName: map[string]value{}, names: map[uint64]string{},
+		found: found, item: item,
+	}
 	for p.err == nil && !p.step() {
 	}
 	if errors.Is(p.err, io.EOF) {
@@ -43,8 +53,10 @@ func ReadShards(from io.Reader, found func(shard string, size uint64)) (int64, e
 const (
 	// These bound the memory to about 100 MB. PyTorch writes each shard's name once, or a few times.
 	maxShards, maxRemembered = 500_000, 1 << 20
-	// longestWord is more than the name of any shard.
-	longestWord = 64
+	// maxNames covers the list of tensors with which the metadata begins. Each rank then writes a name anew, or refers to that list.
+	maxNames = 1 << 16
+	// longestWord is more than the name of any shard or tensor.
+	longestWord = 256
 )
 
 // value is what an instruction pushes. number is that of an integer, or the index of a shard.
@@ -58,8 +70,11 @@ type kind byte
 const (
 	other kind = iota
 	integer
+	// anyWord may be the name of a tensor.
+	anyWord
 	shard
-	// These are the keys of the records that say where a tensor lies.
+	// These are the keys of the records that say which tensor lies where.
+	nameKey
 	pathKey
 	offsetKey
 	lengthKey
@@ -76,7 +91,11 @@ type pickle struct {
 	top          uint8
 	shards       []string
 	shardsByName map[string]value
-	found        func(string, uint64)
+	// names has words by their numbers. word is the last anyWord, and name that of the next record; empty if it is not known.
+	names      map[uint64]string
+	word, name []byte
+	found      func(string, uint64)
+	item       func([]byte, string, uint64, uint64)
 }
 
 // operandBytes is the size of the number that follows an instruction which step knows.
@@ -109,6 +128,8 @@ func (p *pickle) text(n uint64) value {
 	}
 	word := p.bytes(int(n))
 	switch string(word) {
+	case "fqn":
+		return value{kind: nameKey}
 	case "relative_path":
 		return value{kind: pathKey}
 	case "offset":
@@ -116,12 +137,14 @@ func (p *pickle) text(n uint64) value {
 	case "length":
 		return value{kind: lengthKey}
 	}
-	if len(word) == 0 || word[0] != '_' {
-		return value{}
-	}
-	known, isKnown := p.shardsByName[string(word)]
-	if isKnown || !Shard.Match(word) {
+	if known, isKnown := p.shardsByName[string(word)]; isKnown {
 		return known
+	}
+	if len(word) == 0 || word[0] != '_' || !Shard.Match(word) {
+		if p.word = append(p.word[:0], word...); p.pushed(0).kind == nameKey {
+			p.name = append(p.name[:0], word...)
+		}
+		return value{kind: anyWord}
 	}
 	if len(p.shards) == maxShards {
 		p.err = ErrUnknown
@@ -139,6 +162,10 @@ func (p *pickle) record() {
 	hasKeys := p.pushed(5).kind == pathKey && p.pushed(3).kind == offsetKey && p.pushed(1).kind == lengthKey
 	if hasKeys && name.kind == shard && offset.kind == integer && length.kind == integer {
 		p.found(p.shards[name.number], offset.number+length.number)
+		if len(p.name) > 0 {
+			p.item(p.name, p.shards[name.number], offset.number, length.number)
+		}
+		p.name = p.name[:0]
 	}
 }
 
@@ -235,10 +262,16 @@ func (p *pickle) remember(n uint64) {
 		}
 		p.memory[n] = v
 	}
+	if p.pushed(0).kind == anyWord && len(p.names) < maxNames {
+		p.names[n] = string(p.word)
+	}
 	p.next = n + 1
 }
 
 func (p *pickle) recall(n uint64) value {
+	if p.pushed(0).kind == nameKey {
+		p.name = append(p.name[:0], p.names[n]...)
+	}
 	if n < p.firstWord {
 		return value{}
 	}

@@ -10,11 +10,13 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/content"
+	"github.com/muster-hpc/muster/checkpoint/internal/tensors"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -72,6 +74,10 @@ type candidate struct {
 	// marker is that of a described save, with an empty path if it has none. isFinished is set if the marker was written last.
 	marker     Stamp
 	isFinished bool
+	// suspicion is the doubt that counts if its layout finds no other; nil if there is none.
+	suspicion *doubt
+	// picks has the items of large metadata, if that was parsed.
+	picks tensors.Picks
 }
 
 // judge gives the candidate a verdict.
@@ -79,6 +85,7 @@ func (c *candidate) judge() checkpoint.Found {
 	f := checkpoint.Found{Path: c.path, Format: c.layout.format, Verdict: complete}
 	err := c.list()
 	c.manifest = c.hash()
+	c.picks.Variation, _ = strconv.ParseUint(c.manifest[:16], 16, 64) // A manifest is hexadecimal.
 	d := c.doubt(err)
 	for i, e := range c.files {
 		f.Bytes += uint64(e.size)
@@ -109,7 +116,8 @@ func (c *candidate) judge() checkpoint.Found {
 		f.Reason += c.describeSpare()
 	}
 	f.WeightsOnly = (d == nil || f.Settling || f.Unconfirmed) && c.weightsOnly()
-	if c.look.o.SamplesWeights && f.Verdict != partial {
+	// A later sample would have to parse the metadata again.
+	if (c.look.o.SamplesWeights || !c.picks.IsEmpty()) && f.Verdict != partial {
 		f.Weights = c.sampleWeights(f)
 	}
 	f.Step = c.step
@@ -146,7 +154,8 @@ func (c *candidate) doubt(err error) *doubt {
 			return torn("%s is empty, which is typical after a power failure", f.path)
 		}
 	}
-	return c.layout.judge(c)
+	d := c.layout.judge(c)
+	return cmp.Or(d, c.suspicion)
 }
 
 // mayBeEmpty tells whether a successful save can leave this file empty. Where metadata expects bytes, the layout finds out.
@@ -305,20 +314,6 @@ func (c *candidate) parseFile(f file, v any) *doubt {
 	}
 	if content.UnmarshalJSON(data, v) != nil {
 		return torn("%s is torn: it is not valid JSON", name)
-	}
-	return nil
-}
-
-// older tells whether a mark, which is written last, is older than one of the files: then a save over this checkpoint has not ended.
-func (c *candidate) older(mark string, files []file) *doubt {
-	m := c.find(mark)
-	if m == nil {
-		return torn("%s is missing: the save did not finish", mark)
-	}
-	for _, f := range files {
-		if f.changed.Sub(m.changed) > lateAfter {
-			return torn("%s is newer than %s: a save over this checkpoint did not finish (if you copied it, touch %s)", f.path, mark, path.Base(mark))
-		}
 	}
 	return nil
 }

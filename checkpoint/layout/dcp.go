@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/muster-hpc/muster/checkpoint/content"
 )
@@ -49,11 +50,19 @@ func (c *candidate) distributed(prefix string) *doubt {
 	if global.size > maxHashed && c.isEntered() { // It was parsed then, and neither it nor a shard has changed.
 		return nil
 	}
+	if global.size > maxHashed && c.look.o.Writing && c.look.o.Now.Sub(c.lastOwnWrite()) < settle { // It is parsed once, when it has settled.
+		return torn("it is still being written")
+	}
 	sizes := map[string]uint64{}
 	if d := c.readShardSizes(*global, shards, sizes); d != nil {
 		return d
 	}
 	return c.checkShards(prefix, sizes)
+}
+
+// lastOwnWrite returns the newest time of the files of the candidate's layout.
+func (c *candidate) lastOwnWrite() time.Time {
+	return slices.MaxFunc(c.files, func(a, b file) int { return a.changed.Compare(b.changed) }).changed
 }
 
 // distributedPerRank judges a save with use_collectives=False, in which each rank writes __RANK.metadata for its own shards
@@ -123,7 +132,13 @@ func (c *candidate) readShardSizes(metadata file, shards []file, sizes map[strin
 			metadata.path, maxMetadata>>30)
 	}
 	return c.inFile(metadata, func(r readerAt) error {
-		read, err := content.ReadShards(io.LimitReader(r, metadata.size+1), func(name string, size uint64) { sizes[name] = max(sizes[name], size) })
+		noteSize := func(shard string, size uint64) { sizes[shard] = max(sizes[shard], size) }
+		dir := path.Dir(metadata.path)
+		read, err := content.ReadItems(io.LimitReader(r, metadata.size+1), noteSize, func(name []byte, shard string, offset, length uint64) {
+			if metadata.size > maxHashed {
+				c.picks.Add(dir, name, shard, offset, length)
+			}
+		})
 		c.look.streamed.Add(read)
 		return err
 	})

@@ -2,6 +2,7 @@ package layout
 
 import (
 	"bytes"
+	"cmp"
 	"path"
 	"regexp"
 	"slices"
@@ -223,9 +224,14 @@ func (c *candidate) automodel() *doubt {
 // tag judges a checkpoint of DeepSpeed, a directory whose name the file latest beside it has when it was saved. That file may come before the
 // last ranks have written.
 func (c *candidate) tag() *doubt {
-	if d := c.partitions(""); d != nil {
-		return d
+	byPointer := c.checkLatest()
+	if _, hasStep := stepInName(c.name); hasStep && byPointer != nil && byPointer.verdict == partial { // No file has to be opened then.
+		return byPointer
 	}
+	return cmp.Or(c.partitions(""), byPointer)
+}
+
+func (c *candidate) checkLatest() *doubt {
 	text, ok := c.parent.pointer("latest")
 	own, numbered := stepInName(c.name)
 	newest, named := stepInName(text)
@@ -257,7 +263,7 @@ func (c *candidate) partitions(prefix string) *doubt {
 	if len(models) == 0 {
 		return torn("%smp_rank_00_model_states.pt is missing", prefix)
 	}
-	if d := c.allWhole(c.matching(prefix, regexp.MustCompile(`\.pt$`))); d != nil {
+	if d := c.whole(models[0]); d != nil {
 		return d
 	}
 	_, end := c.structure(models[0], 256<<10)
@@ -288,6 +294,10 @@ func (c *candidate) partitions(prefix string) *doubt {
 	if _, model, ok := states.gap(max(states.data, 1), shards); ok {
 		return torn("%s…mp_rank_%02d_model_states.pt is missing: %d of %d parts of the model are there",
 			prefix, model, len(states.there), max(states.data, 1)*shards)
+	}
+	// Opening the files of all ranks is slow, so it comes after what their names tell.
+	if d := c.allWhole(c.matching(prefix, regexp.MustCompile(`\.pt$`))); d != nil {
+		return d
 	}
 	return c.checkAgainstPrevious(prefix, layerPart)
 }

@@ -152,7 +152,7 @@ func TestVerdictsFollowTheFrameworksLoaders(t *testing.T) {
 			t.write(dir+"/rng_state_0.pth", saved()[:99])
 		}},
 
-		{shape: "Accelerate", name: "a save over it goes on", verdict: partial, reason: "newer than random_states_0.pkl", change: func(t *tree, dir string) {
+		{shape: "Accelerate", name: "a save over it goes on", verdict: unknown, reason: "newer than random_states_0.pkl", change: func(t *tree, dir string) {
 			t.pause()
 			t.write(dir+"/optimizer.bin", saved())
 		}},
@@ -226,7 +226,7 @@ func TestRanksThatSaveWithoutCollectivesAreCounted(t *testing.T) {
 	tree.perRank("run/200", 3)
 	tree.wantVerdict(t, Options{}, "run/200", complete, "")
 	tree.write("run/200/__1_0.distcp", shard())
-	tree.wantVerdict(t, Options{}, "run/200", partial, "newer than __1.metadata")
+	tree.wantVerdict(t, Options{}, "run/200", unknown, "newer than __1.metadata")
 	for _, rank := range []string{"0", "1", "2"} {
 		tree.perRank("run/200", 3)
 		tree.remove("run/200/__" + rank + ".metadata")

@@ -123,7 +123,7 @@ var broken = []struct {
 	verdict     apiv1.CheckpointVerdict
 	reason      string
 }{
-	{"DCP", "a save over it goes on, and the old mark is there", func(t *tree, dir string) { t.write(dir+"/__0_0.distcp", shard()) }, partial, "newer than .metadata"},
+	{"DCP", "a save over it goes on, and the old mark is there", func(t *tree, dir string) { t.write(dir+"/__0_0.distcp", shard()) }, unknown, "newer than .metadata"},
 	{"DCP", "the mark has its first name", func(t *tree, dir string) {
 		t.write(dir+"/.metadata.tmp", metadata())
 		delete(t.MapFS, dir+"/.metadata")
@@ -135,7 +135,7 @@ var broken = []struct {
 	{"Megatron-Core", "the tracker is empty", func(t *tree, dir string) { t.text(tracker, "") }, unknown, "write 200 into it"},
 	{"Megatron-Core", "no tracker", func(t *tree, dir string) { delete(t.MapFS, tracker) }, unknown, "is missing"},
 	{"Megatron-Core", "not finalised", func(t *tree, dir string) { delete(t.MapFS, dir+"/metadata.json") }, partial, "metadata.json is missing"},
-	{"Megatron-Core", "a save over it goes on", func(t *tree, dir string) { t.write(dir+"/__0_0.distcp", shard()) }, partial, "newer than metadata.json"},
+	{"Megatron-Core", "a save over it goes on", func(t *tree, dir string) { t.write(dir+"/__0_0.distcp", shard()) }, unknown, "newer than metadata.json"},
 	{"Megatron-LM", "newer than the tracker", func(t *tree, dir string) { t.text(tracker, "100") }, partial, "says 100"},
 	{"Megatron-LM", "the tracker is cut off", func(t *tree, dir string) { t.text(tracker, "2") }, unknown, "write 200 into it"},
 	{"Megatron-LM", "a rank has not begun", func(t *tree, dir string) {

@@ -54,7 +54,9 @@ func (l *look) again(c *candidate) bool {
 	}
 	l.next.Checkpoints[c.path] = r
 	l.count(r.Found, r.Files)
-	l.keep(r.Found)
+	again := r.Found
+	again.IsRemembered = true
+	l.keep(again)
 	return true
 }
 

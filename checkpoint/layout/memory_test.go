@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -25,9 +26,12 @@ func (c counting) Open(name string) (fs.File, error) {
 }
 
 func same(a, b []checkpoint.Found) bool {
-	x, _ := json.Marshal(a)
-	y, _ := json.Marshal(b)
-	return string(x) == string(y)
+	return slices.EqualFunc(a, b, func(first, second checkpoint.Found) bool {
+		second.IsRemembered = first.IsRemembered
+		x, _ := json.Marshal(first)
+		y, _ := json.Marshal(second)
+		return string(x) == string(y)
+	})
 }
 
 func TestASecondLookIsCheapAndSaysTheSame(t *testing.T) {

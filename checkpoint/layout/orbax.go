@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"io/fs"
 	"maps"
 	"path"
 	"regexp"
@@ -256,12 +257,16 @@ func (c *candidate) checkOrbaxCommitted() *doubt {
 	if c.find(orbaxCommitted) != nil || c.parent == nil {
 		return nil
 	}
-	for i, e := range c.parent.entries {
-		if i < 64 && e.dir && e.name != c.name {
-			if beside := c.parent.child(e.name); beside != nil && beside.has(orbaxCommitted) {
-				return torn("%s is missing, which %s has", orbaxCommitted, e.name)
-			}
+	beside := c.parent.entries[:min(len(c.parent.entries), 64)]
+	isCommitted := make([]bool, len(beside))
+	c.look.each(len(beside), func(i int) {
+		if e := beside[i]; e.dir && e.name != c.name {
+			_, err := fs.Stat(c.look.fsys, path.Join(c.parent.path, e.name, orbaxCommitted))
+			isCommitted[i] = err == nil
 		}
+	})
+	if i := slices.Index(isCommitted, true); i >= 0 {
+		return torn("%s is missing, which %s has", orbaxCommitted, beside[i].name)
 	}
 	return nil
 }

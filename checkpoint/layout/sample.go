@@ -22,7 +22,7 @@ func (c *candidate) sampleWeights(judged checkpoint.Found) apiv1.CheckpointWeigh
 		files[i] = tensors.File{Path: f.path, Size: f.size, Data: data}
 	}
 	isTrainingState := judged.Verdict == complete && !judged.WeightsOnly
-	return weightsByVerdict[tensors.Sample(files, isTrainingState)]
+	return weightsByVerdict[tensors.Sample(files, &c.picks, isTrainingState)]
 }
 
 // lazyFile is opened by its first read, because a sample reads few of a checkpoint's files.

@@ -40,6 +40,8 @@ const (
 type Recorded struct {
 	Manifest    string
 	WeightsOnly bool
+	// Saved is the time of its newest file.
+	Saved time.Time
 }
 
 // yield sums up the checkpoints that a part of a look has found.

@@ -1,6 +1,7 @@
 package layout
 
 import (
+	"archive/zip"
 	"fmt"
 	"io/fs"
 	"path"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/checkpoint/internal/tensors"
 )
 
 // asking counts the files that are opened or asked for by name.
@@ -129,6 +131,39 @@ func TestLargeMetadataIsParsedOnlyUntilItIsRecorded(t *testing.T) {
 		found := Judge(tree.MapFS, Options{Root: "/r", Now: now, Recorded: map[string]Recorded{"/r/step_1": {Manifest: manifest}}})
 		if isComplete := found[0].Verdict == complete; isComplete != want || first.Verdict != complete {
 			t.Errorf("recorded as %s: %+v", manifest, found[0])
+		}
+	}
+}
+
+func TestLargeMetadataIsNotParsedBeforeItHasSettled(t *testing.T) {
+	tree := newTree()
+	tree.saveWide("step_1", 2)
+	file := tree.MapFS["step_1/.metadata"]
+	file.Data = append([]byte(strings.Repeat("N0", maxHashed)), file.Data...)
+	for age, want := range map[time.Duration]bool{time.Second: false, settle: true} {
+		l := &look{fsys: tree.MapFS, o: Options{Root: "/r", Now: tree.clock.Add(age), Writing: true}, listings: map[string][]fs.DirEntry{}}
+		l.walk(&dir{look: l, path: "."}, 0)
+		if isParsed := l.streamed.Load() > 0; isParsed != want || (l.found[0].Verdict == complete) != want {
+			t.Errorf("at the age of %v, %d bytes were parsed: %+v", age, l.streamed.Load(), l.found[0])
+		}
+	}
+}
+
+// Without their names, the NaN in the masks of the finite save would leave it without a verdict.
+func TestTheScanThatParsesLargeMetadataSamplesTheWeightsByName(t *testing.T) {
+	saved, err := zip.OpenReader("../internal/tensors/testdata/torch.zip")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer saved.Close()
+	for dir, want := range map[string]tensors.Verdict{"finite/distributed/": tensors.Finite, "nan/distributed/": tensors.NaN} {
+		shard, _ := fs.ReadFile(saved, dir+"__0_0.distcp")
+		metadata, _ := fs.ReadFile(saved, dir+".metadata")
+		tree := newTree()
+		tree.write("step_1/__0_0.distcp", shard)
+		tree.write("step_1/.metadata", append([]byte(strings.Repeat("N0", 2*maxHashed)), metadata...))
+		if found := tree.look(Options{})[0]; found.Weights != weightsByVerdict[want] {
+			t.Errorf("%s: %+v", dir, found)
 		}
 	}
 }

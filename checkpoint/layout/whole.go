@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"path"
+	"sync/atomic"
 
 	"github.com/muster-hpc/muster/checkpoint/content"
 )
@@ -123,7 +124,16 @@ func (c *candidate) stride(files []file) int {
 // checkFiles checks one in so many files, several at a time, and returns the worst doubt.
 func (c *candidate) checkFiles(files []file, in int, check func(file) *doubt) (worst *doubt) {
 	doubts := make([]*doubt, (len(files)+in-1)/in)
-	c.look.each(len(doubts), func(i int) { doubts[i] = check(files[i*in]) })
+	var tornAt atomic.Int64 // The files before it are still checked, so that the same one is always named.
+	tornAt.Store(int64(len(doubts)))
+	c.look.each(len(doubts), func(i int) {
+		if int64(i) > tornAt.Load() {
+			return
+		}
+		if doubts[i] = check(files[i*in]); doubts[i] != nil && doubts[i].verdict == partial {
+			tornAt.Store(int64(i))
+		}
+	})
 	for _, d := range doubts {
 		if d != nil && d.verdict == partial {
 			return d

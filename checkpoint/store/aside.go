@@ -78,6 +78,12 @@ func (a *answer) addFinding(kind apiv1.FindingKind, evidence string) {
 
 // judgeEntry returns what is at an entry's path now; nil if it is no checkpoint.
 func (o *order) judgeEntry(c *apiv1.Checkpoint) (*checkpoint.Found, error) {
+	isJudged := func(f checkpoint.Found) bool {
+		return f.Path == c.GetPath() && f.Manifest == c.GetManifestHash() && f.Format == formatToCheck(c)
+	}
+	if i := slices.IndexFunc(o.Known.Torn, isJudged); i >= 0 {
+		return &o.Known.Torn[i], nil
+	}
 	o.Known.Format, o.Known.Since = formatToCheck(c), time.Time{}
 	entered := ""
 	if c.GetVerdict() == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE {

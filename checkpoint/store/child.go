@@ -74,6 +74,7 @@ type known struct {
 	Depth    layout.Depth
 	Recorded map[string]layout.Recorded `json:",omitempty"`
 	Rejected []string                   `json:",omitempty"`
+	Torn     []checkpoint.Found         `json:",omitempty"`
 }
 
 // entered is an entry of the ledger.

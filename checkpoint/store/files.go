@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"sync"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // rootFS is a directory out of which no link leads. Unlike that of os.Root it costs one question for each file: that one stats
@@ -14,6 +16,8 @@ import (
 type rootFS struct {
 	fs.ReadLinkFS
 	root *os.Root
+	// top is the same directory; nil if it cannot be opened.
+	top *os.File
 	// onNFS makes Stat ask the server, as Open always does.
 	onNFS bool
 	// infos has what Stat has found of everything but links, by absolute path.
@@ -21,16 +25,28 @@ type rootFS struct {
 }
 
 func newRootFS(root *os.Root) *rootFS {
-	return &rootFS{ReadLinkFS: root.FS().(fs.ReadLinkFS), root: root, onNFS: isNFS(root.Name())}
+	top, _ := root.Open(".") // It is closed when it is collected, and Open reports the error.
+	return &rootFS{ReadLinkFS: root.FS().(fs.ReadLinkFS), root: root, top: top, onNFS: isNFS(root.Name())}
 }
 
 func (r *rootFS) Open(name string) (fs.File, error) {
 	defer hasAdvanced.Store(true)
-	opened, err := r.root.Open(name)
+	opened, err := r.openBeneath(name)
 	if err != nil {
 		return nil, err
 	}
 	return &openFile{File: opened, path: filepath.Join(r.root.Name(), name)}, nil
+}
+
+// openBeneath lets Linux 5.6 and later confine the name, which spares opening every directory on the way.
+func (r *rootFS) openBeneath(name string) (*os.File, error) {
+	if r.top != nil {
+		how := unix.OpenHow{Flags: unix.O_RDONLY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_BENEATH | unix.RESOLVE_NO_MAGICLINKS}
+		if fd, err := unix.Openat2(int(r.top.Fd()), name, &how); err == nil {
+			return os.NewFile(uintptr(fd), filepath.Join(r.root.Name(), name)), nil
+		}
+	}
+	return r.root.Open(name)
 }
 
 // Stat confines only a name that is itself a link. The directories above it were confined when they were listed.

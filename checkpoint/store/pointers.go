@@ -25,7 +25,7 @@ const verbPointers = "pointers"
 
 // Bounds of the search for pointers.
 const (
-	maxWalked      = 2_000_000 // directory entries, four times what a scan lists; beyond it nothing is deleted
+	maxWalked      = 2_000_000 // directory entries outside checkpoints; beyond it nothing is deleted
 	maxPointerFile = 64 << 10  // bytes of a file such as "latest" or "best.json"
 	maxStateFile   = 64 << 20  // bytes searched of trainer_state.json, or of the structure of a Lightning checkpoint
 )
@@ -142,7 +142,6 @@ func (s *pointerSearch) list(dir string, visit func(path string, e fs.DirEntry) 
 		if err != nil {
 			return err
 		}
-		s.walked += len(entries)
 		if s.walked > maxWalked {
 			return fmt.Errorf("there are more than %d files; declare a directory that has only checkpoints", maxWalked)
 		}
@@ -158,7 +157,7 @@ func (s *pointerSearch) list(dir string, visit func(path string, e fs.DirEntry) 
 // linksIn follows the links in the directory above a declared one: "best" often lies beside "checkpoints/".
 func (s *pointerSearch) linksIn(dir string) error {
 	return s.list(dir, func(path string, e fs.DirEntry) error {
-		if e.Type()&fs.ModeSymlink != 0 {
+		if s.walked++; e.Type()&fs.ModeSymlink != 0 {
 			s.followLink(path, "")
 		}
 		return nil
@@ -171,6 +170,9 @@ func (s *pointerSearch) walk(dir, inside string) error {
 		owner := inside
 		if _, isCheckpoint := s.stays[path]; isCheckpoint {
 			owner = path
+		}
+		if owner == "" { // Hundreds of checkpoints may have thousands of shards each.
+			s.walked++
 		}
 		switch {
 		case strings.HasPrefix(e.Name(), removing), strings.HasPrefix(e.Name(), aside.Prefix):

@@ -66,7 +66,13 @@ func (o *order) search() (found []checkpoint.Found) {
 		if hasNews && !isSearched {
 			options := o.options(dir)
 			options.Declared = []string{dir}
-			for _, f := range o.judge(dir, options) {
+			// The time is for names. Judging the newest save of one wide training can take longer than all of it.
+			began := time.Now()
+			judged := o.judge(dir, options)
+			if len(judged) > 0 {
+				deadline = deadline.Add(time.Since(began))
+			}
+			for _, f := range judged {
 				isState := f.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE && !f.WeightsOnly
 				isWhole[f.Path] = isState || f.Step > 0
 				if !f.IsPostponed {

@@ -60,6 +60,8 @@ type Request struct {
 	Recorded map[string]layout.Recorded
 	// Rejected are the manifest hashes of complete checkpoints that the job does not resume from.
 	Rejected []string
+	// Torn are checkpoints that a Scan has just judged file by file, after their last writer had ended. Arrange does not judge them again.
+	Torn []checkpoint.Found
 	// Limit is how long the file system may leave it without any answer; 0 means the default of the call.
 	Limit time.Duration
 	// Memory makes the next Scan of the same directories cheap. One for each job; not for use by several goroutines at once. May be nil.
@@ -68,6 +70,9 @@ type Request struct {
 
 // Memory is what Scan remembers. The zero value is ready for use.
 type Memory struct{ looks map[string]json.RawMessage }
+
+// Clone returns a copy for another goroutine.
+func (m *Memory) Clone() *Memory { return &Memory{maps.Clone(m.looks)} }
 
 // maxMemory bounds what is remembered of a directory, in bytes: about 10,000 checkpoints.
 const maxMemory = 32 << 20
@@ -212,6 +217,6 @@ func (r *Request) known() known {
 	return known{
 		Format: r.Format, Since: r.Since, Spared: slices.Collect(maps.Keys(r.Settled)), Writing: r.Writing, Ranks: r.Ranks, LikelyRanks: r.LikelyRanks,
 		SamplesWeights: r.SamplesWeights, IsShallow: r.IsShallow, Layout: r.Layout, KeepsTimes: r.KeepsTimes,
-		Depth: r.Depth, Recorded: r.Recorded, Rejected: r.Rejected,
+		Depth: r.Depth, Recorded: r.Recorded, Rejected: r.Rejected, Torn: r.Torn,
 	}
 }

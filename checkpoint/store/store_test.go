@@ -351,6 +351,7 @@ func TestAScanRemembersWhatItSaw(t *testing.T) {
 		t.Fatalf("nothing is remembered: %s", r.Memory.looks[dir])
 	}
 	second := scan(t, r)
+	first[0].IsRemembered = true
 	if a, b := fmt.Sprint(first), fmt.Sprint(second); a != b {
 		t.Errorf("%s\nthen %s", a, b)
 	}

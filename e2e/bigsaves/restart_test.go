@@ -43,6 +43,8 @@ type trial struct {
 	delay       time.Duration
 	// killsNode interrupts it by the death of its first node, and not by a crash.
 	killsNode bool
+	// metadataGiB is the size of the newest checkpoint's metadata; 0 leaves it at its usual size.
+	metadataGiB int
 }
 
 // cost is that of a restart. took is measured only after a crash.
@@ -53,6 +55,9 @@ type cost struct {
 
 func (r trial) save(t *testing.T, root string, step int) *save {
 	s := &save{t: t, dir: filepath.Join(root, fmt.Sprintf(r.directory, step)), step: step, ranks: r.ranks}
+	if step == soundStep {
+		s.metadataGiB = r.metadataGiB
+	}
 	r.writeShards(s)
 	return s
 }
@@ -161,6 +166,30 @@ func TestACheckThatAdvancesOutlastsThePrepareTimeout(t *testing.T) {
 	c.Must(c.Dir, "muster", "apply", "-f", c.Script("site.yaml", "settings: {prepare_timeout_ms: 20000}\n"))
 	c.Must(c.Dir, "sbatch", "--wait", "--checkpoint-accept=older", "--checkpoint-dir="+files.mountPoint,
 		"--wrap", fmt.Sprintf("[ $MUSTER_ATTEMPT-$MUSTER_CHECKPOINT_STEP = 1-%d ]", soundStep))
+}
+
+func TestHeavyMetadataOf4GiBTakesLittleMemoryAndIsNotReadAgain(t *testing.T) {
+	const wholeReads = 4 << 30 / (128 << 10)
+	c := trial{shape: megatron, ranks: 1024, kept: 1, metadataGiB: 4, killsNode: true}.run(t)
+	if t.Logf("%d operations for the restart; %d MB", c.operations, c.peakMB); c.peakMB > 256 || c.peakMB == 0 || c.operations > wholeReads/2 {
+		t.Error("that is too much")
+	}
+}
+
+// The job's program writes as much as a save has, and names the directory.
+func TestTheSearchFindsAWideSaveAmong500(t *testing.T) {
+	t.Parallel()
+	r := trial{shape: megatron, ranks: 1024, kept: 500, delay: 3 * time.Millisecond}
+	files := r.mount(t)
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "1", "--gpus", "0")
+	c.Must(c.Dir, "sbatch", "--auto-resume", "--wrap",
+		`perl -e 'open F, ">/dev/null"; while (1) { syswrite F, "x" x 1e7; sleep 1 }' -- --save `+files.mountPoint)
+	c.WaitState(time.Minute, "1", "RUNNING")
+	time.Sleep(3 * time.Second)
+	r.finish(r.save(t, files.backing, tornStep))
+	c.Eventually(90*time.Second, "the save is found", func() bool {
+		return strings.Contains(c.Run(c.Dir, "muster", "checkpoint", "list", "1").Stdout, fmt.Sprint(tornStep))
+	})
 }
 
 func TestCostOfARestart(t *testing.T) {

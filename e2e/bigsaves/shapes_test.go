@@ -6,9 +6,12 @@ import (
 	"archive/zip"
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
@@ -60,6 +63,8 @@ type save struct {
 	t           *testing.T
 	dir         string
 	step, ranks int
+	// metadataGiB, unless it is 0, is the size to which the records of the metadata are repeated.
+	metadataGiB int
 	shards      []string
 }
 
@@ -91,14 +96,22 @@ func (s *save) writeShards(perRank int) {
 // writeMetadata writes about 1 kB of records for each shard, as Megatron-LM does.
 func (s *save) writeMetadata() {
 	const recordsPerShard = 16
-	pickle, size := appendWords([]byte("\x80\x02"), "optimizer.state"), len(archive(s.ranks))
+	var records []byte
+	size := len(archive(s.ranks))
 	for _, shard := range s.shards {
 		for range recordsPerShard {
-			pickle = append(appendWords(append(pickle, "}("...), "relative_path", shard, "offset"), 'K', 0)
-			pickle = append(appendNumber(appendWords(pickle, "length"), size), 'u')
+			records = append(appendWords(append(records, "}("...), "relative_path", shard, "offset"), 'K', 0)
+			records = append(appendNumber(appendWords(records, "length"), size), 'u')
 		}
 	}
-	s.write(".metadata", append(pickle, '.'))
+	parts := []io.Reader{bytes.NewReader(appendWords([]byte("\x80\x02"), "optimizer.state"))}
+	for range 1 + s.metadataGiB<<30/len(records) {
+		parts = append(parts, bytes.NewReader(records))
+	}
+	file, err := os.Create(filepath.Join(s.dir, ".metadata"))
+	fatal.On(s.t, err)
+	_, err = io.Copy(file, io.MultiReader(append(parts, strings.NewReader("."))...))
+	fatal.On(s.t, errors.Join(err, file.Close()))
 }
 
 func appendWords(pickle []byte, words ...string) []byte {

@@ -98,6 +98,7 @@ func (b *book) setAside(ctx context.Context, a Attempt, check *logv1.ResumeCheck
 		c.Torn = c.Torn || slices.Contains(check.GetTorn(), c.Path)
 	}
 	err := b.move(ctx, a, func(files mover, r store.Request) ([]*apiv1.Checkpoint, error) {
+		r.Torn, b.torn = b.torn, nil // A further try may come much later.
 		moved, findings, err := files.arrange(ctx, r, ledger, a.rules())
 		for _, finding := range findings {
 			b.tellFinding(ctx, a, finding)
@@ -181,9 +182,6 @@ func (b *book) awaitLedger(ctx context.Context, reported []*apiv1.Checkpoint, fi
 		return nil
 	}
 	isPending := func(c *apiv1.Checkpoint) bool { return !c.Pruned && field(b.attempt().recorded(c.Path)) != field(c) }
-	isUnsent := func(r *logv1.TaskReport) bool {
-		return r.GetJobId() == b.attempt().job() && r.GetCheckpointSeen() != nil
-	}
 	b.k.cfg.Changed() // The reports must not wait for the end of a long poll.
 	ticker := time.NewTicker(settleTimeout / 2)
 	defer ticker.Stop()
@@ -196,10 +194,16 @@ func (b *book) awaitLedger(ctx context.Context, reported []*apiv1.Checkpoint, fi
 			if wasSent {
 				return nil
 			}
-			wasSent = !slices.ContainsFunc(b.k.cfg.Unsent(), isUnsent)
+			wasSent = !b.hasUnsentReports()
 		}
 	}
 	return nil
+}
+
+// hasUnsentReports reports whether the controllers have yet to acknowledge a report about the job's checkpoints.
+func (b *book) hasUnsentReports() bool {
+	job := b.attempt().job()
+	return slices.ContainsFunc(b.k.cfg.Unsent(), func(r *logv1.TaskReport) bool { return r.GetJobId() == job && r.GetCheckpointSeen() != nil })
 }
 
 // atTheirPaths returns the candidates without aside_path. An attempt can resume only from files that are back.

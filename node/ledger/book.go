@@ -53,6 +53,10 @@ type book struct {
 	// found is the last scan, other jobs' checkpoints included. kept is what retention did not remove though the controllers named it.
 	found []*apiv1.Checkpoint
 	kept  map[string]bool // by path; true until a look finds a change
+	// removal is the one under way; nil if there is none.
+	removal *removal
+	// torn has what the last scan has judged partial file by file, if no attempt could write then.
+	torn []checkpoint.Found
 	// settling has the paths of the last scan that only wait for late ranks. scanTook is how long that scan took.
 	settling map[string]bool
 	scanTook time.Duration
@@ -81,6 +85,7 @@ func (b *book) tend(ctx context.Context) {
 	interval := b.attempt().interval()
 	timer := time.NewTimer(interval)
 	defer timer.Stop()
+	defer b.awaitRemoval()
 	var started time.Time
 	for {
 		due := false
@@ -185,6 +190,9 @@ func (b *book) scan(limited context.Context, a Attempt, writing bool) ([]*apiv1.
 		if a.isSearched() && !b.search.claim(entry, found[i], !writing) && !b.isTold(entry) {
 			continue
 		}
+		if !a.samplesWeights() {
+			entry.Weights = apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_UNSPECIFIED
+		}
 		if found[i].Unread {
 			entry.Verdict = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNSPECIFIED
 		}
@@ -267,7 +275,7 @@ func (b *book) changes(found []*apiv1.Checkpoint, now time.Time, last bool) []*a
 		seen[c.GetPath()] = s
 		populated[path.Dir(c.GetPath())] = true
 		k := b.known[c.GetPath()]
-		if c.GetVerdict() == 0 {
+		if c.GetVerdict() == 0 || b.removal.covers(c.GetPath()) {
 			continue
 		}
 		if isBehind(k) && c.GetModifyTime().AsTime().Before(b.started()) {
@@ -289,7 +297,7 @@ func (b *book) changes(found []*apiv1.Checkpoint, now time.Time, last bool) []*a
 		b.know(c)
 	}
 	for p, k := range b.known {
-		if _, there := seen[p]; !there && k.GetVerdict() != 0 && populated[path.Dir(p)] {
+		if _, there := seen[p]; !there && k.GetVerdict() != 0 && populated[path.Dir(p)] && !b.removal.covers(p) {
 			changed = append(changed, &apiv1.Checkpoint{Path: p, ManifestHash: k.GetManifestHash(), Pruned: true, Reason: "its files are gone"})
 		}
 	}
@@ -298,5 +306,6 @@ func (b *book) changes(found []*apiv1.Checkpoint, now time.Time, last bool) []*a
 
 const (
 	complete = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE
+	partial  = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL
 	unknown  = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNKNOWN
 )

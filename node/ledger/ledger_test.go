@@ -22,8 +22,6 @@ import (
 	"github.com/muster-hpc/muster/node/rights"
 )
 
-const partial = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL
-
 // world is a file system, a journal and a control plane in one.
 type world struct {
 	t   *testing.T

@@ -2,45 +2,41 @@ package ledger
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path"
 	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/checkpoint"
-	"github.com/muster-hpc/muster/checkpoint/store"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 )
 
-// reviewer is a Files that can tell what retention would keep.
-type reviewer interface {
-	review(ctx context.Context, r store.Request, entries []*apiv1.Checkpoint) (map[string]string, error)
-}
-
-func (Disk) review(ctx context.Context, r store.Request, entries []*apiv1.Checkpoint) (map[string]string, error) {
-	return store.Review(ctx, r, entries)
-}
-
 // prune removes the checkpoints that the controllers name, unless the files show a reason to keep them. What was kept is looked at again when
 // the directory's checkpoints have changed. Where the policy only warns, it reports the first that it would remove.
 func (b *book) prune(ctx context.Context, a Attempt) {
-	if ctx.Err() != nil || !b.looked {
+	if b.removal != nil && b.removal.isDone() {
+		done := b.removal
+		b.removal = nil
+		b.tellRemoval(ctx, done)
+	}
+	if ctx.Err() != nil || !b.looked || b.removal != nil {
 		return // what is there now is not known yet
 	}
 	acts := policy.Acts(a.spec(), policy.OldSave)
 	if !policy.Watches(a.spec(), policy.OldSave) || !acts && b.toldFindings[a.keyOf(policy.OldSave)] {
 		return
 	}
-	old := b.removable(a)
-	if !slices.ContainsFunc(old, func(c *apiv1.Checkpoint) bool { return !b.kept[c.GetPath()] }) {
-		return
+	if old := b.removable(a); slices.ContainsFunc(old, func(c *apiv1.Checkpoint) bool { return !b.kept[c.GetPath()] }) {
+		b.removal = b.startRemoval(ctx, a, old)
 	}
-	reasons, err := b.remove(ctx, a, old)
-	if err != nil {
+}
+
+func (b *book) tellRemoval(ctx context.Context, done *removal) {
+	a := done.attempt
+	if done.err != nil {
 		if ctx.Err() == nil {
-			b.k.cfg.Log.Warn("old checkpoints could not be removed; retrying after the next scan", "job", a.job(), "err", err)
+			b.k.cfg.Log.Warn("old checkpoints could not be removed; retrying after the next scan", "job", a.job(), "err", done.err)
 		}
 		b.looked = false
 		return
@@ -48,8 +44,8 @@ func (b *book) prune(ctx context.Context, a Attempt) {
 	before := b.kept
 	b.kept = map[string]bool{}
 	var gone []*apiv1.Checkpoint
-	for _, c := range old {
-		if why := reasons[c.GetPath()]; why != "" {
+	for _, c := range done.entries {
+		if why := done.reasons[c.GetPath()]; why != "" {
 			if _, isLogged := before[c.GetPath()]; !isLogged {
 				b.k.cfg.Log.Info("an old checkpoint is kept", "job", a.job(), "path", c.GetPath(), "why", why)
 			}
@@ -58,7 +54,7 @@ func (b *book) prune(ctx context.Context, a Attempt) {
 		}
 		evidence := fmt.Sprintf("the save of step %d is older than the %d that the job keeps", c.GetStep(), max(a.options().GetKeep(), 1))
 		b.tellFinding(ctx, a, &apiv1.Finding{Kind: policy.OldSave, Message: evidence})
-		if !acts {
+		if !policy.Acts(a.spec(), policy.OldSave) {
 			continue
 		}
 		b.k.cfg.Log.Info("an old checkpoint was removed", "job", a.job(), "path", c.GetPath(), "step", c.GetStep())
@@ -102,28 +98,6 @@ func (b *book) certainlyOwn(a Attempt, named []*apiv1.Checkpoint) []*apiv1.Check
 		isOlder := started != nil && c.GetModifyTime().AsTime().Before(started.AsTime())
 		return doubtful[c.GetPath()] || (isOlder && !a.options().GetAcceptOlder())
 	})
-}
-
-// remove removes the entries if the policy lets it, and returns the reasons for those that are kept.
-func (b *book) remove(ctx context.Context, a Attempt, entries []*apiv1.Checkpoint) (map[string]string, error) {
-	r, err := b.request(a)
-	if err != nil {
-		return nil, err
-	}
-	r.Keep, r.Writing, r.Memory = max(a.options().GetKeep(), 1), true, b.memory
-	r.Settled = b.listComplete()
-	if !policy.Acts(a.spec(), policy.OldSave) {
-		files, canReview := b.k.cfg.Files.(reviewer)
-		if !canReview {
-			return nil, errors.ErrUnsupported
-		}
-		return files.review(ctx, r, entries)
-	}
-	err = b.k.cfg.Files.Remove(ctx, r, entries)
-	if kept, ok := errors.AsType[*store.KeptError](err); ok {
-		return kept.Reasons, nil
-	}
-	return nil, err
 }
 
 // below reports whether a path is inside one of the directories.

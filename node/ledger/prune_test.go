@@ -104,3 +104,31 @@ func TestWhatIsKeptIsLookedAtAgainOnlyAfterAChange(t *testing.T) {
 		}
 	})
 }
+
+// slowlyRemoving is a file system on which a checkpoint looks torn for the ten minutes that its removal takes.
+type slowlyRemoving struct{ *world }
+
+func (s slowlyRemoving) Remove(ctx context.Context, r store.Request, entries []*apiv1.Checkpoint) error {
+	s.save(entries[0].Path, entries[0].Step, partial, "half gone")
+	time.Sleep(10 * time.Minute)
+	return s.world.Remove(ctx, r, entries)
+}
+
+func TestASaveIsToldWhileAnOldOneIsBeingRemoved(t *testing.T) {
+	inTime(t, func(ctx context.Context, w *world) {
+		w.save("/ckpt/step1", 1, complete, "1")
+		w.save("/ckpt/step2", 2, complete, "2")
+		k := w.keeper()
+		k.cfg.Files = slowlyRemoving{w}
+		k.Tend(ctx, attempt(1, true, func(a *Attempt) {
+			declaring(a)
+			a.Order.Retention = &nodev1.DesiredRetention{Prunable: []*apiv1.Checkpoint{w.files["/ckpt/step1"].Entry()}}
+		}))
+		pass(time.Minute)
+		w.save("/ckpt/step3", 3, complete, "3")
+		pass(time.Minute)
+		w.expect("step1@1 step2@2 step3@3")
+		pass(10 * time.Minute)
+		w.expect("step1@1 step2@2 step3@3 -step1")
+	})
+}

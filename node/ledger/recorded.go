@@ -20,7 +20,9 @@ func (b *book) request(a Attempt) (store.Request, error) {
 	for _, c := range a.listEntries() {
 		// A commit is the program's word, and says nothing about the files.
 		if _, isKnown := b.recorded[c.GetPath()]; !isKnown && c.GetVerdict() == complete && !checkpoint.IsCommitted(c) && !c.GetTorn() {
-			b.recorded[c.GetPath()] = layout.Recorded{Manifest: c.GetManifestHash(), WeightsOnly: c.GetWeightsOnly()}
+			b.recorded[c.GetPath()] = layout.Recorded{
+				Manifest: c.GetManifestHash(), WeightsOnly: c.GetWeightsOnly(), Saved: c.GetModifyTime().AsTime(),
+			}
 		}
 	}
 	r, err := a.request()
@@ -32,13 +34,16 @@ func (b *book) request(a Attempt) (store.Request, error) {
 func (b *book) noteVerdicts(a Attempt, found []checkpoint.Found) {
 	isThere := map[string]bool{}
 	var postponed []checkpoint.Found
+	b.torn = nil
 	for _, f := range found {
 		isThere[f.Path] = true
 		switch {
 		case f.IsPostponed:
 			postponed = append(postponed, f)
 		case f.Verdict == complete:
-			b.recorded[f.Path] = layout.Recorded{Manifest: f.Manifest, WeightsOnly: f.WeightsOnly}
+			b.recorded[f.Path] = layout.Recorded{Manifest: f.Manifest, WeightsOnly: f.WeightsOnly, Saved: f.Last}
+		case f.Verdict == partial && !f.IsRemembered && !a.Started && a.Order.GetAlone():
+			b.torn = append(b.torn, f)
 		}
 	}
 	if len(found) > 0 {

@@ -314,7 +314,10 @@ func (b *book) settle(ctx context.Context, best *apiv1.Checkpoint) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-timeout:
-			return nil
+			if !b.hasUnsentReports() {
+				return nil
+			}
+			timeout = time.After(settleTimeout) // Controllers that are busy with thousands of nodes have not refused it.
 		case <-b.news:
 		}
 	}

@@ -95,6 +95,9 @@ func (b *book) needsSample(a Attempt, c *apiv1.Checkpoint) bool {
 	if known.GetVerdict() == c.GetVerdict() && known.GetManifestHash() == c.GetManifestHash() {
 		return false
 	}
+	if isSampledByScan := c.GetWeights() != apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_UNSPECIFIED; isSampledByScan {
+		return false
+	}
 	return c.GetVerdict() == complete || c.GetVerdict() == unknown || b.settling[c.GetPath()] && a.racesNaN()
 }
 

@@ -10,6 +10,9 @@ import (
 // and the pickle .metadata has their names and places.
 func (d *directory) listDistributed(metadata File) ([]tensor, error) {
 	dir := path.Dir(metadata.Path)
+	if picked := d.listPicked(dir); len(picked) > 0 {
+		return picked, nil
+	}
 	if metadata.Size > int64(d.left/2) { // It grows with the number of ranks, to hundreds of megabytes.
 		return d.listUnnamed(dir), nil
 	}
@@ -48,7 +51,7 @@ func (d *directory) listUnnamed(dir string) (listed []tensor) {
 			shards = append(shards, f)
 		}
 	}
-	shards = spread(shards, maxSources)
+	shards = spread(shards, maxSources, d.picks.Variation)
 	for _, f := range shards {
 		rest := d.open(f)
 		for range maxPerRole / len(shards) {

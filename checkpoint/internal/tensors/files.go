@@ -45,6 +45,7 @@ func (b *budget) open(f File) *io.SectionReader {
 // directory has the files of a checkpoint, sorted by path.
 type directory struct {
 	files []File
+	picks *Picks
 	budget
 }
 

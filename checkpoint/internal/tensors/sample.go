@@ -6,6 +6,7 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strings"
 )
 
 // Each file and each tensor costs a few round trips to a file server. These bounds keep a sample within seconds.
@@ -36,9 +37,9 @@ type tensor struct {
 
 // Sample judges the weights in the files of a checkpoint, which are sorted by path. isTrainingState says that the files are known to hold
 // a model: then tensors with unusual names count too.
-func Sample(files []File, isTrainingState bool) Verdict {
-	d := &directory{files, budget{maxBytes}}
-	sources := chooseSources(files)
+func Sample(files []File, picks *Picks, isTrainingState bool) Verdict {
+	d := &directory{files, picks, budget{maxBytes}}
+	sources := chooseSources(files, picks.Variation)
 	var t tally
 	for _, source := range sources {
 		listed, err := d.listTensors(source)
@@ -49,7 +50,7 @@ func Sample(files []File, isTrainingState bool) Verdict {
 			byRole[role] = append(byRole[role], one)
 		}
 		for role := range ignored {
-			byRole[role] = spread(byRole[role], maxPerRole/len(sources))
+			byRole[role] = spread(byRole[role], maxPerRole/len(sources), 0)
 		}
 		for _, one := range interleave(byRole[:ignored]) { // The budget may end early.
 			t.add(one)
@@ -79,7 +80,7 @@ var (
 )
 
 // chooseSources returns the files to sample: some of each kind, where the files of a kind differ only in their numbers.
-func chooseSources(files []File) []File {
+func chooseSources(files []File, variation uint64) []File {
 	var kinds [][]File
 	places := map[string]int{}
 	for _, f := range files {
@@ -96,18 +97,22 @@ func chooseSources(files []File) []File {
 	}
 	slices.SortStableFunc(kinds, func(a, b []File) int { return cmp.Compare(b[0].Size, a[0].Size) })
 	for i := range kinds {
-		kinds[i] = spread(kinds[i], max(1, maxSources/len(kinds)))
+		shift := variation
+		if hasLayers := strings.Contains(kinds[i][0].Path, "-of-"); hasLayers { // Other numbered files are those of ranks.
+			shift = 0
+		}
+		kinds[i] = spread(kinds[i], max(1, maxSources/len(kinds)), shift)
 	}
 	chosen := interleave(kinds)
 	return chosen[:min(len(chosen), maxSources)]
 }
 
-// spread returns at most n items from all over a list. It begins with the last one, because a model's last layer is rarely frozen.
-// The distances vary, so that it does not meet the same member of every layer.
-func spread[T any](all []T, n int) (chosen []T) {
+// spread returns at most n items from all over a list. Without a shift it begins with the last one, because a model's
+// last layer is rarely frozen. The distances vary, so that it does not meet the same member of every layer.
+func spread[T any](all []T, n int, shift uint64) (chosen []T) {
 	n = min(n, len(all))
 	for i := range n {
-		fromEnd := i*len(all)/n + i%(len(all)/n)
+		fromEnd := (i*len(all)/n + i%(len(all)/n) + int(shift%uint64(len(all)))) % len(all)
 		chosen = append(chosen, all[len(all)-1-fromEnd])
 	}
 	return chosen

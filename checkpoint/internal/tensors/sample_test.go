@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/muster-hpc/muster/checkpoint/content"
 )
 
 var verdicts = map[string]Verdict{"unknown": Unknown, "finite": Finite, "nan": NaN}
@@ -55,14 +57,14 @@ func loadSaved(t testing.TB) map[string][]File {
 
 func TestOnlyDivergedWeightsOfRealFrameworksAreNaN(t *testing.T) {
 	for name, files := range loadSaved(t) {
-		if want, isCase := verdicts[path.Dir(name)]; isCase && Sample(files, true) != want {
-			t.Errorf("%s has the verdict %d", name, Sample(files, true))
+		if want, isCase := verdicts[path.Dir(name)]; isCase && Sample(files, new(Picks), true) != want {
+			t.Errorf("%s has the verdict %d", name, Sample(files, new(Picks), true))
 		}
 	}
 }
 
 func TestUnusualNamesCountOnlyInATrainingState(t *testing.T) {
-	if got := Sample(loadSaved(t)["nan/unusual-names.pt"], false); got != Unknown {
+	if got := Sample(loadSaved(t)["nan/unusual-names.pt"], new(Picks), false); got != Unknown {
 		t.Errorf("verdict %d", got)
 	}
 }
@@ -72,7 +74,7 @@ func TestShardsAreSampledWithoutHugeMetadata(t *testing.T) {
 	for name, want := range map[string]Verdict{"nan/distributed": NaN, "finite/distributed": Unknown} { // Masks have no names now.
 		files := saved[name]
 		files[0] = File{Path: ".metadata", Size: 1 << 30}
-		if got := Sample(files, true); got != want {
+		if got := Sample(files, new(Picks), true); got != want {
 			t.Errorf("%s has the verdict %d", name, got)
 		}
 	}
@@ -85,7 +87,7 @@ func TestASampleOfManyLargeFilesReadsLittle(t *testing.T) {
 	for rank := range 1000 {
 		files = append(files, File{fmt.Sprintf("rank_%03d.pt", rank), large.Size, counter.open(large)})
 	}
-	if got, read := Sample(files, true), plenty-counter.left; got != NaN || read > 128<<10 {
+	if got, read := Sample(files, new(Picks), true), plenty-counter.left; got != NaN || read > 128<<10 {
 		t.Errorf("verdict %d after %d bytes", got, read)
 	}
 }
@@ -94,7 +96,7 @@ func TestWeightsThatCannotBeReadAreNotFinite(t *testing.T) {
 	files := loadSaved(t)["finite/float64.safetensors"]
 	data := contents(files[0])
 	files[0].Data = bytes.NewReader(data[:8+littleEndian(data[:8])+64]) // It is being overwritten.
-	if got := Sample(files, true); got != Unknown {
+	if got := Sample(files, new(Picks), true); got != Unknown {
 		t.Errorf("verdict %d", got)
 	}
 }
@@ -128,7 +130,7 @@ func FuzzSample(f *testing.F) {
 		*changed = fileOf(changed.Path, data)
 		Step(*changed)
 		changed.Data = counter.open(*changed)
-		if Sample(files, true); counter.left < maxBytes {
+		if Sample(files, new(Picks), true); counter.left < maxBytes {
 			t.Errorf("%d bytes were read", 2*maxBytes-counter.left)
 		}
 	})
@@ -162,5 +164,77 @@ func TestPaddingDoesNotDecideAndMasterWeightsDo(t *testing.T) {
 		if got := all.conclude(true); got != c.want {
 			t.Errorf("%s has the verdict %d, want %d", name, got, c.want)
 		}
+	}
+}
+
+// wideSave returns a distributed checkpoint with one real tensor in each rank's shard, and metadata that cannot be read.
+func wideSave(t *testing.T, ranks int, isNaN func(rank int) bool) (files []File, pick func(variation uint64) *Picks) {
+	var shards [2]File
+	var weights [2]item
+	for i, name := range []string{"finite/distributed", "nan/distributed"} {
+		saved := loadSaved(t)[name]
+		shards[i] = saved[1]
+		_, err := content.ReadItems(bytes.NewReader(contents(saved[0])), func(string, uint64) {}, func(name []byte, _ string, offset, length uint64) {
+			if roleOf(string(name)) == parameter && weights[i].name == "" {
+				weights[i] = item{name: string(name), offset: int64(offset), length: int64(length)}
+			}
+		})
+		if err != nil || weights[i].name == "" {
+			t.Fatalf("%s names no weight (%v)", name, err)
+		}
+	}
+	kinds := make([]int, ranks)
+	files = []File{{Path: ".metadata", Size: 1 << 30}}
+	for rank := range ranks {
+		if isNaN(rank) {
+			kinds[rank] = 1
+		}
+		files = append(files, File{fmt.Sprintf("__%05d_0.distcp", rank), shards[kinds[rank]].Size, shards[kinds[rank]].Data})
+	}
+	return files, func(variation uint64) *Picks {
+		picks := &Picks{Variation: scramble(variation)}
+		for rank, kind := range kinds {
+			w := weights[kind]
+			picks.Add("", []byte(w.name), files[1+rank].Path, uint64(w.offset), uint64(w.length))
+		}
+		return picks
+	}
+}
+
+func TestNamedSamplesOfAWideSaveDecideAndReachEveryRankInTime(t *testing.T) {
+	const saves = 40
+	for name, c := range map[string]struct {
+		ranks       int
+		isNaN       func(rank int) bool
+		least, most int
+	}{
+		"none":      {16_384, func(int) bool { return false }, 0, 0},
+		"a quarter": {16_384, func(rank int) bool { return rank < 4096 }, saves, saves},
+		"one rank":  {1024, func(rank int) bool { return rank == 777 }, 1, 8},
+	} {
+		files, pick := wideSave(t, c.ranks, c.isNaN)
+		var counts [NaN + 1]int
+		for save := range uint64(saves) {
+			counts[Sample(files, pick(save), true)]++
+		}
+		if counts[NaN] < c.least || counts[NaN] > c.most || counts[Unknown] > 0 {
+			t.Errorf("with a NaN in %s, the verdicts are %v", name, counts)
+		}
+	}
+}
+
+func TestTheSampledFilesOfRanksVaryFromSaveToSave(t *testing.T) {
+	var files []File
+	for rank := range 64 {
+		files = append(files, File{Path: fmt.Sprintf("zero_pp_rank_%d_optim_states.pt", rank)})
+	}
+	isSampled := map[string]bool{}
+	for save := range uint64(50) {
+		for _, f := range chooseSources(files, scramble(save)) {
+			isSampled[f.Path] = true
+		}
+	}
+	if len(isSampled) != len(files) {
+		t.Errorf("only %d ranks were ever sampled", len(isSampled))
 	}
 }
