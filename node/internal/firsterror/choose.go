@@ -23,24 +23,35 @@ const (
 	maxAge = 35 * time.Minute
 	// The errors of one crash are at most crashTime and crashLines of ordinary output apart.
 	crashTime, crashLines = time.Minute, 200
+	// linesPerRank is added for each rank that crashes in between, with its advice and its launcher's summary.
+	linesPerRank = 20
 	// maxTextBytes and maxLocationBytes are the protocol's bounds.
 	maxTextBytes, maxLocationBytes = 512, 256
 )
 
 // stream is the end of a file of output.
 type stream struct {
-	text string
-	// begin is the offset of text in the file, and modified the time of its last line.
-	begin    int64
+	// modified is the time of its last line.
 	modified time.Time
 	marks    []mark
 	// isLocal is set if only this node's tasks write it.
 	isLocal bool
+	// isOfManyNodes is set if it has more errors than one node's tasks print.
+	isOfManyNodes bool
 	// hasFailed is set if one of its tasks has failed by itself, and failedFirst if that was the first on this node.
 	hasFailed, failedFirst bool
-	// scan fills in the number of ordinary lines, and the times of the training steps.
-	lines     int
+	// The scanner fills in the position of its end, and the times of its last training steps.
+	position
 	stepTimes []time.Time
+}
+
+// position counts what a stream has before a line: ordinary lines, training steps, and the errors of crashed ranks.
+type position struct{ lines, steps, crashes int }
+
+// isFarBehind reports whether more ordinary output follows on an error than one crash has.
+func (f *finding) isFarBehind(later position) bool {
+	otherRanks := max(0, later.crashes-f.crashes-1)
+	return later.lines-f.lines > crashLines+linesPerRank*otherRanks
 }
 
 // timeAt returns when the stream reached an offset, at the latest.
@@ -52,8 +63,10 @@ func (s *stream) timeAt(offset int64) time.Time {
 	return s.marks[i].time
 }
 
-func (f *finding) isCause() bool {
-	return slices.Contains([]apiv1.ErrorKind{kindNode, kindService, kindScript, kindUnclear}, f.kind)
+func (f *finding) isCause() bool { return isCause(f.kind) }
+
+func isCause(kind apiv1.ErrorKind) bool {
+	return slices.Contains([]apiv1.ErrorKind{kindNode, kindService, kindScript, kindUnclear}, kind)
 }
 
 // precedence lists errors from those that explain most to those that explain least.
@@ -100,9 +113,9 @@ func withoutSurvived(found []*finding, streams []*stream, end time.Time) []*find
 		if f.isSupersededBy(later, hasWorkers[f.stream]) {
 			return true
 		}
-		hasCrashedAgain := later.time.Sub(f.time) > crashTime || later.lines-f.lines > crashLines
+		hasCrashedAgain := later.time.Sub(f.time) > crashTime || f.isFarBehind(later.position)
 		wasOnlyLogged := f.isCause() && f.kind != kindNode && !f.isFatal && !f.isUncaught
-		hasWrittenOn := wasOnlyLogged && f.stream.lines-f.lines > crashLines
+		hasWrittenOn := wasOnlyLogged && f.isFarBehind(f.stream.position)
 		// Buffered steps come out when their process exits, which may be some time after the error.
 		hasTrainedOn := trainedAt.Sub(f.time) > crashTime
 		// A task that has failed ended with its last line, however long the other tasks have run on.
@@ -135,7 +148,7 @@ func (f *finding) isSupersededBy(last *finding, hasWorkers bool) bool {
 func withoutHarmless(found []*finding, hasSucceeded bool) []*finding {
 	endsInCrash := map[*stream]bool{}
 	for _, f := range found {
-		if f.isUncaught && f.stream.lines-f.lines <= crashLines {
+		if f.isUncaught && !f.isFarBehind(f.stream.position) {
 			endsInCrash[f.stream] = true
 		}
 	}
@@ -149,8 +162,11 @@ func withoutHarmless(found []*finding, hasSucceeded bool) []*finding {
 type Result struct {
 	// Error is nil if none was found.
 	Error *apiv1.ProgramError
-	// FollowsPeer is set if the task that failed first had only waited for another rank, or lost one.
+	// FollowsPeer is set if the task that failed first had only waited for another rank or lost one, or if its output
+	// cannot rule that out.
 	FollowsPeer bool
+	// Unread says why the cause of a failure is unknown, if it may be in output that was not searched.
+	Unread error
 }
 
 func choose(found []*finding) (r Result) {

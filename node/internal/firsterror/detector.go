@@ -29,7 +29,7 @@ func (d *Detector) EndsUncaught(line []byte) bool {
 		if !mayBeginTraceback {
 			return false
 		}
-		d.scanner = &scanner{stream: &stream{}, givenRules: d.rules, tracebacks: map[string]*traceback{}}
+		d.scanner = newScanner(&stream{}, d.rules, 0)
 		d.linesLeft = maxTracebackLines
 	}
 	sc := d.scanner

@@ -3,8 +3,8 @@ package firsterror
 import (
 	"context"
 	"errors"
-	"io"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	// maxFileBytes holds the tracebacks and C++ frames of eight ranks. maxStepBytes bounds the delay of a step's report.
-	maxFileBytes, maxStepBytes = 256 << 10, 2 << 20
-	// readTimeout keeps a file system that hangs from delaying that report.
-	readTimeout = 2 * time.Second
+	// maxTailBytes is shared by the ends of a step's files. A crash that is found in one is read beyond that.
+	maxTailBytes = 2 << 20
+	// searchTime bounds the delay of a step's report, for which a diagnosis waits a minute.
+	searchTime = 15 * time.Second
 	// markInterval is the precision of a line's age.
 	markInterval = 10 * time.Second
 )
@@ -31,6 +31,8 @@ type File struct {
 	From int64
 	// IsLocal is set if it has only the lines of this node's tasks.
 	IsLocal bool
+	// IsPresumed is set if IsLocal only means that no other node was seen to write it.
+	IsPresumed bool
 	// HasFailed is set if its task has failed by itself, and FailedFirst if that was the first on this node.
 	HasFailed, FailedFirst bool
 }
@@ -41,6 +43,8 @@ type Step struct {
 	Files []File
 	// HasSucceeded is set if all its tasks here have exited with 0.
 	HasSucceeded bool
+	// LeavesSharedFiles is set on all its nodes but one, so that they do not all read the same large crash.
+	LeavesSharedFiles bool
 	// Recovery and Settings have the error rules of the job and of the site. Both may be nil.
 	Recovery *apiv1.RecoveryPolicy
 	Settings *apiv1.Settings
@@ -57,6 +61,8 @@ type Finder struct {
 	mu sync.Mutex
 	// marks has the growth of each spool file, oldest first. The map is replaced, not changed.
 	marks map[string][]mark
+	// open stands in for the file system in tests.
+	open func(path string) (logFile, error)
 }
 
 // Run notes how the files grow that listSpools returns, until ctx ends. They are the agent's own, and local.
@@ -91,53 +97,104 @@ func (f *Finder) marksOf(path string) []mark {
 	return f.marks[path]
 }
 
-// Find reads the ends of a step's files. It leaves out a file that cannot be read, such as a device.
+// Find searches a step's files. It leaves out a file that cannot be read, such as a device.
 func (f *Finder) Find(ctx context.Context, step Step) Result {
-	return findIn(f.read(ctx, step.Files), step)
+	ctx, cancel := context.WithTimeout(ctx, searchTime)
+	defer cancel()
+	s := search{finder: f, step: step, rules: listGivenRules(step.Recovery, step.Settings), tailBytes: maxTailBytes}
+	files := distinctFiles(step.Files)
+	for i, file := range files {
+		share := s.tailBytes / int64(len(files)-i)
+		if file.FailedFirst {
+			share = s.tailBytes
+		}
+		err := s.readFile(ctx, file, min(share, blockBytes))
+		isOutOfTime := errors.Is(err, errNoAnswer) || errors.Is(err, errTooSlow)
+		if isOutOfTime || errors.Is(err, errTooLarge) {
+			s.unread = err
+		}
+		if isOutOfTime { // The next file is probably on the same file system.
+			break
+		}
+	}
+	return s.conclude()
 }
 
-// TailBytes is how much of a file's end is searched.
-const TailBytes = maxFileBytes
+// TailBytes is how much ordinary output at a file's end is searched.
+const TailBytes = blockBytes
 
 // FindInTail returns the first error in the end of a failed task's output; nil if there is none.
 func FindInTail(tail string, recovery *apiv1.RecoveryPolicy) *apiv1.ProgramError {
-	only := &stream{text: tail, modified: time.Now(), hasFailed: true, failedFirst: true}
-	return findIn([]*stream{only}, Step{Recovery: recovery}).Error
+	only := &stream{modified: time.Now(), hasFailed: true, failedFirst: true}
+	sc := newScanner(only, listGivenRules(recovery, nil), 0)
+	for line := range splitLines([]byte(tail)) {
+		sc.scanLine(line)
+	}
+	s := search{streams: []*stream{only}, found: sc.listUnsurvived()}
+	return s.conclude().Error
 }
 
-func findIn(streams []*stream, step Step) Result {
-	rules := listGivenRules(step.Recovery, step.Settings)
-	var found []*finding
-	for _, s := range streams {
-		found = append(found, scan(s, rules)...)
-	}
-	return choose(withoutHarmless(withoutSurvived(found, streams, time.Now()), step.HasSucceeded))
+// search is one call of Find.
+type search struct {
+	finder *Finder
+	step   Step
+	rules  []rule
+	// tailBytes is what is left of maxTailBytes.
+	tailBytes int64
+	streams   []*stream
+	found     []*finding
+	// unread says why a file that may have the cause was not searched; it may be nil.
+	unread error
 }
 
-func (f *Finder) read(ctx context.Context, files []File) (streams []*stream) {
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
-	defer cancel()
-	files = distinctFiles(files)
-	left := int64(maxStepBytes)
-	for i, file := range files {
-		if ctx.Err() != nil {
-			break
-		}
-		limit := left / int64(len(files)-i)
-		if file.FailedFirst {
-			limit = left
-		}
-		var s *stream
-		err := file.Reader.Within(ctx, func() (err error) {
-			s, err = readTail(file, min(limit, maxFileBytes))
-			return err
-		})
-		if err == nil {
-			s.marks = f.marksOf(file.Path)
-			streams, left = append(streams, s), left-int64(len(s.text))
-		}
+// readFile adds the errors of a file, unless it cannot read all of the crash. The rest would show a bystander.
+func (s *search) readFile(ctx context.Context, file File, tailBytes int64) error {
+	w, open := &window{File: file, rules: s.rules}, s.finder.open
+	if open == nil {
+		open = func(path string) (logFile, error) { return rights.OpenRegular(path) }
 	}
-	return streams
+	if err := w.openTail(ctx, open, tailBytes); err != nil {
+		return err
+	}
+	defer w.close()
+	s.tailBytes -= w.end - w.begin
+
+	mayBeShared := !file.IsLocal || file.IsPresumed
+	isLeftToOtherNode := mayBeShared && s.step.LeavesSharedFiles
+	limit := int64(maxCrashBytes)
+	if isLeftToOtherNode {
+		limit = maxNodeCrashBytes
+	}
+	var err error
+	if isOneOfMany := tailBytes < blockBytes && !mayBeShared; !isOneOfMany {
+		err = w.widen(ctx, limit)
+	}
+	isOfManyNodes := mayBeShared && w.end-w.begin > maxNodeCrashBytes
+	text := &stream{
+		modified: w.modified, marks: s.finder.marksOf(file.Path), isOfManyNodes: isOfManyNodes,
+		isLocal: file.IsLocal && !isOfManyNodes, hasFailed: file.HasFailed, failedFirst: file.FailedFirst,
+	}
+	s.streams = append(s.streams, text)
+	if isLeftToOtherNode && errors.Is(err, errTooLarge) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	found, err := w.scan(ctx, text)
+	s.found = append(s.found, found...)
+	return err
+}
+
+func (s *search) conclude() Result {
+	r := choose(withoutHarmless(withoutSurvived(s.found, s.streams, time.Now()), s.step.HasSucceeded))
+	if slices.ContainsFunc(s.streams, func(text *stream) bool { return text.failedFirst && text.isOfManyNodes }) {
+		r.FollowsPeer = true
+	}
+	if s.unread != nil && !s.step.HasSucceeded && !isCause(r.Error.GetKind()) {
+		r.Unread, r.FollowsPeer = s.unread, true
+	}
+	return r
 }
 
 // distinctFiles returns each path once, with the worst end of its tasks, and those of failed tasks first.
@@ -154,29 +211,4 @@ func distinctFiles(files []File) (distinct []File) {
 	take(func(f File) bool { return f.HasFailed })
 	take(func(File) bool { return true })
 	return distinct
-}
-
-func readTail(file File, limit int64) (*stream, error) {
-	opened, err := rights.OpenRegular(file.Path)
-	if err != nil {
-		return nil, err
-	}
-	defer opened.Close()
-	info, err := opened.Stat()
-	if err != nil {
-		return nil, err
-	}
-	if wasTruncated := file.From > info.Size(); wasTruncated {
-		file.From = 0
-	}
-	begin := max(file.From, info.Size()-limit)
-	data := make([]byte, info.Size()-begin)
-	n, err := opened.ReadAt(data, begin)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, err
-	}
-	return &stream{
-		text: string(data[:n]), begin: begin, modified: info.ModTime(),
-		isLocal: file.IsLocal, hasFailed: file.HasFailed, failedFirst: file.FailedFirst,
-	}, nil
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/node/internal/trainlog"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // This file finds the errors in one stream of output.
@@ -21,6 +22,10 @@ const (
 	// stepsToSurvive is how many training steps after an error show that the program got over it. Another rank may
 	// still log one.
 	stepsToSurvive = 2
+	// keptOfClass is how many of the first, and of the last, errors of one class are kept of a large crash.
+	keptOfClass = 128
+	// maxRemembered bounds the labels and the step numbers that a scanner knows.
+	maxRemembered = 4096
 )
 
 var (
@@ -50,8 +55,7 @@ type finding struct {
 	workerCode          uint32
 	// time is when it was written, at the latest.
 	time time.Time
-	// lines and steps count the ordinary lines and the training steps before it.
-	lines, steps int
+	position
 }
 
 // traceback is where one process is in printing a Python traceback.
@@ -74,27 +78,62 @@ type scanner struct {
 	// tracebacks has an entry for each label, because the lines of processes are mixed.
 	tracebacks map[string]*traceback
 	found      []*finding
+	// isSeen has the training steps so far, because several ranks may log each.
+	isSeen map[uint64]bool
 	// offset is the end of the current line.
 	offset int64
 }
 
-// scan returns the errors of a stream after which it shows no more training.
-func scan(s *stream, givenRules []rule) []*finding {
-	sc := &scanner{stream: s, givenRules: givenRules, tracebacks: map[string]*traceback{}, offset: s.begin}
-	isSeen := map[uint64]bool{} // Several ranks may log each step. 0 stands for any step whose number is not known.
-	for line := range strings.Lines(strings.ReplaceAll(s.text, "\r", "\n")) {
-		sc.offset += int64(len(line))
-		line = strings.TrimRight(line[:min(len(line), maxLineBytes)], " \n")
-		if strings.Contains(line, "\x1b") {
-			line = colours.ReplaceAllString(line, "")
-		}
-		if step, isStep := trainlog.FindStep(line); isStep && !isSeen[step] {
-			isSeen[step] = step > 0
-			s.stepTimes = append(s.stepTimes, s.timeAt(sc.offset))
-		}
-		sc.readLine(line)
+func newScanner(s *stream, givenRules []rule, offset int64) *scanner {
+	return &scanner{
+		stream: s, givenRules: givenRules, offset: offset, tracebacks: map[string]*traceback{}, isSeen: map[uint64]bool{},
 	}
-	return slices.DeleteFunc(sc.found, func(f *finding) bool { return len(s.stepTimes)-f.steps >= stepsToSurvive })
+}
+
+// scanLine takes in the next line, with its end.
+func (sc *scanner) scanLine(line string) {
+	sc.offset += int64(len(line))
+	// A finding must not keep the whole chunk in memory.
+	line = strings.Clone(strings.TrimRight(line[:min(len(line), maxLineBytes)], " \n"))
+	if strings.Contains(line, "\x1b") {
+		line = colours.ReplaceAllString(line, "")
+	}
+	if step, isStep := trainlog.FindStep(line); isStep && !sc.isSeen[step] {
+		sc.isSeen[step] = step > 0 // 0 stands for any step whose number is not known.
+		s := sc.stream
+		s.steps++
+		s.stepTimes = append(s.stepTimes[max(0, len(s.stepTimes)-stepsToSurvive+1):], s.timeAt(sc.offset))
+	}
+	sc.readLine(line)
+}
+
+// listUnsurvived returns the errors after which the stream shows no more training.
+func (sc *scanner) listUnsurvived() []*finding {
+	sc.found = slices.DeleteFunc(sc.found, func(f *finding) bool { return sc.stream.steps-f.steps >= stepsToSurvive })
+	return sc.found
+}
+
+// forgetRepeats bounds the scanner's memory. The cause may come amid its consequences, so each class has its own room.
+func (sc *scanner) forgetRepeats() {
+	type class struct {
+		kind                apiv1.ErrorKind
+		isFatal, isUncaught bool
+	}
+	total, seen := map[class]int{}, map[class]int{}
+	for _, f := range sc.listUnsurvived() {
+		total[class{f.kind, f.isFatal, f.isUncaught}]++
+	}
+	sc.found = slices.DeleteFunc(sc.found, func(f *finding) bool {
+		c := class{f.kind, f.isFatal, f.isUncaught}
+		seen[c]++
+		return seen[c] > keptOfClass && seen[c] <= total[c]-keptOfClass
+	})
+	if len(sc.tracebacks) > maxRemembered {
+		clear(sc.tracebacks)
+	}
+	if len(sc.isSeen) > maxRemembered {
+		clear(sc.isSeen)
+	}
 }
 
 func (sc *scanner) readLine(line string) {
@@ -148,7 +187,7 @@ var topFunctions = []string{"", "<module>", "_run_module_as_main", "_bootstrap",
 
 func (sc *scanner) newFinding(line, message string) *finding {
 	s := sc.stream
-	return &finding{stream: s, text: line, message: message, time: s.timeAt(sc.offset), lines: s.lines, steps: len(s.stepTimes)}
+	return &finding{stream: s, text: line, message: message, time: s.timeAt(sc.offset), position: s.position}
 }
 
 func (sc *scanner) readException(f *finding, tb *traceback) {
@@ -158,6 +197,9 @@ func (sc *scanner) readException(f *finding, tb *traceback) {
 	f.rule = cmp.Or(match(sc.givenRules, lower), match(lineRules, lower), match(exceptionRules, lower), otherException)
 	f.location, f.isFatal, f.isException = ended.location, !ended.isCaught, true
 	f.isUncaught = f.isFatal && ended.isOpen
+	if !ended.isIgnored {
+		sc.countCrash(f)
+	}
 	if ended.isIgnored || f.kind == kindIgnore {
 		return
 	}
@@ -201,7 +243,15 @@ func (sc *scanner) readOtherLine(f *finding) {
 		sc.stream.lines++
 		return
 	}
+	sc.countCrash(f)
 	sc.found = append(sc.found, f)
+}
+
+// countCrash counts an error if it is a rank's last, and not one that a program logs and gets over.
+func (sc *scanner) countCrash(f *finding) {
+	if f.isUncaught || f.kind == kindTimeout || f.kind == kindPeer {
+		sc.stream.crashes++
+	}
 }
 
 // builtInRuleFor returns the rule for a line that is no exception; nil if the line is no error.
