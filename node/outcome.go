@@ -129,6 +129,9 @@ func (a *Agent) reportEnd(ctx context.Context, s *step) bool {
 	if failure != nil {
 		failure.FollowsPeer = found.FollowsPeer
 	}
+	if found.Unread != nil && ctx.Err() == nil {
+		a.warnOfUnknownCause(ctx, s, found.Unread)
+	}
 	a.mu.Lock()
 	report := s.endReport(a.wanted(s))
 	if end := report.GetStepEnded(); end != nil {

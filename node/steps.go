@@ -12,6 +12,7 @@ import (
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
 	"github.com/muster-hpc/muster/node/internal/containers"
+	"github.com/muster-hpc/muster/node/internal/joblog"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/ops/wake"
 )
@@ -110,6 +111,9 @@ type step struct {
 	isInputUnfinished bool
 	inputCutAt        time.Duration
 
+	// redirections has the files to which its processes have sent their errors.
+	redirections joblog.Redirections
+
 	stages stages
 }
 
@@ -146,6 +150,7 @@ func (s *step) closePort() {
 
 // follow speaks with a step's supervisor until the step is over and reported. handle is nil if the step is adopted.
 func (a *Agent) follow(ctx context.Context, s *step, handle *run.Handle) {
+	defer a.watchRedirections(ctx, s)()
 	live := &liveness{timeouts: a.timeouts.ping, now: a.boot}
 	for {
 		if handle == nil {

@@ -1,7 +1,9 @@
 package recovery
 
 import (
+	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -55,4 +57,44 @@ esac
 		t.Errorf("one task of the array should have failed:\n%s", states)
 	}
 	says("sinfo -h -n n2 -o %T", "idle")
+}
+
+func TestTheFirstErrorIsFoundInASharedLogOf16384Ranks(t *testing.T) {
+	t.Parallel()
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "2")
+	traceback := "Traceback (most recent call last):\n  File \"train.py\", line 4, in <module>\n" +
+		strings.Repeat("  File \"/opt/"+strings.Repeat("deep/", 20)+"module.py\", line 1750, in forward\n", 19) +
+		"RuntimeError: Connection closed by peer\n"
+	crash := "RuntimeError: CUDA error: uncorrectable ECC error encountered\n" + strings.Repeat(traceback, 16383)
+	if err := os.WriteFile(filepath.Join(c.Dir, "crash"), []byte(crash), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	// The second node has the fault. The first reads the log, and must not take the error for its own.
+	task := c.Script("task", `#!/bin/sh
+[ $MUSTER_ATTEMPT = 1 ] || exit 0
+sleep 2
+if [ $SLURM_PROCID = 1 ]; then cat crash >&2; touch $SLURM_JOB_ID.printed; fi
+until [ -e $SLURM_JOB_ID.printed ]; do sleep 0.1; done
+exit 1
+`)
+	appends := "srun sh -c '" + task + " >> shared.log 2>&1'"
+	for i, job := range []struct{ script, option, outcome string }{
+		{"cat crash; exit 1", "--no-requeue", "FAILED USER_CODE"},
+		{appends, "--no-requeue", "FAILED USER_CODE"},
+		{appends, "--auto-resume", "COMPLETED USER_CODE -"},
+	} {
+		id := strconv.Itoa(i + 1)
+		sbatch(c, "job"+id, job.script, job.option)
+		awaitOutcome(t, c, "job"+id, job.outcome)
+		got := c.Must(c.Dir, "muster", "postmortem", id)
+		if !strings.Contains(got, "uncorrectable ECC") || strings.Contains(got, "Blamed") {
+			t.Errorf("%+v:\n%s", job, got)
+		}
+	}
+	sbatch(c, "flood", "cat crash crash crash crash crash crash; exit 1")
+	awaitOutcome(t, c, "flood", "FAILED USER_CODE")
+	if got := c.Must(c.Dir, "muster", "postmortem", "4"); strings.Contains(got, "First error") || !strings.Contains(got, "256 MiB") {
+		t.Errorf("beyond the limit:\n%s", got)
+	}
+	checkNothingCharged(t, c, "n1", "n2")
 }

@@ -51,6 +51,8 @@ type finding struct {
 type search struct {
 	next   time.Time
 	isBusy atomic.Bool
+	// wantsStderr limits the search to the standard errors with certain paths; it may be nil.
+	wantsStderr func(path string) bool
 }
 
 // run returns nothing if no search is due.
@@ -66,7 +68,7 @@ func (s *search) run(ctx context.Context, user userThreads, processes func() map
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		began := readThreadTime()
-		p := &pass{user: user, byName: map[mountedPath]*finding{}}
+		p := &pass{user: user, wantsStderr: s.wantsStderr, byName: map[mountedPath]*finding{}}
 		for step, pids := range processes() {
 			for _, pid := range slices.Sorted(slices.Values(pids)) {
 				procowner.Do(pid, func() { p.searchProcess(step, pid) })
@@ -91,8 +93,9 @@ func readThreadTime() time.Duration {
 
 // pass is one search.
 type pass struct {
-	user     userThreads
-	findings []*finding
+	user        userThreads
+	wantsStderr func(path string) bool
+	findings    []*finding
 	// byName spares the file system a question for each process that has inherited a file. A value may be nil.
 	byName map[mountedPath]*finding
 	cost   time.Duration
@@ -112,6 +115,13 @@ func (p *pass) searchProcess(step uint32, pid int) {
 	// What a job starts through sudo, or another process that has got its id, is not the user's to look into.
 	var stat unix.Stat_t
 	if unix.Fstat(int(dir.Fd()), &stat) != nil || os.Geteuid() == 0 && stat.Uid != p.user.UID {
+		return
+	}
+	if p.wantsStderr != nil {
+		d := descriptor{pid: pid, number: "2"}
+		if d.path, _ = os.Readlink(d.link()); filepath.IsAbs(d.path) && d.path != os.DevNull && p.wantsStderr(d.path) {
+			p.takeDescriptor(step, d)
+		}
 		return
 	}
 	numbers, _ := dir.Readdirnames(maxDescriptors)
