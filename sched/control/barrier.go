@@ -2,6 +2,8 @@ package control
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -10,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -27,6 +30,8 @@ const (
 	startFirst, startMost = 50 * time.Millisecond, 5 * time.Second
 	// namedNodes is how many nodes a sentence names.
 	namedNodes = 3
+	// maxBlamedLate is about a rack. More nodes that are late together have waited for something that they share.
+	maxBlamedLate = 32
 )
 
 // workKey names what the barrier watches: an attempt that prepares, a step of a running one that does, or an attempt that was told that it will be
@@ -66,6 +71,8 @@ type waiting struct {
 	agentWasAway bool
 	fetch        imageFetch
 	prolog       prologWait
+	// isTooLarge is set if its start does not fit into a log entry.
+	isTooLarge bool
 	// panics counts the looks at it that have panicked.
 	panics int
 }
@@ -155,13 +162,19 @@ func (g *launchBarrier) recoverWork(key workKey, w *waiting, at time.Time) (*log
 	case w.panics == 1 || key.isNotice:
 		w.backOff(at)
 		return nil, w.notUntil.Sub(at)
-	case key.isStep:
-		return &logv1.Command{Op: &logv1.Command_EndStep{EndStep: &logv1.EndStep{
-			JobId: key.job, StepId: key.step, Fence: w.fence, State: apiv1.StepState_STEP_STATE_FAILED, Sentence: message}}}, 0
-	default:
+	case !key.isStep:
 		g.r.setAside.add(key.job)
-		return failLaunchCommand(key, w, message, 0), 0
 	}
+	return giveUpCommand(key, w, message), 0
+}
+
+// giveUpCommand ends a step or an attempt that cannot start, through no fault of a node.
+func giveUpCommand(key workKey, w *waiting, message string) *logv1.Command {
+	if !key.isStep {
+		return failLaunchCommand(key, w, message, 0)
+	}
+	return &logv1.Command{Op: &logv1.Command_EndStep{EndStep: &logv1.EndStep{
+		JobId: key.job, StepId: key.step, Fence: w.fence, State: apiv1.StepState_STEP_STATE_FAILED, Sentence: message}}}
 }
 
 // nextCommand returns the command that starts something, replaces nodes of it or gives it up, or nil and when to look again.
@@ -210,6 +223,10 @@ func (g *launchBarrier) nextCommand(v *fsm.View, key workKey, w *waiting, at tim
 		return nil, barrierIdle // The end of the attempt before is a change, and wakes the barrier.
 	case missing == 0 && key.isStep && fsm.AwaitsFormerHolder(v.Attempt(key.job, key.attempt), v.Step(key.job, key.attempt, key.step)):
 		return nil, barrierIdle // So is that node's cleanup.
+	case missing == 0 && w.isTooLarge:
+		const message = "the addresses and ports of its %d nodes exceed the limit of 256 KiB for one start; " +
+			"use fewer nodes, or give the nodes shorter task addresses"
+		return giveUpCommand(key, w, fmt.Sprintf(message, len(nodes))), 0
 	case missing == 0:
 		return g.startCommand(key, w, nodes), 0
 	case at.Sub(w.timeoutStart()) >= timeout:
@@ -460,7 +477,10 @@ func (g *launchBarrier) timeoutCommand(v *fsm.View, key workKey, w *waiting, nod
 	if cmd := g.replace(v, key, w, len(nodes), late, &logv1.Place{Unprepared: blamed, Sentence: sentence}); cmd != nil {
 		return cmd
 	}
-	if len(blamed) == 0 {
+	switch {
+	case len(late) > maxBlamedLate:
+		return failLaunchCommand(key, w, sentence+"; so many point to something that they share, such as slow storage", 0)
+	case len(blamed) == 0:
 		return failLaunchCommand(key, w, sentence+": the agent is not responding", 0)
 	}
 	return failLaunchCommand(key, w, sentence, blamed[0])
@@ -473,6 +493,8 @@ func (g *launchBarrier) propose(ctx context.Context, key workKey, w *waiting, cm
 		result, err := g.r.decide(ctx, cmd)
 		g.mu.Lock()
 		w.busy = false
+		isStart := cmd.GetStartAttempt() != nil || cmd.GetStartStep() != nil
+		w.isTooLarge = w.isTooLarge || isStart && errors.Is(err, replica.ErrTooLarge)
 		w.backOff(g.clock()) // After a success the next view no longer has it; until then it is not proposed again.
 		g.mu.Unlock()
 		switch {

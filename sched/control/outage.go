@@ -37,7 +37,7 @@ func (g *launchBarrier) waitsForAgent(w *waiting, at time.Time) bool {
 // blameworthy returns the late nodes that are charged a launch failure: not those whose agents are away or unheard, which never tried.
 // In a mass outage the controllers may not have heard them.
 func (g *launchBarrier) blameworthy(v *fsm.View, late []uint32) []uint32 {
-	if g.r.nodes.IsMassOutage() {
+	if g.r.nodes.IsMassOutage() || len(late) > maxBlamedLate {
 		return nil
 	}
 	silent := g.r.unavailableNodes()

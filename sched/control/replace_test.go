@@ -141,3 +141,54 @@ func TestAJobThatNoNodeCanPrepareIsHeldAfterABoundedNumberOfAttempts(t *testing.
 		})
 	}
 }
+
+func TestNoNodeIsChargedIfManyAreLateTogether(t *testing.T) {
+	const size = maxBlamedLate + 8
+	for _, c := range []struct{ late, free, wantCharged int }{
+		{maxBlamedLate + 1, 0, 0}, {maxBlamedLate + 1, size, 0}, {2, 0, 1}, {2, size, 2},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t, &apiv1.Settings{PrepareTimeoutMs: 10_000}, Faults{})
+			defer r.end()
+			for _, a := range r.cluster(size + c.free)[1 : 1+c.late] {
+				a.lazy.Store(true)
+			}
+			id := r.submit(spec(size))
+			r.eventually(15*time.Second, "the timeout", func() bool {
+				a := r.log.View().Attempt(id, 1)
+				return a.GetEndTime() != nil || a.GetFence().GetPlacement() > 1
+			})
+			charged := 0
+			for n := range r.log.View().Nodes() {
+				charged += int(n.LaunchFailures)
+			}
+			if charged != c.wantCharged {
+				t.Errorf("%+v: %d nodes were charged", c, charged)
+			}
+		})
+	}
+}
+
+func TestAStartThatFitsNoLogEntryHoldsTheJobAndNamesTheLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil, Faults{})
+		defer r.end()
+		for _, a := range r.cluster(3) {
+			a.tidy.Store(true)
+		}
+		r.log.mu.Lock()
+		r.log.isTooLarge = func(cmd *logv1.Command) bool { return len(cmd.GetStartAttempt().GetPrepared()) > 2 }
+		r.log.mu.Unlock()
+		wide := r.submit(spec(3))
+		r.eventually(time.Minute, "held", func() bool { return r.job(wide).Status.Held != 0 })
+		if said := r.job(wide).Status.Sentence; !strings.Contains(said, "its 3 nodes exceed the limit of 256 KiB") {
+			t.Errorf("the job says %q", said)
+		}
+		for n := range r.log.View().Nodes() {
+			if n.LaunchFailures > 0 {
+				t.Errorf("node %s was charged", n.Spec.Name)
+			}
+		}
+		r.eventually(5*time.Second, "a smaller job runs", r.running(r.submit(spec(2))))
+	})
+}

@@ -32,14 +32,16 @@ const commitTime = time.Millisecond
 
 // fakeLog is one member's log without Raft: the real state machine behind it, one command an entry.
 type fakeLog struct {
-	mu      sync.Mutex
-	machine *fsm.Machine
-	index   uint64
-	term    uint64
-	view    *fsm.View
-	next    chan struct{}
-	digests map[uint64]uint64
-	servers []replica.Server
+	// isTooLarge stands in for the limit of an entry; it may be nil.
+	isTooLarge func(*logv1.Command) bool
+	mu         sync.Mutex
+	machine    *fsm.Machine
+	index      uint64
+	term       uint64
+	view       *fsm.View
+	next       chan struct{}
+	digests    map[uint64]uint64
+	servers    []replica.Server
 	// paused: nothing commits until it is closed.
 	paused chan struct{}
 	// before is called before a command is applied; a refusal from it is the result.
@@ -81,6 +83,9 @@ func (l *fakeLog) Propose(ctx context.Context, cmd *logv1.Command) (*logv1.Resul
 	defer l.mu.Unlock()
 	if l.term != term {
 		return nil, replica.ErrNotLeader
+	}
+	if l.isTooLarge != nil && l.isTooLarge(cmd) {
+		return nil, replica.ErrTooLarge
 	}
 	if l.before != nil {
 		if refusal := l.before(cmd); refusal != nil {
