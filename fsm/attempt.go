@@ -141,6 +141,9 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 		m.warn(m.s.Attempt(a.JobId, a.Number), apiv1.AttemptWarning_KIND_SEVERAL_TRAININGS, severalTrainingsMessage)
 	}
 	m.warnOfBadSave(next)
+	if missed := describeMissedLocal(&m.s.View, next); missed != "" && c.LocalResume == nil {
+		m.warn(m.s.Attempt(a.JobId, a.Number), apiv1.AttemptWarning_KIND_MISSED_LOCAL_CHECKPOINT, missed)
+	}
 	m.touchPlacement(a.Placement)
 	return &logv1.Result{Attempt: a.Number}
 }

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"time"
 
@@ -27,6 +28,18 @@ func acceptLocalResume(v *View, a *apiv1.Attempt, offered *apiv1.ResumePoint) *a
 		return nil
 	}
 	return &apiv1.ResumePoint{Attempt: offered.Attempt, Branch: offered.Branch, Step: offered.Step, SaveTime: offered.SaveTime}
+}
+
+// describeMissedLocal returns the warning for an attempt whose nodes offer no local checkpoint; "" if it would have used none.
+func describeMissedLocal(v *View, a *apiv1.Attempt) string {
+	if v.Level() < level.MissedLocalCheckpoints {
+		return ""
+	}
+	missed := acceptLocalResume(v, a, lastStartedBefore(v, a).GetLocalCheckpoint())
+	if missed == nil {
+		return ""
+	}
+	return fmt.Sprintf("the newest local checkpoint (%d) was not used, because a part of it was lost or was not fetched in time", missed.Step)
 }
 
 // doubtAboutLocal says why the attempt after last does not resume from a local checkpoint; "" if it does. shared may be nil.

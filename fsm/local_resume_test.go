@@ -14,7 +14,8 @@ func startLocalSaver(t *testing.T) (*rig, uint32, *apiv1.Fence) {
 	return startGang(t, spec)
 }
 
-// restartWithLocalSet fails a job, and starts it on some nodes that offer a local checkpoint. It reports whether that was accepted.
+// restartWithLocalSet fails a job, and starts it on some nodes that offer a local checkpoint, unless writer is 0.
+// It reports whether that was accepted.
 func (r *rig) restartWithLocalSet(job, writer uint32, step uint64, nodes ...uint32) bool {
 	r.t.Helper()
 	r.ms += 60_000
@@ -27,10 +28,11 @@ func (r *rig) restartWithLocalSet(job, writer uint32, step uint64, nodes ...uint
 	if refusal := r.placeOn(job, p); refusal != "" {
 		r.t.Fatalf("attempt %d was refused: %s", a.Number+1, refusal)
 	}
-	r.must(member, &logv1.StartAttempt{
-		JobId: job, Fence: r.m.s.Attempt(job, a.Number+1).Fence, Prepared: prepared(p),
-		LocalResume: &apiv1.ResumePoint{Attempt: writer, Step: step, SaveTime: r.stamp()},
-	})
+	start := &logv1.StartAttempt{JobId: job, Fence: r.m.s.Attempt(job, a.Number+1).Fence, Prepared: prepared(p)}
+	if writer > 0 {
+		start.LocalResume = &apiv1.ResumePoint{Attempt: writer, Step: step, SaveTime: r.stamp()}
+	}
+	r.must(member, start)
 	return r.check().Attempt(job, a.Number+1).LocalResume != nil
 }
 
@@ -55,6 +57,19 @@ func TestALocalCheckpointCountsOnlyIfItIsNewerAndOfTheLastAttemptsLineage(t *tes
 	} {
 		if got := r.restartWithLocalSet(job, c.writer, c.step, c.nodes...); got != c.want {
 			t.Errorf("%s: accepted is %v", c.name, got)
+		}
+	}
+}
+
+func TestAStartWithoutANewerLocalCheckpointIsWarnedOf(t *testing.T) {
+	for localStep, want := range map[uint64]int{120: 1, 100: 0} {
+		r, job, fence := startLocalSaver(t)
+		r.commit(job, fence, 100)
+		r.ms += 60_000
+		r.report(1, job, fence, &apiv1.ResumePoint{Attempt: 1, Step: localStep, SaveTime: r.stamp()})
+		r.restartWithLocalSet(job, 0, 0, 1, 2)
+		if got := r.m.s.Attempt(job, 2).Warnings; len(got) != want {
+			t.Errorf("after local step %d: %v", localStep, got)
 		}
 	}
 }

@@ -371,6 +371,8 @@ const (
 	VanishedSaves = 12
 	// LateCollectiveCounts asks NCCL only after the verdict on a hang, and lets odd stacks outrank its counts.
 	LateCollectiveCounts = 12
+	// MissedLocalCheckpoints warns when an attempt starts without the local checkpoint that it should have had.
+	MissedLocalCheckpoints = 12
 	// Policies stores with each job what Muster may do to it, and records what it has done or would have.
 	Policies = 12
 )

@@ -618,6 +618,8 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Attempt.storage_fault":          OutlastedOutages,
 	"muster.api.v1.Intervention.KIND_FULL_STORAGE": OutlastedOutages,
 
+	"muster.api.v1.AttemptWarning.KIND_MISSED_LOCAL_CHECKPOINT": MissedLocalCheckpoints,
+
 	"muster.api.v1.RecoveryPolicy.policy":       Policies,
 	"muster.api.v1.RecoveryPolicy.error_rules":  Policies,
 	"muster.api.v1.UpdateJobRequest.policy":     Policies,

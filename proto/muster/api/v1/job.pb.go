@@ -2039,6 +2039,8 @@ const (
 	AttemptWarning_KIND_UNCAUGHT_ERROR AttemptWarning_Kind = 8
 	// The step rate has fallen, and stayed low.
 	AttemptWarning_KIND_SLOW_STEPS AttemptWarning_Kind = 9
+	// The attempt did not get the newer local checkpoint that the job had saved (feature level 12).
+	AttemptWarning_KIND_MISSED_LOCAL_CHECKPOINT AttemptWarning_Kind = 10
 	// The program may load a checkpoint that is torn or has diverged, which Muster sets aside only in a declared directory.
 	AttemptWarning_KIND_NEEDS_CHECKPOINT_DIR AttemptWarning_Kind = 20
 )
@@ -2056,20 +2058,22 @@ var (
 		7:  "KIND_LIKELY_DIVERGED",
 		8:  "KIND_UNCAUGHT_ERROR",
 		9:  "KIND_SLOW_STEPS",
+		10: "KIND_MISSED_LOCAL_CHECKPOINT",
 		20: "KIND_NEEDS_CHECKPOINT_DIR",
 	}
 	AttemptWarning_Kind_value = map[string]int32{
-		"KIND_UNSPECIFIED":          0,
-		"KIND_FAILED_STEP":          1,
-		"KIND_RESUMED_EARLIER":      2,
-		"KIND_RESUMED_LATER":        3,
-		"KIND_SEVERAL_TRAININGS":    4,
-		"KIND_DIVERGED_WEIGHTS":     5,
-		"KIND_UNREAD_OUTPUT":        6,
-		"KIND_LIKELY_DIVERGED":      7,
-		"KIND_UNCAUGHT_ERROR":       8,
-		"KIND_SLOW_STEPS":           9,
-		"KIND_NEEDS_CHECKPOINT_DIR": 20,
+		"KIND_UNSPECIFIED":             0,
+		"KIND_FAILED_STEP":             1,
+		"KIND_RESUMED_EARLIER":         2,
+		"KIND_RESUMED_LATER":           3,
+		"KIND_SEVERAL_TRAININGS":       4,
+		"KIND_DIVERGED_WEIGHTS":        5,
+		"KIND_UNREAD_OUTPUT":           6,
+		"KIND_LIKELY_DIVERGED":         7,
+		"KIND_UNCAUGHT_ERROR":          8,
+		"KIND_SLOW_STEPS":              9,
+		"KIND_MISSED_LOCAL_CHECKPOINT": 10,
+		"KIND_NEEDS_CHECKPOINT_DIR":    20,
 	}
 )
 
@@ -15934,10 +15938,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04step\x18\x02 \x01(\x04R\x04step\x12$\n" +
 	"\vloss_micros\x18\x03 \x01(\x12H\x00R\n" +
 	"lossMicros\x88\x01\x01B\x0e\n" +
-	"\f_loss_micros\"\xff\x02\n" +
+	"\f_loss_micros\"\xa1\x03\n" +
 	"\x0eAttemptWarning\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".muster.api.v1.AttemptWarning.KindR\x04kind\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"\x9a\x02\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xbc\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10KIND_FAILED_STEP\x10\x01\x12\x18\n" +
@@ -15948,7 +15952,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x12KIND_UNREAD_OUTPUT\x10\x06\x12\x18\n" +
 	"\x14KIND_LIKELY_DIVERGED\x10\a\x12\x17\n" +
 	"\x13KIND_UNCAUGHT_ERROR\x10\b\x12\x13\n" +
-	"\x0fKIND_SLOW_STEPS\x10\t\x12\x1d\n" +
+	"\x0fKIND_SLOW_STEPS\x10\t\x12 \n" +
+	"\x1cKIND_MISSED_LOCAL_CHECKPOINT\x10\n" +
+	"\x12\x1d\n" +
 	"\x19KIND_NEEDS_CHECKPOINT_DIR\x10\x14\"\xa3\x01\n" +
 	"\tBadOutput\x12\x1b\n" +
 	"\tgood_step\x18\x01 \x01(\x04R\bgoodStep\x127\n" +
