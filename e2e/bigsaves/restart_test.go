@@ -176,6 +176,25 @@ func TestHeavyMetadataOf4GiBTakesLittleMemoryAndIsNotReadAgain(t *testing.T) {
 	}
 }
 
+// The scans before the restart stop at the newest save, so the others are recorded only later.
+func TestRetentionReachesTheSavesThatARestartHasPassedOver(t *testing.T) {
+	t.Parallel()
+	r, dir := trial{shape: megatron, ranks: 1024}, t.TempDir()
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "1", "--gpus", "0")
+	c.Must(c.Dir, "muster", "apply", "-f", c.Script("site.yaml", "settings: {checkpoint_scan_s: 5}\n"))
+	staged := t.TempDir()
+	for step := 1; step <= 12; step++ {
+		r.finish(r.save(t, staged, step))
+	}
+	c.Must(c.Dir, "sbatch", "--auto-resume", "--checkpoint-accept=nan", "--checkpoint-keep=2", "--checkpoint-dir="+dir, "--wrap",
+		fmt.Sprintf(`[ $MUSTER_ATTEMPT = 1 ] || exec sleep 999; sleep 1; for save in %s/*; do find $save -exec touch {} +; done; mv %[1]s/* %s; exit 1`,
+			staged, dir))
+	c.Eventually(time.Minute, "only two saves are left", func() bool {
+		left, _ := filepath.Glob(dir + "/iter_*")
+		return len(left) == 2
+	})
+}
+
 // The job's program writes as much as a save has, and names the directory.
 func TestTheSearchFindsAWideSaveAmong500(t *testing.T) {
 	t.Parallel()

@@ -55,11 +55,14 @@ func (b *book) noteVerdicts(a Attempt, found []checkpoint.Found) {
 // passOverBehind marks the postponed checkpoints that are no news when a later scan gets to them. The ledger has them or
 // has forgotten them, or they are so many that they would push newer ones out of it.
 func (b *book) passOverBehind(a Attempt, postponed []checkpoint.Found) {
-	entries := a.listEntries()
+	const fullLedger = 128
+	entries, ledger := a.listEntries(), a.Order.GetLedger()
+	// The ledger comes only once the earlier attempts are cleaned up, and never from older controllers.
+	mayHaveForgotten := len(ledger.GetCheckpoints()) >= fullLedger || ledger == nil && a.Order.GetAlone() && len(entries) > 0
 	slices.SortStableFunc(postponed, func(x, y checkpoint.Found) int { return cmp.Compare(y.Step, x.Step) })
 	for i, f := range postponed {
 		isEntered := slices.ContainsFunc(entries, func(c *apiv1.Checkpoint) bool { return c.GetPath() == f.Path })
-		isForgotten := len(entries) > 0 && !slices.ContainsFunc(entries, func(c *apiv1.Checkpoint) bool { return c.GetStep() <= f.Step })
+		isForgotten := mayHaveForgotten && !slices.ContainsFunc(entries, func(c *apiv1.Checkpoint) bool { return c.GetStep() <= f.Step })
 		if b.known[f.Path] == nil && (isEntered || isForgotten || i >= maxTold) {
 			b.known[f.Path] = &nodev1.KnownCheckpoint{Path: f.Path, Verdict: unknown}
 		}

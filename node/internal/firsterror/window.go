@@ -131,15 +131,20 @@ func (w *window) widen(ctx context.Context, limit int64) error {
 func findCrash(block []byte, rules []rule) (offset int64, isCrash bool) {
 	s := &stream{}
 	sc := newScanner(s, rules, 0)
+	exceptions := 0 // Many programs catch the exception, print its traceback, and exit.
 	for line := range splitLines(block) {
-		if s.crashes == 0 {
+		if s.crashes+exceptions == 0 {
 			offset = sc.offset
 		}
-		if sc.scanLine(line); s.crashes == sampledErrors {
+		before := len(sc.found)
+		if sc.scanLine(line); len(sc.found) > before && sc.found[before].isException {
+			exceptions++
+		}
+		if max(s.crashes, exceptions) == sampledErrors {
 			break
 		}
 	}
-	return offset, s.crashes > 0 && s.steps < stepsToSurvive
+	return offset, (s.crashes > 0 || exceptions == sampledErrors) && s.steps < stepsToSurvive
 }
 
 // scan returns the errors in the window, and fills in their stream.

@@ -72,6 +72,7 @@ func TestTheFirstErrorSurvivesTheTracebacksOfAllRanks(t *testing.T) {
 		"lost peers":      uncaught(ecc) + lost,
 		"amid them":       lost[:half] + uncaught(ecc) + lost[half:],
 		"like causes":     uncaught(ecc) + bystanders(ranks/8, "RuntimeError: CUDA error: unspecified launch failure\n"),
+		"caught causes":   uncaught(ecc) + strings.ReplaceAll(bystanders(ranks/8, "RuntimeError: CUDA error: unspecified launch failure\n"), "<module>", "main"),
 		"stopped workers": uncaught(ecc) + bystanders(ranks/8, "api.SignalException: Process 7 got signal: 15\n"),
 		"only timeouts":   ecc + strings.Repeat(timeout+advice, ranks),
 	} {
