@@ -12,7 +12,7 @@ import (
 func ProtectionOf(v *View, job *apiv1.Job) *apiv1.Protection {
 	p := protection.Assess(v, job)
 	protection.WarnOfOverwriting(p, v.Ledger(job.Id))
-	protection.WarnOfUnseenSpins(p, v, job)
+	protection.WarnOfNodes(p, v, job)
 	return p
 }
 

@@ -132,17 +132,20 @@ func TestProtectionNamesWhatTheOptionsRuleOut(t *testing.T) {
 	s.expectAnswers("!hangs !nans !crash")
 }
 
-func TestProtectionSaysThatANodeCannotSeeASpin(t *testing.T) {
+func TestProtectionSaysWhatANodeCannotSee(t *testing.T) {
 	s := startScript(t, level.ObservedProtection)
 	hangs := func() *apiv1.ProtectionCheck { return s.protection().Checks[2] }
 	if hangs().Remedy != "" {
 		t.Errorf("a sound node gives %s", text(hangs()))
 	}
 	node := s.m.s.Node(s.m.s.Attempt(s.job, 1).Placement.Groups[0].Nodes[0])
-	node.Spec.Limitations = []string{nodestatus.SpinLimitation + "allow it"}
+	node.Spec.Limitations = []string{nodestatus.SpinLimitation + "allow it", nodestatus.MemoryLimitation}
 	p := ProtectionOf(&s.m.s.View, s.m.s.Job(s.job))
 	node.Spec.Limitations = nil
 	if c := p.Checks[2]; !strings.Contains(c.Message, "cannot tell a rank") || !strings.HasSuffix(c.Remedy, "allow it") {
+		t.Errorf("got %s", text(c))
+	}
+	if c := p.Checks[4]; !strings.Contains(c.Message, "ends the whole pod") || !strings.Contains(c.Remedy, "singleProcessOOMKill") {
 		t.Errorf("got %s", text(c))
 	}
 }

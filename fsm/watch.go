@@ -264,11 +264,8 @@ func (w *progressWatcher) conclude() {
 		return
 	}
 	report.Number = w.attempt.Hang.GetNumber() + 1
-	if step := watch.Step; step > 0 {
-		if w.m.s.Level() >= level.Policies { // The nodes' regular reports may be a minute old.
-			step = max(step, report.HighestStep)
-		}
-		report.Message += fmt.Sprintf("; the last training step was %d", step)
+	if watch.Step > 0 {
+		report.Message += fmt.Sprintf("; the last training step was %d", watch.Step)
 	}
 	if asksNCCL { // The nodes are inspected once more, now as those of a job that is known to hang.
 		w.m.inspectHang(w.m.changeAttempt(w.attempt, func(a *apiv1.Attempt) { a.Watch, a.Inspection = watch, nil }), nil, report.Message)

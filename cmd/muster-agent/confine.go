@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/nodestatus"
 
 	"github.com/muster-hpc/muster/node/run/cgroup"
 	"github.com/muster-hpc/muster/node/run/private"
@@ -32,6 +33,9 @@ func (d *declared) confinement(dir string, spec *apiv1.NodeSpec) (*cgroup.Hierar
 	} else {
 		spec.Limitations = append(spec.Limitations,
 			"no cgroup: process groups and rlimits only, so jobs' memory, CPU and device limits are not enforced (enable with --cgroups=on)")
+	}
+	if groups == nil && cgroup.FindShared().DiesWhole() {
+		spec.Limitations = append(spec.Limitations, nodestatus.MemoryLimitation)
 	}
 	spec.Limitations = append(spec.Limitations, d.hostLimitations(spec)...)
 	if !d.PrivateTmp {

@@ -47,6 +47,7 @@ var stages = []stage{
 	{"accounting", checkAccounting, defaultLease},
 	{"container", checkContainer, defaultLease},
 	{"qualify", checkQualification, defaultLease},
+	{"recovery-cases", checkRecoveryCases, longLease},
 	{"nfs-cache", checkStaleNFSCache, defaultLease},
 	{"set-aside", checkSetAside, defaultLease},
 	{"power-off", checkPowerOff, defaultLease},

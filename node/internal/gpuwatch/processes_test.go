@@ -61,6 +61,19 @@ func TestTheCgroupDecidesWhetherAProcessOnAGPUIsAStray(t *testing.T) {
 	}
 }
 
+func TestAnUnknownProcessOnAGPUIsAStrayOnlyWhileNoJobRuns(t *testing.T) {
+	const beyondAllIDs = 1 << 23
+	for _, cookies := range [][]string{nil, {"live"}} {
+		w := New(Config{
+			Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler), LiveCookies: func() []string { return cookies },
+			Monitor: &fakeGPUs{inventory: twoGPUs(), processes: []*nodev1.GpuProcess{{Uuid: "GPU-b", Pid: beyondAllIDs}}},
+		})
+		if w.scanProcesses(t.Context()); len(w.strays) != 1-len(cookies) {
+			t.Errorf("beside %d steps: %+v", len(cookies), w.strays)
+		}
+	}
+}
+
 // startProcess returns once the process has its environment, which /proc shows only some time after the exec.
 func startProcess(t *testing.T, variable string) (pid int) {
 	process := exec.CommandContext(t.Context(), "sh", "-c", "echo; read never")

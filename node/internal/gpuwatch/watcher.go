@@ -237,6 +237,9 @@ func (w *Watcher) scanProcesses(ctx context.Context) {
 		w.cfg.Log.Debug("cannot list the processes on the GPUs", "err", err)
 		return
 	}
+	if len(w.cfg.LiveCookies()) > 0 { // In a container, some drivers report the host's process ids, or none. It may be a job's.
+		processes = slices.DeleteFunc(slices.Clone(processes), func(p *nodev1.GpuProcess) bool { return !usage.IsVisible(int(p.Pid)) })
+	}
 	w.strays = gpu.Left(inventory, processes, func(pid uint32) bool { return isInJob(int(pid)) || usage.BelongsToCheck(int(pid)) })
 	if len(w.strays) > 0 {
 		w.nextScan = time.Now().Add(strayScanInterval)

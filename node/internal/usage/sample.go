@@ -11,6 +11,7 @@ import (
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
+	"github.com/muster-hpc/muster/node/internal/procowner"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/cgroup"
 	"github.com/muster-hpc/muster/ops/procstat"
@@ -91,6 +92,9 @@ func BelongsToStep(pid int, cookies []string) bool {
 	}
 	return false
 }
+
+// IsVisible reports whether a process exists here, and the agent may look into it.
+func IsVisible(pid int) bool { return procowner.Readlink(pid, "exe") != "" }
 
 // BelongsToCheck reports whether a health check started a process. Any user can set the variable, so the owner must be the agent's too.
 func BelongsToCheck(pid int) bool {

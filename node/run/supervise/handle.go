@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/node/run/cgroup"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
@@ -111,6 +112,9 @@ func (s *supervisor) start(order *supervisorv1.Start) (refusal string) {
 	}
 	s.fault("marked")
 	s.started, s.startedAt, s.phase, s.changed = now(), time.Now(), supervisorv1.Phase_PHASE_RUNNING, true
+	if s.ready.groups == nil {
+		s.kills = watchKills(cgroup.FindShared().Kills)
+	}
 	s.execute(order)
 	return ""
 }

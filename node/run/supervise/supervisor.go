@@ -11,11 +11,12 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/cgroup"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
-	"golang.org/x/sys/unix"
 )
 
 // Times are the supervisor's bounds.
@@ -111,6 +112,8 @@ type supervisor struct {
 	orphanAt    bootTime
 	dismissed   bool
 	changed     bool
+	// kills is nil unless the tasks have started without cgroups.
+	kills *killWatch
 }
 
 type heldAnswer struct {
@@ -439,11 +442,18 @@ func (s *supervisor) ended(i int, exit *apiv1.TaskExit, used *unix.Rusage) {
 		t.end(exit)
 	}
 	s.blame(t)
-	if t.usage = measured(s.ready.groups.usage(i), used); t.usage.GetMemoryKills() == 0 {
+	t.usage = measured(s.ready.groups.usage(i), used)
+	var verdict string
+	switch {
+	case t.usage.GetMemoryKills() > 0:
+		verdict = s.ready.groups.verdict(t.plan.GetRank(), s.plan.GetNode())
+	case t.bad() && !t.exit.EndedBySupervisor && s.kills.hasSeenKill():
+		verdict = fmt.Sprintf("rank %d failed just after a process was killed for memory: all jobs on %s share one limit; "+
+			"give its pod or its allocation more", t.plan.GetRank(), s.plan.GetNode())
+	default:
 		return
 	}
 	t.exit.OutOfMemory = true
-	verdict := s.ready.groups.verdict(t.plan.GetRank(), s.plan.GetNode())
 	s.log.Warn("a task was OOM-killed", "rank", t.plan.GetRank(), "verdict", verdict)
 	s.say(strings.ToUpper(verdict[:1]) + verdict[1:] + ".")
 	s.print(i, s.voice()+verdict)
@@ -516,6 +526,7 @@ func (s *supervisor) seal(last supervisorv1.Phase) {
 	s.input.close()
 	s.mpi.close()
 	s.alive.close()
+	s.kills.stop()
 	for _, c := range s.containers {
 		c.closeSocket()
 	}
