@@ -104,6 +104,7 @@ func runNodes(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 	out := &lines{w: stdout}
 	blobs := node.NewBlobCache()
 	raiseMemlock()
+	raiseOpenFiles()
 	supervisors := run.NewPool(opts.supervisor, min(len(opts.nodes)+1, mostIdle), log)
 	supervisors.KeepIn(jobsUnit())
 	if !opts.nodes[0].Login {

@@ -41,5 +41,8 @@ func (d *declared) hostLimitations(spec *apiv1.NodeSpec) []string {
 		limitations = append(limitations, fmt.Sprintf("tasks can lock only %d KiB of memory, so RDMA and NCCL may fail; start the agent "+
 			"with LimitMEMLOCK=infinity (systemd) or `ulimit -l unlimited`, or give its pod the capability SYS_RESOURCE", memlock.Cur>>10))
 	}
+	if limitation := findOpenFilesLimitation(); limitation != "" {
+		limitations = append(limitations, limitation)
+	}
 	return limitations
 }

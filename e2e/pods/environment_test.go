@@ -37,3 +37,25 @@ func TestAPodPassesOnWhatItsJobsNeed(t *testing.T) {
 		t.Errorf("the node does not name the limit and its remedy:\n%s", shown)
 	}
 }
+
+func TestJobsInAPodGetEnoughOpenFiles(t *testing.T) {
+	t.Parallel()
+	r := newRelease(t, "cluster_name: lab\n", "c0")
+	r.startControllers()
+	c0 := r.controllers[0]
+	for _, test := range []struct {
+		node, hardLimit string
+		isReported      bool
+	}{{"n1", "16384", false}, {"n2", "2048", true}} {
+		node := r.newNodePod(test.node, r.createNodeToken())
+		node.limits = "ulimit -Sn 1024 && ulimit -Hn " + test.hardLimit
+		node.start()
+		r.awaitReady(node)
+		if got := c0.MustAs(hosts.OrdinaryUser, "srun --mem=10 -w "+test.node+" sh -c 'ulimit -Sn'"); got != test.hardLimit {
+			t.Errorf("a task may open %s files under a hard limit of %s", got, test.hardLimit)
+		}
+		if shown := c0.Must("muster nodes show " + test.node); strings.Contains(shown, "tasks can open only") != test.isReported {
+			t.Errorf("a hard limit of %s must be reported: %v\n%s", test.hardLimit, test.isReported, shown)
+		}
+	}
+}

@@ -65,7 +65,7 @@ func (r *release) readShared(name string) string {
 }
 
 func (r *release) newPod(name, arguments string) *pod {
-	return &pod{Host: r.site.Host(name), release: r, arguments: arguments}
+	return &pod{Host: r.site.Host(name), release: r, arguments: arguments, limits: "ulimit -l 64"}
 }
 
 func (r *release) newLoginPod(name string) *pod {
@@ -103,8 +103,10 @@ type pod struct {
 	*hosts.Host
 	release   *release
 	arguments string
-	command   *exec.Cmd
-	exited    chan struct{}
+	// limits is the command that sets the container's resource limits.
+	limits  string
+	command *exec.Cmd
+	exited  chan struct{}
 }
 
 // withoutPrivileges leaves root the capabilities that container runtimes give by default.
@@ -125,7 +127,7 @@ func (p *pod) start() {
 	log, err := os.Create(p.logPath())
 	must(t, err)
 	defer log.Close()
-	command := p.Command(context.Background(), "", "ulimit -l 64; exec unshare --pid --fork --mount-proc "+withoutPrivileges+" muster host run "+p.arguments)
+	command := p.Command(context.Background(), "", p.limits+"; exec unshare --pid --fork --mount-proc "+withoutPrivileges+" muster host run "+p.arguments)
 	command.Stdout, command.Stderr = log, log
 	must(t, command.Start())
 	exited := make(chan struct{})
