@@ -23,6 +23,9 @@ func (m *Machine) configure(c *logv1.Configure) *logv1.Result {
 		return txn.Refused(refusal)
 	}
 	clusterconfig.RecordChange(m.tx(), c.Configuration, entries)
+	if c.FollowedFile != nil {
+		clusterconfig.RecordFollowedFile(m.tx(), c.FollowedFile)
+	}
 	m.storePoolNodes(c.Configuration, nodes)
 	if c.Accounts != nil {
 		clusterconfig.StoreAccounts(m.tx(), entries)

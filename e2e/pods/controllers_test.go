@@ -86,8 +86,7 @@ func TestControllerPodsKeepOneClusterWithoutAnOperator(t *testing.T) {
 	r.write("cluster.yaml", "partitions: [{name: main, nodez: ALL}]\n")
 	c0.awaitLog("the cluster file was not applied")
 	r.write("cluster.yaml", secondClusterFile)
-	c0.awaitLog("applied the cluster file")
-	c0.mustPrint(listPartitions, "extra main new")
+	c0.awaitPartitions("extra main new")
 
 	t.Log("All controllers get new addresses at once, while a node and a login host keep running.")
 	node := r.newNodePod("n1", r.createNodeToken())

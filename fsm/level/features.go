@@ -349,6 +349,8 @@ const (
 	Attention = 12
 	// NetworkRules keeps a job within one fabric, and within the enforced block sizes.
 	NetworkRules = 12
+	// FollowedFiles records which version of their cluster file the controllers have applied, so that any of them can apply the next.
+	FollowedFiles = 12
 	// RelapsedStarts gives a start no longer limit for hangs after a hang that a former suspect explains.
 	RelapsedStarts = 12
 	// OutlastingSuspects lets a wide job replace one more suspect, if that has failed first before and after another was replaced.

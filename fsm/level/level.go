@@ -642,6 +642,8 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Settings.one_fabric":  NetworkRules,
 	"muster.api.v1.Settings.block_sizes": NetworkRules,
 
+	"muster.log.v1.Configure.followed_file": FollowedFiles,
+
 	"muster.api.v1.CHECK_TIME_IN_PAIRS":               PairSearches,
 	"muster.api.v1.Attempt.pair_search":               PairSearches,
 	"muster.api.v1.Evidence.KIND_FAILED_PAIRS":        PairSearches,

@@ -52,6 +52,10 @@ func (s configurationService) ApplyConfiguration(ctx context.Context, request *a
 	if err != nil {
 		return nil, err
 	}
+	if request.FollowedFile != nil && request.Configuration == nil {
+		return nil, intake.Malformed("followed_file", "followed_file is recorded only with a configuration; send the present one")
+	}
+	change.FollowedFile = request.FollowedFile
 	if request.DryRun {
 		if err := intake.CheckKnown(request); err != nil {
 			return nil, err

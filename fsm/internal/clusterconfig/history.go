@@ -55,11 +55,21 @@ func RecordChange(tx txn.Tx, configuration *apiv1.Configuration, entries Account
 	for _, key := range entries.Removed {
 		noteName(change, &change.Removed, key)
 	}
-	changes := ConfigurationHistory(tx.View()).GetChanges()
+	history := ConfigurationHistory(tx.View())
+	changes := history.GetChanges()
 	changes = slices.Concat(changes[max(0, len(changes)+1-maxHistoryChanges):], []*apiv1.ConfigurationChange{change})
+	putHistory(tx, &apiv1.ConfigurationHistory{Changes: changes, FollowedFile: history.GetFollowedFile()})
+}
+
+// RecordFollowedFile notes which version of their cluster file the controllers have applied.
+func RecordFollowedFile(tx txn.Tx, file *apiv1.FollowedFile) {
+	putHistory(tx, &apiv1.ConfigurationHistory{Changes: ConfigurationHistory(tx.View()).GetChanges(), FollowedFile: file})
+}
+
+func putHistory(tx txn.Tx, history *apiv1.ConfigurationHistory) {
 	tx.State.PutEntry(&logv1.Entry{
 		Key: historyKey, Revision: tx.Revision,
-		Item: &logv1.Entry_ConfigurationHistory{ConfigurationHistory: &apiv1.ConfigurationHistory{Changes: changes}},
+		Item: &logv1.Entry_ConfigurationHistory{ConfigurationHistory: history},
 	})
 }
 

@@ -21,6 +21,8 @@ type Plan struct {
 	Changes []Change
 	// Kept names the entries that the file omits and that pruning would remove.
 	Kept []string
+	// Followed, if the caller sets it, is recorded in the cluster with the changes, even if there are none.
+	Followed *apiv1.FollowedFile
 
 	file          *File
 	cluster       *apiv1.GetConfigurationResponse
@@ -189,8 +191,9 @@ func (p *Plan) mergeUsers(wanted []*apiv1.User) error {
 
 // Request returns the request that makes the change. It is refused if the cluster has changed since it was read.
 func (p *Plan) Request() *apiv1.ApplyConfigurationRequest {
-	request := &apiv1.ApplyConfigurationRequest{}
-	if configuration := configurationOf(p.after); !proto.Equal(configuration, configurationOf(p.before)) {
+	request := &apiv1.ApplyConfigurationRequest{FollowedFile: p.Followed}
+	configuration := configurationOf(p.after)
+	if p.Followed != nil || !proto.Equal(configuration, configurationOf(p.before)) {
 		request.Configuration = configuration
 		request.Expected = p.cluster.ConfigurationRevision
 	}

@@ -9,40 +9,73 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// PlanReplacing is Plan for a new version of a file. The partitions, pools, licenses, switches and settings that only the
-// previous version had are removed; those that neither version has are kept. So are all accounts, users and QOS, whose usage
-// would be lost. previous may be nil. The plan's Kept is empty.
-func (f *File) PlanReplacing(previous *File, cluster *apiv1.GetConfigurationResponse) (*Plan, error) {
+// Prefixes of the names of removable entries. Clusters store these names.
+const (
+	partitionPrefix = "partition/"
+	poolPrefix      = "pool/"
+	licensePrefix   = "license/"
+	switchPrefix    = "switch/"
+	settingPrefix   = "setting/"
+)
+
+// RemovableEntries names the file's partitions, pools, licenses, switches and settings, in sorted order. Accounts, users and QOS
+// are not among them, because their usage would be lost.
+func (f *File) RemovableEntries() []string {
+	names := slices.Concat(
+		prefixedNames(partitionPrefix, f.content.Partitions),
+		prefixedNames(poolPrefix, f.content.NodePools),
+		prefixedNames(licensePrefix, f.content.Licenses),
+		prefixedNames(switchPrefix, f.content.Topology),
+	)
+	for field := range f.content.Settings.ProtoReflect().Range {
+		names = append(names, settingName(field))
+	}
+	slices.Sort(names)
+	return names
+}
+
+func prefixedNames[M proto.Message](prefix string, entries []M) []string {
+	var names []string
+	for _, entry := range entries {
+		names = append(names, prefix+nameOf(entry))
+	}
+	return names
+}
+
+func settingName(field protoreflect.FieldDescriptor) string {
+	return settingPrefix + string(field.Name())
+}
+
+// PlanReplacing is Plan for a new version of a file. previous has the RemovableEntries of the previous version. Those that the
+// file no longer has are removed; entries that neither version has are kept. The plan's Kept is empty.
+func (f *File) PlanReplacing(previous []string, cluster *apiv1.GetConfigurationResponse) (*Plan, error) {
 	const prune = false
 	p, err := f.Plan(cluster, prune)
 	if err != nil {
 		return nil, err
 	}
 	p.Kept = nil
-	if previous == nil {
-		return p, nil
+	isDropped := map[string]bool{}
+	for _, name := range previous {
+		isDropped[name] = true
 	}
-	old, wanted := previous.content, f.content
-	p.after.Partitions = withoutDropped(p.after.Partitions, old.Partitions, wanted.Partitions)
-	p.after.NodePools = withoutDropped(p.after.NodePools, old.NodePools, wanted.NodePools)
-	p.after.Licenses = withoutDropped(p.after.Licenses, old.Licenses, wanted.Licenses)
-	p.after.Topology = withoutDropped(p.after.Topology, old.Topology, wanted.Topology)
-	old.Settings.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
-		if !wanted.Settings.ProtoReflect().Has(field) {
-			p.after.Settings.ProtoReflect().Clear(field)
+	for _, name := range f.RemovableEntries() {
+		delete(isDropped, name)
+	}
+	p.after.Partitions = withoutDropped(p.after.Partitions, partitionPrefix, isDropped)
+	p.after.NodePools = withoutDropped(p.after.NodePools, poolPrefix, isDropped)
+	p.after.Licenses = withoutDropped(p.after.Licenses, licensePrefix, isDropped)
+	p.after.Topology = withoutDropped(p.after.Topology, switchPrefix, isDropped)
+	settings := p.after.Settings.ProtoReflect()
+	for field := range settings.Range {
+		if isDropped[settingName(field)] {
+			settings.Clear(field)
 		}
-		return true
-	})
+	}
 	p.Changes = diff(p.before, p.after)
 	return p, nil
 }
 
-// withoutDropped removes the entries that old names and wanted does not.
-func withoutDropped[M proto.Message](entries, old, wanted []M) []M {
-	oldByName, wantedByName := indexByName(old), indexByName(wanted)
-	return slices.DeleteFunc(entries, func(entry M) bool {
-		_, wasListed := oldByName[nameOf(entry)]
-		_, isListed := wantedByName[nameOf(entry)]
-		return wasListed && !isListed
-	})
+func withoutDropped[M proto.Message](entries []M, prefix string, isDropped map[string]bool) []M {
+	return slices.DeleteFunc(entries, func(entry M) bool { return isDropped[prefix+nameOf(entry)] })
 }

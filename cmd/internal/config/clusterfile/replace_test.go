@@ -16,7 +16,7 @@ accounts: [{name: physics}]
 	c.apply(previous, false)
 	c.apply("partitions: [{name: added, nodes: ALL}]\nsettings: {private_jobs: true}\n", false)
 
-	plan, err := parse(t, "partitions: [{name: main, nodes: ALL}]\n").PlanReplacing(parse(t, previous), c.state())
+	plan, err := parse(t, "partitions: [{name: main, nodes: ALL}]\n").PlanReplacing(parse(t, previous).RemovableEntries(), c.state())
 	must(t, err)
 	_, err = plan.Send(t.Context(), c, false)
 	must(t, err)

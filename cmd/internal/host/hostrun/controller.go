@@ -32,6 +32,8 @@ type ControllerOptions struct {
 	SecretsDir string
 	// ClusterFile is the path of the cluster's configuration; empty means one partition with all nodes.
 	ClusterFile string
+	// TLSNames are further DNS names or IP addresses under which clients reach any controller, such as a load balancer's.
+	TLSNames []string
 	// Maintenance prepares the host but starts no daemon.
 	Maintenance bool
 }
@@ -42,7 +44,7 @@ type controllerHost struct {
 	options ControllerOptions
 	// isRevoked is set if the cluster has refused the first keys of this controller.
 	isRevoked bool
-	// isFirst is set on the controller that founds and configures the cluster.
+	// isFirst is set on the controller that founds the cluster.
 	isFirst           bool
 	controller, agent hostctl.Config
 }
@@ -82,6 +84,10 @@ func (c *controllerHost) serve(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := certifyNames(c.controller.TLSDir(), c.settings, c.options.TLSNames); err != nil {
+		// Muster's own clients check no such name, so the cluster works without it.
+		c.log.Error("the certificate lacks names of --tls-names; clients that use them will refuse it", "error", err)
+	}
 	flags, err := c.prepareBootstrap()
 	if err != nil {
 		return err
@@ -112,6 +118,9 @@ func (c *controllerHost) serve(ctx context.Context) error {
 func (c *controllerHost) configure(ctx context.Context) (err error) {
 	list := controllerList(c.options.Controllers)
 	if err := list.check(); err != nil {
+		return err
+	}
+	if err := checkTLSNames(c.options.TLSNames); err != nil {
 		return err
 	}
 	own := list.indexOf(c.settings.Name)
@@ -216,7 +225,8 @@ func (c *controllerHost) prepareBootstrap() ([]string, error) {
 	return []string{"--bootstrap", path}, atomicfile.Write(path, text, 0o600)
 }
 
-// enterService registers the host, waits for its agent and, on the first controller, sets the cluster up.
+// enterService registers the host, waits for its agent and begins to follow the cluster file. The first controller also sets the
+// cluster up.
 func (c *controllerHost) enterService(ctx context.Context, agent *daemon) error {
 	c.probes.setReadiness(errNoQuorum)
 	err := c.retry(ctx, "register this host", func(ctx context.Context) error {
@@ -229,8 +239,11 @@ func (c *controllerHost) enterService(ctx context.Context, agent *daemon) error 
 	if err := agent.awaitReady(ctx); err != nil {
 		return err
 	}
-	if !c.isFirst {
-		return nil
+	if c.isFirst {
+		if err := c.setUpCluster(ctx); err != nil {
+			return err
+		}
 	}
-	return c.setUpCluster(ctx)
+	c.followClusterFile(ctx)
+	return nil
 }

@@ -123,3 +123,14 @@ func TestTheConfigurationOfAnInstalledHostIsNotReplaced(t *testing.T) {
 		t.Errorf("writeConfigs: %v", err)
 	}
 }
+
+func TestTLSNamesAreDNSNamesOrAddresses(t *testing.T) {
+	for name, isValid := range map[string]bool{
+		"lab-api.hpc.svc": true, "*.example.org": true, "10.0.0.1": true, "2001:db8::1": true,
+		"": false, "https://example.org": false, "example.org:7800": false,
+	} {
+		if err := checkTLSNames([]string{name}); (err == nil) != isValid {
+			t.Errorf("%q: %v", name, err)
+		}
+	}
+}

@@ -3,6 +3,8 @@ package install
 import (
 	"context"
 	"flag"
+	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,9 +22,10 @@ flags at each start. --probe-port serves /healthz and /readyz over HTTP. See doc
 
 const hostRunControllerHelp = `Run a controller and a login agent. All controllers get the same flags and may start in any order.
 
-The first of --controllers founds the cluster once all others have answered that they have none. It applies --cluster-file
-whenever the file changes, and leaves the recovery key for backups in /var/lib/muster/recovery-key. A controller that has lost
-its volume rejoins by itself. A controller is ready while it votes and has caught up.`
+The first of --controllers founds the cluster once all others have answered that they have none. It leaves the recovery key
+for backups in /var/lib/muster/recovery-key. A change of --cluster-file is applied by the controller that gets it first; below
+feature level 12, only by the first of --controllers. A controller that has lost its volume rejoins by itself. A controller is
+ready while it votes and has caught up.`
 
 const hostRunNodeHelp = `Run a compute node with the container's CPU and memory limits.
 
@@ -47,8 +50,16 @@ func hostRunControllerCommand() *cobra.Command {
 	c.Flags().StringSliceVar(&o.Controllers, "controllers", nil, controllersUsage)
 	c.Flags().StringVar(&o.SecretsDir, "secrets", "", "`directory` with the files ca.crt, ca.key, controller-seed, login-seed and optionally node-seed")
 	c.Flags().StringVar(&o.ClusterFile, "cluster-file", "", "cluster `file`, as for \"muster apply\" (default: one partition with all nodes)")
+	// The chart sets the variable, because an image of an earlier release would refuse the flag.
+	c.Flags().StringSliceVar(&o.TLSNames, "tls-names", nil,
+		"further DNS `names` or IP addresses for the certificate, such as a load balancer's (default: $MUSTER_TLS_NAMES)")
 	c.Flags().BoolVar(&o.Maintenance, "maintenance", false, "start no daemon and pass the probes, for a recovery or restore")
-	return completeHostRun(c, &o.Options, func(ctx context.Context, host *hostctl.Host) error { return hostrun.RunController(ctx, host, o) })
+	return completeHostRun(c, &o.Options, func(ctx context.Context, host *hostctl.Host) error {
+		if names := os.Getenv("MUSTER_TLS_NAMES"); names != "" && len(o.TLSNames) == 0 {
+			o.TLSNames = strings.Split(names, ",")
+		}
+		return hostrun.RunController(ctx, host, o)
+	})
 }
 
 func hostRunNodeCommand() *cobra.Command {

@@ -337,7 +337,9 @@ func (x *ConfigurationChange) GetOmitted() uint32 {
 type ConfigurationHistory struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Changes.
-	Changes       []*ConfigurationChange `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	Changes []*ConfigurationChange `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	// The cluster file that `muster host run` applied last; unset if there is none (feature level 12).
+	FollowedFile  *FollowedFile `protobuf:"bytes,2,opt,name=followed_file,json=followedFile,proto3" json:"followed_file,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -380,29 +382,41 @@ func (x *ConfigurationHistory) GetChanges() []*ConfigurationChange {
 	return nil
 }
 
-// GetConfigurationRequest asks for everything that a cluster file describes.
-type GetConfigurationRequest struct {
+func (x *ConfigurationHistory) GetFollowedFile() *FollowedFile {
+	if x != nil {
+		return x.FollowedFile
+	}
+	return nil
+}
+
+// FollowedFile is a version of the cluster file that the controllers follow. It tells each of them whether its own copy is
+// applied already, older or newer.
+type FollowedFile struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Consistency of the read; unset means linearizable.
-	Read          *ReadOptions `protobuf:"bytes,1,opt,name=read,proto3" json:"read,omitempty"`
+	// SHA-256 of the text, in hexadecimal digits.
+	Digest string `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	// When this version reached the controller that applied it.
+	ArrivalTime *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=arrival_time,json=arrivalTime,proto3" json:"arrival_time,omitempty"`
+	// What a later version removes by omitting it, named as in ConfigurationChange.
+	Entries       []string `protobuf:"bytes,3,rep,name=entries,proto3" json:"entries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *GetConfigurationRequest) Reset() {
-	*x = GetConfigurationRequest{}
+func (x *FollowedFile) Reset() {
+	*x = FollowedFile{}
 	mi := &file_muster_api_v1_configuration_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *GetConfigurationRequest) String() string {
+func (x *FollowedFile) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*GetConfigurationRequest) ProtoMessage() {}
+func (*FollowedFile) ProtoMessage() {}
 
-func (x *GetConfigurationRequest) ProtoReflect() protoreflect.Message {
+func (x *FollowedFile) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
 	mi := &file_muster_api_v1_configuration_proto_msgTypes[3]
 	if x != nil {
@@ -415,9 +429,70 @@ func (x *GetConfigurationRequest) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
+// Deprecated: Use FollowedFile.ProtoReflect.Descriptor instead.
+func (*FollowedFile) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_configuration_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *FollowedFile) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+func (x *FollowedFile) GetArrivalTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ArrivalTime
+	}
+	return nil
+}
+
+func (x *FollowedFile) GetEntries() []string {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+// GetConfigurationRequest asks for everything that a cluster file describes.
+type GetConfigurationRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Consistency of the read; unset means linearizable.
+	Read          *ReadOptions `protobuf:"bytes,1,opt,name=read,proto3" json:"read,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetConfigurationRequest) Reset() {
+	*x = GetConfigurationRequest{}
+	mi := &file_muster_api_v1_configuration_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetConfigurationRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetConfigurationRequest) ProtoMessage() {}
+
+func (x *GetConfigurationRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_configuration_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
 // Deprecated: Use GetConfigurationRequest.ProtoReflect.Descriptor instead.
 func (*GetConfigurationRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_configuration_proto_rawDescGZIP(), []int{3}
+	return file_muster_api_v1_configuration_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GetConfigurationRequest) GetRead() *ReadOptions {
@@ -452,7 +527,7 @@ type GetConfigurationResponse struct {
 
 func (x *GetConfigurationResponse) Reset() {
 	*x = GetConfigurationResponse{}
-	mi := &file_muster_api_v1_configuration_proto_msgTypes[4]
+	mi := &file_muster_api_v1_configuration_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -465,7 +540,7 @@ func (*GetConfigurationResponse) ProtoMessage() {}
 
 func (x *GetConfigurationResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_configuration_proto_msgTypes[4]
+	mi := &file_muster_api_v1_configuration_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -478,7 +553,7 @@ func (x *GetConfigurationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigurationResponse.ProtoReflect.Descriptor instead.
 func (*GetConfigurationResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_configuration_proto_rawDescGZIP(), []int{4}
+	return file_muster_api_v1_configuration_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetConfigurationResponse) GetConfiguration() *Configuration {
@@ -550,14 +625,16 @@ type ApplyConfigurationRequest struct {
 	// feature level 8.
 	Accounts *ChangeAccountsRequest `protobuf:"bytes,4,opt,name=accounts,proto3" json:"accounts,omitempty"`
 	// Check the change and report its effects, but change nothing.
-	DryRun        bool `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// Recorded in the history together with the change. It needs a configuration, and feature level 12.
+	FollowedFile  *FollowedFile `protobuf:"bytes,6,opt,name=followed_file,json=followedFile,proto3" json:"followed_file,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ApplyConfigurationRequest) Reset() {
 	*x = ApplyConfigurationRequest{}
-	mi := &file_muster_api_v1_configuration_proto_msgTypes[5]
+	mi := &file_muster_api_v1_configuration_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -570,7 +647,7 @@ func (*ApplyConfigurationRequest) ProtoMessage() {}
 
 func (x *ApplyConfigurationRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_configuration_proto_msgTypes[5]
+	mi := &file_muster_api_v1_configuration_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -583,7 +660,7 @@ func (x *ApplyConfigurationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyConfigurationRequest.ProtoReflect.Descriptor instead.
 func (*ApplyConfigurationRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_configuration_proto_rawDescGZIP(), []int{5}
+	return file_muster_api_v1_configuration_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ApplyConfigurationRequest) GetRequestId() string {
@@ -621,6 +698,13 @@ func (x *ApplyConfigurationRequest) GetDryRun() bool {
 	return false
 }
 
+func (x *ApplyConfigurationRequest) GetFollowedFile() *FollowedFile {
+	if x != nil {
+		return x.FollowedFile
+	}
+	return nil
+}
+
 // AffectedJobs are jobs that a change affects in the same way.
 type AffectedJobs struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -638,7 +722,7 @@ type AffectedJobs struct {
 
 func (x *AffectedJobs) Reset() {
 	*x = AffectedJobs{}
-	mi := &file_muster_api_v1_configuration_proto_msgTypes[6]
+	mi := &file_muster_api_v1_configuration_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -651,7 +735,7 @@ func (*AffectedJobs) ProtoMessage() {}
 
 func (x *AffectedJobs) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_configuration_proto_msgTypes[6]
+	mi := &file_muster_api_v1_configuration_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -664,7 +748,7 @@ func (x *AffectedJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AffectedJobs.ProtoReflect.Descriptor instead.
 func (*AffectedJobs) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_configuration_proto_rawDescGZIP(), []int{6}
+	return file_muster_api_v1_configuration_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AffectedJobs) GetEffect() JobEffect {
@@ -710,7 +794,7 @@ type ApplyConfigurationResponse struct {
 
 func (x *ApplyConfigurationResponse) Reset() {
 	*x = ApplyConfigurationResponse{}
-	mi := &file_muster_api_v1_configuration_proto_msgTypes[7]
+	mi := &file_muster_api_v1_configuration_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -723,7 +807,7 @@ func (*ApplyConfigurationResponse) ProtoMessage() {}
 
 func (x *ApplyConfigurationResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_configuration_proto_msgTypes[7]
+	mi := &file_muster_api_v1_configuration_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -736,7 +820,7 @@ func (x *ApplyConfigurationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyConfigurationResponse.ProtoReflect.Descriptor instead.
 func (*ApplyConfigurationResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_configuration_proto_rawDescGZIP(), []int{7}
+	return file_muster_api_v1_configuration_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ApplyConfigurationResponse) GetRevision() *Revision {
@@ -788,9 +872,14 @@ const file_muster_api_v1_configuration_proto_rawDesc = "" +
 	"\x05added\x18\x04 \x03(\tR\x05added\x12\x18\n" +
 	"\achanged\x18\x05 \x03(\tR\achanged\x12\x18\n" +
 	"\aremoved\x18\x06 \x03(\tR\aremoved\x12\x18\n" +
-	"\aomitted\x18\a \x01(\rR\aomitted\"T\n" +
+	"\aomitted\x18\a \x01(\rR\aomitted\"\x96\x01\n" +
 	"\x14ConfigurationHistory\x12<\n" +
-	"\achanges\x18\x01 \x03(\v2\".muster.api.v1.ConfigurationChangeR\achanges\"I\n" +
+	"\achanges\x18\x01 \x03(\v2\".muster.api.v1.ConfigurationChangeR\achanges\x12@\n" +
+	"\rfollowed_file\x18\x02 \x01(\v2\x1b.muster.api.v1.FollowedFileR\ffollowedFile\"\x7f\n" +
+	"\fFollowedFile\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\tR\x06digest\x12=\n" +
+	"\farrival_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\varrivalTime\x12\x18\n" +
+	"\aentries\x18\x03 \x03(\tR\aentries\"I\n" +
 	"\x17GetConfigurationRequest\x12.\n" +
 	"\x04read\x18\x01 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\"\xe5\x03\n" +
 	"\x18GetConfigurationResponse\x12B\n" +
@@ -801,14 +890,15 @@ const file_muster_api_v1_configuration_proto_rawDesc = "" +
 	"\x03qos\x18\x05 \x03(\v2\x12.muster.api.v1.QosR\x03qos\x12D\n" +
 	"\x11accounts_revision\x18\x06 \x01(\v2\x17.muster.api.v1.RevisionR\x10accountsRevision\x12=\n" +
 	"\ahistory\x18\a \x01(\v2#.muster.api.v1.ConfigurationHistoryR\ahistory\x12+\n" +
-	"\x04info\x18\b \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\"\x8e\x02\n" +
+	"\x04info\x18\b \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\"\xd0\x02\n" +
 	"\x19ApplyConfigurationRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12B\n" +
 	"\rconfiguration\x18\x02 \x01(\v2\x1c.muster.api.v1.ConfigurationR\rconfiguration\x123\n" +
 	"\bexpected\x18\x03 \x01(\v2\x17.muster.api.v1.RevisionR\bexpected\x12@\n" +
 	"\baccounts\x18\x04 \x01(\v2$.muster.api.v1.ChangeAccountsRequestR\baccounts\x12\x17\n" +
-	"\adry_run\x18\x05 \x01(\bR\x06dryRun\"\x89\x01\n" +
+	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x12@\n" +
+	"\rfollowed_file\x18\x06 \x01(\v2\x1b.muster.api.v1.FollowedFileR\ffollowedFile\"\x89\x01\n" +
 	"\fAffectedJobs\x120\n" +
 	"\x06effect\x18\x01 \x01(\x0e2\x18.muster.api.v1.JobEffectR\x06effect\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x17\n" +
@@ -843,72 +933,76 @@ func file_muster_api_v1_configuration_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_configuration_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_api_v1_configuration_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_muster_api_v1_configuration_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_muster_api_v1_configuration_proto_goTypes = []any{
 	(JobEffect)(0),                     // 0: muster.api.v1.JobEffect
 	(*ClusterFile)(nil),                // 1: muster.api.v1.ClusterFile
 	(*ConfigurationChange)(nil),        // 2: muster.api.v1.ConfigurationChange
 	(*ConfigurationHistory)(nil),       // 3: muster.api.v1.ConfigurationHistory
-	(*GetConfigurationRequest)(nil),    // 4: muster.api.v1.GetConfigurationRequest
-	(*GetConfigurationResponse)(nil),   // 5: muster.api.v1.GetConfigurationResponse
-	(*ApplyConfigurationRequest)(nil),  // 6: muster.api.v1.ApplyConfigurationRequest
-	(*AffectedJobs)(nil),               // 7: muster.api.v1.AffectedJobs
-	(*ApplyConfigurationResponse)(nil), // 8: muster.api.v1.ApplyConfigurationResponse
-	(*Partition)(nil),                  // 9: muster.api.v1.Partition
-	(*NodePool)(nil),                   // 10: muster.api.v1.NodePool
-	(*Settings)(nil),                   // 11: muster.api.v1.Settings
-	(*License)(nil),                    // 12: muster.api.v1.License
-	(*Switch)(nil),                     // 13: muster.api.v1.Switch
-	(*Qos)(nil),                        // 14: muster.api.v1.Qos
-	(*Account)(nil),                    // 15: muster.api.v1.Account
-	(*User)(nil),                       // 16: muster.api.v1.User
-	(*Reservation)(nil),                // 17: muster.api.v1.Reservation
-	(*Revision)(nil),                   // 18: muster.api.v1.Revision
-	(*timestamppb.Timestamp)(nil),      // 19: google.protobuf.Timestamp
-	(*ReadOptions)(nil),                // 20: muster.api.v1.ReadOptions
-	(*Configuration)(nil),              // 21: muster.api.v1.Configuration
-	(*ReadInfo)(nil),                   // 22: muster.api.v1.ReadInfo
-	(*ChangeAccountsRequest)(nil),      // 23: muster.api.v1.ChangeAccountsRequest
-	(*ErrorDetail)(nil),                // 24: muster.api.v1.ErrorDetail
+	(*FollowedFile)(nil),               // 4: muster.api.v1.FollowedFile
+	(*GetConfigurationRequest)(nil),    // 5: muster.api.v1.GetConfigurationRequest
+	(*GetConfigurationResponse)(nil),   // 6: muster.api.v1.GetConfigurationResponse
+	(*ApplyConfigurationRequest)(nil),  // 7: muster.api.v1.ApplyConfigurationRequest
+	(*AffectedJobs)(nil),               // 8: muster.api.v1.AffectedJobs
+	(*ApplyConfigurationResponse)(nil), // 9: muster.api.v1.ApplyConfigurationResponse
+	(*Partition)(nil),                  // 10: muster.api.v1.Partition
+	(*NodePool)(nil),                   // 11: muster.api.v1.NodePool
+	(*Settings)(nil),                   // 12: muster.api.v1.Settings
+	(*License)(nil),                    // 13: muster.api.v1.License
+	(*Switch)(nil),                     // 14: muster.api.v1.Switch
+	(*Qos)(nil),                        // 15: muster.api.v1.Qos
+	(*Account)(nil),                    // 16: muster.api.v1.Account
+	(*User)(nil),                       // 17: muster.api.v1.User
+	(*Reservation)(nil),                // 18: muster.api.v1.Reservation
+	(*Revision)(nil),                   // 19: muster.api.v1.Revision
+	(*timestamppb.Timestamp)(nil),      // 20: google.protobuf.Timestamp
+	(*ReadOptions)(nil),                // 21: muster.api.v1.ReadOptions
+	(*Configuration)(nil),              // 22: muster.api.v1.Configuration
+	(*ReadInfo)(nil),                   // 23: muster.api.v1.ReadInfo
+	(*ChangeAccountsRequest)(nil),      // 24: muster.api.v1.ChangeAccountsRequest
+	(*ErrorDetail)(nil),                // 25: muster.api.v1.ErrorDetail
 }
 var file_muster_api_v1_configuration_proto_depIdxs = []int32{
-	9,  // 0: muster.api.v1.ClusterFile.partitions:type_name -> muster.api.v1.Partition
-	10, // 1: muster.api.v1.ClusterFile.node_pools:type_name -> muster.api.v1.NodePool
-	11, // 2: muster.api.v1.ClusterFile.settings:type_name -> muster.api.v1.Settings
-	12, // 3: muster.api.v1.ClusterFile.licenses:type_name -> muster.api.v1.License
-	13, // 4: muster.api.v1.ClusterFile.topology:type_name -> muster.api.v1.Switch
-	14, // 5: muster.api.v1.ClusterFile.qos:type_name -> muster.api.v1.Qos
-	15, // 6: muster.api.v1.ClusterFile.accounts:type_name -> muster.api.v1.Account
-	16, // 7: muster.api.v1.ClusterFile.users:type_name -> muster.api.v1.User
-	17, // 8: muster.api.v1.ClusterFile.reservations:type_name -> muster.api.v1.Reservation
-	18, // 9: muster.api.v1.ConfigurationChange.revision:type_name -> muster.api.v1.Revision
-	19, // 10: muster.api.v1.ConfigurationChange.time:type_name -> google.protobuf.Timestamp
+	10, // 0: muster.api.v1.ClusterFile.partitions:type_name -> muster.api.v1.Partition
+	11, // 1: muster.api.v1.ClusterFile.node_pools:type_name -> muster.api.v1.NodePool
+	12, // 2: muster.api.v1.ClusterFile.settings:type_name -> muster.api.v1.Settings
+	13, // 3: muster.api.v1.ClusterFile.licenses:type_name -> muster.api.v1.License
+	14, // 4: muster.api.v1.ClusterFile.topology:type_name -> muster.api.v1.Switch
+	15, // 5: muster.api.v1.ClusterFile.qos:type_name -> muster.api.v1.Qos
+	16, // 6: muster.api.v1.ClusterFile.accounts:type_name -> muster.api.v1.Account
+	17, // 7: muster.api.v1.ClusterFile.users:type_name -> muster.api.v1.User
+	18, // 8: muster.api.v1.ClusterFile.reservations:type_name -> muster.api.v1.Reservation
+	19, // 9: muster.api.v1.ConfigurationChange.revision:type_name -> muster.api.v1.Revision
+	20, // 10: muster.api.v1.ConfigurationChange.time:type_name -> google.protobuf.Timestamp
 	2,  // 11: muster.api.v1.ConfigurationHistory.changes:type_name -> muster.api.v1.ConfigurationChange
-	20, // 12: muster.api.v1.GetConfigurationRequest.read:type_name -> muster.api.v1.ReadOptions
-	21, // 13: muster.api.v1.GetConfigurationResponse.configuration:type_name -> muster.api.v1.Configuration
-	18, // 14: muster.api.v1.GetConfigurationResponse.configuration_revision:type_name -> muster.api.v1.Revision
-	15, // 15: muster.api.v1.GetConfigurationResponse.accounts:type_name -> muster.api.v1.Account
-	16, // 16: muster.api.v1.GetConfigurationResponse.users:type_name -> muster.api.v1.User
-	14, // 17: muster.api.v1.GetConfigurationResponse.qos:type_name -> muster.api.v1.Qos
-	18, // 18: muster.api.v1.GetConfigurationResponse.accounts_revision:type_name -> muster.api.v1.Revision
-	3,  // 19: muster.api.v1.GetConfigurationResponse.history:type_name -> muster.api.v1.ConfigurationHistory
-	22, // 20: muster.api.v1.GetConfigurationResponse.info:type_name -> muster.api.v1.ReadInfo
-	21, // 21: muster.api.v1.ApplyConfigurationRequest.configuration:type_name -> muster.api.v1.Configuration
-	18, // 22: muster.api.v1.ApplyConfigurationRequest.expected:type_name -> muster.api.v1.Revision
-	23, // 23: muster.api.v1.ApplyConfigurationRequest.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	0,  // 24: muster.api.v1.AffectedJobs.effect:type_name -> muster.api.v1.JobEffect
-	18, // 25: muster.api.v1.ApplyConfigurationResponse.revision:type_name -> muster.api.v1.Revision
-	24, // 26: muster.api.v1.ApplyConfigurationResponse.warnings:type_name -> muster.api.v1.ErrorDetail
-	7,  // 27: muster.api.v1.ApplyConfigurationResponse.affected:type_name -> muster.api.v1.AffectedJobs
-	4,  // 28: muster.api.v1.ConfigurationService.GetConfiguration:input_type -> muster.api.v1.GetConfigurationRequest
-	6,  // 29: muster.api.v1.ConfigurationService.ApplyConfiguration:input_type -> muster.api.v1.ApplyConfigurationRequest
-	5,  // 30: muster.api.v1.ConfigurationService.GetConfiguration:output_type -> muster.api.v1.GetConfigurationResponse
-	8,  // 31: muster.api.v1.ConfigurationService.ApplyConfiguration:output_type -> muster.api.v1.ApplyConfigurationResponse
-	30, // [30:32] is the sub-list for method output_type
-	28, // [28:30] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	4,  // 12: muster.api.v1.ConfigurationHistory.followed_file:type_name -> muster.api.v1.FollowedFile
+	20, // 13: muster.api.v1.FollowedFile.arrival_time:type_name -> google.protobuf.Timestamp
+	21, // 14: muster.api.v1.GetConfigurationRequest.read:type_name -> muster.api.v1.ReadOptions
+	22, // 15: muster.api.v1.GetConfigurationResponse.configuration:type_name -> muster.api.v1.Configuration
+	19, // 16: muster.api.v1.GetConfigurationResponse.configuration_revision:type_name -> muster.api.v1.Revision
+	16, // 17: muster.api.v1.GetConfigurationResponse.accounts:type_name -> muster.api.v1.Account
+	17, // 18: muster.api.v1.GetConfigurationResponse.users:type_name -> muster.api.v1.User
+	15, // 19: muster.api.v1.GetConfigurationResponse.qos:type_name -> muster.api.v1.Qos
+	19, // 20: muster.api.v1.GetConfigurationResponse.accounts_revision:type_name -> muster.api.v1.Revision
+	3,  // 21: muster.api.v1.GetConfigurationResponse.history:type_name -> muster.api.v1.ConfigurationHistory
+	23, // 22: muster.api.v1.GetConfigurationResponse.info:type_name -> muster.api.v1.ReadInfo
+	22, // 23: muster.api.v1.ApplyConfigurationRequest.configuration:type_name -> muster.api.v1.Configuration
+	19, // 24: muster.api.v1.ApplyConfigurationRequest.expected:type_name -> muster.api.v1.Revision
+	24, // 25: muster.api.v1.ApplyConfigurationRequest.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	4,  // 26: muster.api.v1.ApplyConfigurationRequest.followed_file:type_name -> muster.api.v1.FollowedFile
+	0,  // 27: muster.api.v1.AffectedJobs.effect:type_name -> muster.api.v1.JobEffect
+	19, // 28: muster.api.v1.ApplyConfigurationResponse.revision:type_name -> muster.api.v1.Revision
+	25, // 29: muster.api.v1.ApplyConfigurationResponse.warnings:type_name -> muster.api.v1.ErrorDetail
+	8,  // 30: muster.api.v1.ApplyConfigurationResponse.affected:type_name -> muster.api.v1.AffectedJobs
+	5,  // 31: muster.api.v1.ConfigurationService.GetConfiguration:input_type -> muster.api.v1.GetConfigurationRequest
+	7,  // 32: muster.api.v1.ConfigurationService.ApplyConfiguration:input_type -> muster.api.v1.ApplyConfigurationRequest
+	6,  // 33: muster.api.v1.ConfigurationService.GetConfiguration:output_type -> muster.api.v1.GetConfigurationResponse
+	9,  // 34: muster.api.v1.ConfigurationService.ApplyConfiguration:output_type -> muster.api.v1.ApplyConfigurationResponse
+	33, // [33:35] is the sub-list for method output_type
+	31, // [31:33] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_configuration_proto_init) }
@@ -927,7 +1021,7 @@ func file_muster_api_v1_configuration_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_configuration_proto_rawDesc), len(file_muster_api_v1_configuration_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

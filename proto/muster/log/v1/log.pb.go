@@ -4990,6 +4990,8 @@ type Configure struct {
 	Accounts *v1.ChangeAccountsRequest `protobuf:"bytes,3,opt,name=accounts,proto3" json:"accounts,omitempty"`
 	// The client may not know node pools, so the present ones stay in place of the configuration's (feature level 8).
 	KeepNodePools bool `protobuf:"varint,431,opt,name=keep_node_pools,json=keepNodePools,proto3" json:"keep_node_pools,omitempty"`
+	// The version of the controllers' cluster file that this change applies; unset keeps the recorded one (feature level 12).
+	FollowedFile  *v1.FollowedFile `protobuf:"bytes,4,opt,name=followed_file,json=followedFile,proto3" json:"followed_file,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5050,6 +5052,13 @@ func (x *Configure) GetKeepNodePools() bool {
 		return x.KeepNodePools
 	}
 	return false
+}
+
+func (x *Configure) GetFollowedFile() *v1.FollowedFile {
+	if x != nil {
+		return x.FollowedFile
+	}
+	return nil
 }
 
 // PutBlob stores a piece of a blob.
@@ -7978,12 +7987,13 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\rcancel_reboot\x18\x03 \x01(\v2\".muster.api.v1.CancelRebootRequestH\x00R\fcancelReboot\x12O\n" +
 	"\x0faccept_hardware\x18\x04 \x01(\v2$.muster.api.v1.AcceptHardwareRequestH\x00R\x0eacceptHardware\x12I\n" +
 	"\rrecord_repair\x18\x05 \x01(\v2\".muster.api.v1.RecordRepairRequestH\x00R\frecordRepairB\t\n" +
-	"\arequest\"\xef\x01\n" +
+	"\arequest\"\xb1\x02\n" +
 	"\tConfigure\x12B\n" +
 	"\rconfiguration\x18\x01 \x01(\v2\x1c.muster.api.v1.ConfigurationR\rconfiguration\x123\n" +
 	"\bexpected\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\bexpected\x12@\n" +
 	"\baccounts\x18\x03 \x01(\v2$.muster.api.v1.ChangeAccountsRequestR\baccounts\x12'\n" +
-	"\x0fkeep_node_pools\x18\xaf\x03 \x01(\bR\rkeepNodePools\">\n" +
+	"\x0fkeep_node_pools\x18\xaf\x03 \x01(\bR\rkeepNodePools\x12@\n" +
+	"\rfollowed_file\x18\x04 \x01(\v2\x1b.muster.api.v1.FollowedFileR\ffollowedFile\">\n" +
 	"\aPutBlob\x123\n" +
 	"\x05piece\x18\x01 \x01(\v2\x1d.muster.api.v1.PutBlobRequestR\x05piece\"W\n" +
 	"\x0eAnnounceMember\x12-\n" +
@@ -8319,44 +8329,45 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*v1.AcceptHardwareRequest)(nil),    // 138: muster.api.v1.AcceptHardwareRequest
 	(*v1.RecordRepairRequest)(nil),      // 139: muster.api.v1.RecordRepairRequest
 	(*v1.ChangeAccountsRequest)(nil),    // 140: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 141: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 142: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 143: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 144: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 145: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 146: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 147: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 148: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 149: muster.api.v1.Account
-	(*v1.User)(nil),                     // 150: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 151: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 152: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 153: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 154: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 155: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 156: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 157: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 158: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 159: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 160: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 161: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 162: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 163: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 164: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 165: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 166: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 167: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 168: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 169: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 170: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 171: muster.api.v1.PoolStatus
-	(*v1.ReservationUsage)(nil),         // 172: muster.api.v1.ReservationUsage
-	(*v1.Incident)(nil),                 // 173: muster.api.v1.Incident
-	(*v1.NodeEvent)(nil),                // 174: muster.api.v1.NodeEvent
-	(*v1.Job)(nil),                      // 175: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 176: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 177: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 178: muster.api.v1.Node
+	(*v1.FollowedFile)(nil),             // 141: muster.api.v1.FollowedFile
+	(*v1.PutBlobRequest)(nil),           // 142: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 143: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 144: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 145: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 146: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 147: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 148: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 149: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 150: muster.api.v1.Account
+	(*v1.User)(nil),                     // 151: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 152: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 153: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 154: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 155: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 156: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 157: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 158: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 159: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 160: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 161: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 162: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 163: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 164: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 165: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 166: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 167: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 168: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 169: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 170: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 171: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 172: muster.api.v1.PoolStatus
+	(*v1.ReservationUsage)(nil),         // 173: muster.api.v1.ReservationUsage
+	(*v1.Incident)(nil),                 // 174: muster.api.v1.Incident
+	(*v1.NodeEvent)(nil),                // 175: muster.api.v1.NodeEvent
+	(*v1.Job)(nil),                      // 176: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 177: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 178: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 179: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
@@ -8522,86 +8533,87 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	95,  // 160: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
 	93,  // 161: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
 	140, // 162: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	141, // 163: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	142, // 164: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	52,  // 165: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	51,  // 166: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	89,  // 167: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	143, // 168: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	144, // 169: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	73,  // 170: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	140, // 171: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	145, // 172: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	93,  // 173: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	146, // 174: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	147, // 175: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	148, // 176: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	93,  // 177: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	149, // 178: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	150, // 179: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	151, // 180: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	152, // 181: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	153, // 182: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	154, // 183: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	155, // 184: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	147, // 185: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	156, // 186: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	157, // 187: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	158, // 188: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	159, // 189: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	160, // 190: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	161, // 191: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	162, // 192: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	163, // 193: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	164, // 194: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	165, // 195: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	166, // 196: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	167, // 197: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	168, // 198: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	169, // 199: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	170, // 200: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	171, // 201: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	56,  // 202: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	172, // 203: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	173, // 204: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
-	174, // 205: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
-	74,  // 206: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 207: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	73,  // 208: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	73,  // 209: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	93,  // 210: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	73,  // 211: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
-	95,  // 212: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	93,  // 213: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	73,  // 214: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	93,  // 215: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	73,  // 216: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	7,   // 217: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	9,   // 218: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	38,  // 219: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	64,  // 220: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
-	69,  // 221: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	65,  // 222: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	175, // 223: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	176, // 224: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	177, // 225: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	178, // 226: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	142, // 227: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	63,  // 228: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	62,  // 229: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	70,  // 230: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	68,  // 231: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	67,  // 232: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	61,  // 233: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	93,  // 234: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	115, // 235: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	93,  // 236: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	93,  // 237: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	238, // [238:238] is the sub-list for method output_type
-	238, // [238:238] is the sub-list for method input_type
-	238, // [238:238] is the sub-list for extension type_name
-	238, // [238:238] is the sub-list for extension extendee
-	0,   // [0:238] is the sub-list for field type_name
+	141, // 163: muster.log.v1.Configure.followed_file:type_name -> muster.api.v1.FollowedFile
+	142, // 164: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	143, // 165: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	52,  // 166: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	51,  // 167: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	89,  // 168: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	144, // 169: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	145, // 170: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	73,  // 171: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	140, // 172: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	146, // 173: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	93,  // 174: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	147, // 175: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	148, // 176: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	149, // 177: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	93,  // 178: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	150, // 179: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	151, // 180: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	152, // 181: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	153, // 182: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	154, // 183: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	155, // 184: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	156, // 185: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	148, // 186: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	157, // 187: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	158, // 188: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	159, // 189: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	160, // 190: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	161, // 191: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	162, // 192: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	163, // 193: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	164, // 194: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	165, // 195: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	166, // 196: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	167, // 197: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	168, // 198: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	169, // 199: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	170, // 200: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	171, // 201: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	172, // 202: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	56,  // 203: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	173, // 204: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	174, // 205: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
+	175, // 206: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
+	74,  // 207: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 208: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	73,  // 209: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	73,  // 210: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	93,  // 211: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	73,  // 212: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
+	95,  // 213: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	93,  // 214: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	73,  // 215: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	93,  // 216: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	73,  // 217: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	7,   // 218: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	9,   // 219: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	38,  // 220: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	64,  // 221: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
+	69,  // 222: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	65,  // 223: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	176, // 224: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	177, // 225: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	178, // 226: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	179, // 227: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	143, // 228: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	63,  // 229: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	62,  // 230: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	70,  // 231: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	68,  // 232: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	67,  // 233: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	61,  // 234: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	93,  // 235: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	115, // 236: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	93,  // 237: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	93,  // 238: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	239, // [239:239] is the sub-list for method output_type
+	239, // [239:239] is the sub-list for method input_type
+	239, // [239:239] is the sub-list for extension type_name
+	239, // [239:239] is the sub-list for extension extendee
+	0,   // [0:239] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
