@@ -96,8 +96,10 @@ func TestChartRefusesBadValuesWithTheReason(t *testing.T) {
 func TestChartRendersValues(t *testing.T) {
 	for setting, wanted := range map[string][]string{
 		"pools.cpu.memory=900G,pools.gpu.memory=1.5Ti": {"memory: 858050M", "memory: 1572608M"},
-		"jobImage=,pools.gpu.runsContainers=false":     {`capabilities: {add: ["SYS_RESOURCE"]}`},
-		"pools.cpu.env[0].name=A":                      {`value: "A"}`, `MUSTER_POD_VARIABLES, value: "NCCL_IB_HCA,-PASSWORD,-URL,POD_IP"`},
+		"jobImage=,pools.gpu.runsContainers=false":     {"- SYS_RESOURCE"},
+		"pools.cpu.env[0].name=A":                      {",A\n", ",NCCL_IB_HCA,-PASSWORD,-URL,POD_IP\n"},
+		"console.tlsSecret=":                           {",muster.invalid\n"},
+		"controller.serviceAccountAnnotations.role=x":  {"role: x"},
 		"pools.gpu.runsContainers=true":                {"MUSTER_GENERATE_CDI"},
 		"controller.maintenance=true":                  {"- --maintenance", "mountPath: /var/log/muster"},
 		`pools.cpu.annotations.karpenter\.sh/do-not-disrupt=no`: {

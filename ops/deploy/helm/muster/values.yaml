@@ -34,11 +34,20 @@ controller:
   annotations: {}
   # Options of muster-controller, as NAME: "VALUE".
   options: {}
+  # As in a pod and its container: for the credentials of S3, the console's OIDC secret, or HTTPS_PROXY.
+  env: []
+  volumes: []
+  volumeMounts: []
+  serviceAccountAnnotations: {}
+  # A pod's metadata and spec, merged into the chart's. Its container is named "controller".
+  podTemplate: {}
 
 api:
   serviceType: ClusterIP
   # Such as the one with which a cloud makes a load balancer internal.
   serviceAnnotations: {}
+  # DNS names or IP addresses for the controllers' certificates, such as a load balancer's. The Services' names are always there.
+  tlsNames: []
 
 console:
   serviceType: ClusterIP
@@ -62,6 +71,8 @@ login:
   env: []
   volumes: []
   volumeMounts: []
+  # A pod's metadata and spec, merged into the chart's. Its container is named "login".
+  podTemplate: {}
   # An SSH server on port 22 of the Service RELEASE-ssh. It takes users' sshKeys, their ~/.ssh/authorized_keys, and keys in LDAP.
   ssh:
     enabled: false
@@ -105,6 +116,8 @@ topology:
 #       memory: 900Gi
 #       gpus: 8
 #       gpuType: h100
+#       extraResources: {rdma/rdma_shared_device_a: 1}
+#       capabilities: [SYS_RESOURCE, PERFMON]
 #       tolerations: [{key: nvidia.com/gpu, operator: Exists}]
 #
 # cpus, memory and gpus are both the pod's limits and the node shape that the scheduler plans with. cpus is a whole number.
@@ -127,7 +140,8 @@ poolDefaults:
   extraResources: {}
   # As in a pod, such as {name: imex, resourceClaimTemplateName: imex-channel}. The node's container gets all of them.
   resourceClaims: []
-  # Added to the runtime's default capabilities. With SYS_RESOURCE, jobs can lock any amount of memory, as RDMA needs.
+  # Added to the runtime's default capabilities. With SYS_RESOURCE, jobs can lock any amount of memory, as RDMA needs. With
+  # PERFMON, the agent can tell a rank that spins from one that computes. Pod Security "baseline" allows neither.
   capabilities: []
   # For --constraint.
   features: []
@@ -153,6 +167,8 @@ poolDefaults:
   volumeMounts: []
   # Jobs get these as defaults, except values from Secrets and the agent's own settings.
   env: []
+  # A pod's metadata and spec, merged into the chart's. Its container is named "node".
+  podTemplate: {}
 
 # The container image of jobs that name none. Every pool then needs runsContainers.
 jobImage: ""

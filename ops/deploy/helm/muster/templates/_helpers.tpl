@@ -33,6 +33,20 @@ labels:
 {{- join "," $names }}
 {{- end }}
 
+{{/* The names under which clients reach any controller: those of the two Services, and those that the values add. */}}
+{{- define "muster.tlsNames" -}}
+{{- $names := list }}
+{{- range list "api" "console" }}
+{{- $service := printf "%s-%s" $.Release.Name . }}
+{{- $qualified := printf "%s.%s" $service $.Release.Namespace }}
+{{- $names = concat $names (list $service $qualified (printf "%s.svc" $qualified) (printf "%s.svc.%s" $qualified $.Values.clusterDomain)) }}
+{{- end }}
+{{- if and .Values.console.url (not .Values.console.tlsSecret) }}
+{{- $names = append $names (urlParse .Values.console.url).hostname }}
+{{- end }}
+{{- concat $names (.Values.api.tlsNames | default list) | join "," }}
+{{- end }}
+
 {{/* The pools as YAML, each completed from poolDefaults. A pool's own key replaces the default as a whole; null removes a pool. */}}
 {{- define "muster.pools" -}}
 {{- $pools := dict }}

@@ -29,7 +29,7 @@
 {{- $_ := set . "container_image" $.Values.jobImage }}
 {{- end }}
 {{- end }}
-# The first controller applies this file whenever it changes, without a restart.
+# The controllers apply this file whenever it changes, without a restart.
 apiVersion: v1
 kind: ConfigMap
 metadata:

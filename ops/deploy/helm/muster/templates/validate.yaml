@@ -18,6 +18,14 @@
 {{- end }}
 {{- include "muster.checkInstalled" . }}
 
+{{- range include "muster.tlsNames" . | splitList "," }}
+{{- $isName := regexMatch "^([*][.])?[A-Za-z0-9_-]+([.][A-Za-z0-9_-]+)*$" . }}
+{{- $isIPv6 := regexMatch "^([0-9A-Fa-f]{0,4}:){2,7}[0-9A-Fa-f]{0,4}$" . }}
+{{- if not (or $isName $isIPv6) }}
+{{- fail (printf "api.tlsNames or the host of console.url: %q is neither a DNS name nor an IP address; give it without a scheme or port" .) }}
+{{- end }}
+{{- end }}
+
 {{- range $name, $pool := include "muster.pools" . | fromYaml }}
 {{- if not (regexMatch "^[a-z]([a-z0-9-]{0,18}[a-z0-9])?$" $name) }}
 {{- fail (printf "pool %q: its name becomes part of host names: use at most 20 lower-case letters, digits and inner hyphens, and begin with a letter" $name) }}
