@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/cmd/internal/config/clusterfile"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/atomicfile"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -26,6 +25,9 @@ const (
 	// job in a removed partition, may have passed, or the feature level may have risen.
 	comparisonPause = time.Minute
 )
+
+// followedFilesLevel is the feature level from which the cluster records the applied version.
+const followedFilesLevel = 12
 
 // fileFollower applies the cluster file when its content changes. Every controller has one, because the machine of any may be
 // down or may get the file late. The cluster records the applied version with the change itself, and refuses the second of two
@@ -130,7 +132,7 @@ func (f *fileFollower) compareWithVolume(ctx context.Context, api *client.Client
 		return err
 	}
 	var record *apiv1.FollowedFile
-	if status.Level >= level.FollowedFiles {
+	if status.Level >= followedFilesLevel {
 		record = &apiv1.FollowedFile{Digest: version.Digest, ArrivalTime: timestamppb.Now()}
 	}
 
