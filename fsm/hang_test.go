@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -135,7 +136,8 @@ func TestAfterBadOutputTheJobResumesFromBeforeItsLastGoodStep(t *testing.T) {
 }
 
 func TestTheCurveOfALongAttemptStaysSmallAndEven(t *testing.T) {
-	r, job, fence, _ := startLongRun(t, 1)
+	s := startScript(t, level.LossRanges-1)
+	r, job, fence := s.rig, s.job, s.fence
 	const minutes = 1000
 	for minute := range uint64(minutes) {
 		r.report(1, job, fence, &logv1.Progressed{Step: minute + 1, LossMicros: new(int64(7))})

@@ -263,6 +263,8 @@ func (r *rig) report(node, job uint32, fence *apiv1.Fence, event any) *logv1.Res
 		line.Event = &logv1.TaskReport_Hung{Hung: e}
 	case *logv1.HangInspected:
 		line.Event = &logv1.TaskReport_HangInspected{HangInspected: e}
+	case *apiv1.LossRange:
+		line.Event = &logv1.TaskReport_LastLosses{LastLosses: e}
 	case *logv1.Progressed:
 		line.Event = &logv1.TaskReport_Progressed{Progressed: e}
 	case *apiv1.ResumePoint:

@@ -149,14 +149,8 @@ func (m *Machine) progressed(node uint32, line *logv1.TaskReport, p *logv1.Progr
 	if progress == a.Progress && p.LossMicros == nil { // Only one node reports a loss, once a minute.
 		return
 	}
-	m.changeAttempt(a, func(a *apiv1.Attempt) {
-		if a.Progress = progress; m.s.Level() >= level.OutputPatterns && (p.Step > 0 || p.LossMicros != nil) {
-			a.Samples = withSample(a.Samples, m.now(), p)
-			if watcher.hasCounterEnded(p) {
-				a.Samples[len(a.Samples)-1].Step = 0
-			}
-		}
-	})
+	a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.Progress = progress })
+	m.sampleProgress(a, p, watcher.hasCounterEnded(p))
 	noteRecovery(m, a.JobId, a.Number)
 	if m.s.Job(a.JobId).Spec.Recovery.GetHang() != nil { // Its first node judges whether the attempt hangs.
 		m.s.Touch(a.Placement.Groups[0].Nodes[0])

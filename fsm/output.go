@@ -6,9 +6,11 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/curve"
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/permit"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/policy"
@@ -16,8 +18,28 @@ import (
 
 // This file takes in what an attempt's first node has read in the job's output.
 
-// maxSamples is enough to draw a curve, and small beside the rest of an attempt.
+// maxSamples bounds an attempt's curve below level.LossRanges.
 const maxSamples = 32
+
+// sampleProgress adds a report to an attempt's curve, if it has a step or a loss.
+func (m *Machine) sampleProgress(a *apiv1.Attempt, p *logv1.Progressed, hasCounterEnded bool) {
+	if m.s.Level() < level.OutputPatterns || p.Step == 0 && p.LossMicros == nil {
+		return
+	}
+	m.changeAttempt(a, func(a *apiv1.Attempt) {
+		if m.s.Level() >= level.LossRanges {
+			a.Samples = curve.Extend(a, m.now(), p)
+		} else {
+			a.Samples = withSample(a.Samples, m.now(), p)
+		}
+		if hasCounterEnded {
+			a.Samples[len(a.Samples)-1].Step = 0
+		}
+	})
+	if m.s.Level() >= level.LossRanges {
+		curve.Thin(m.tx(), a.JobId)
+	}
+}
 
 // withSample returns a curve that ends at a new sample, and whose others stay evenly spaced.
 func withSample(old []*apiv1.ProgressSample, now *timestamppb.Timestamp, p *logv1.Progressed) []*apiv1.ProgressSample {

@@ -9,6 +9,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/curve"
 	"github.com/muster-hpc/muster/fsm/internal/firsterrors"
 	"github.com/muster-hpc/muster/fsm/internal/permit"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
@@ -58,6 +59,9 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 			m.noteTraining(m.attemptFrom(n.Number, line), event.Progressed)
 			m.noteFiniteLoss(m.attemptFrom(n.Number, line), event.Progressed.GetFiniteLoss())
 			m.progressed(n.Number, line, event.Progressed)
+			curve.TakeLosses(m.tx(), m.attemptFrom(n.Number, line), event.Progressed.GetLossRange())
+		case *logv1.TaskReport_LastLosses:
+			curve.TakeLosses(m.tx(), m.attemptFrom(n.Number, line), event.LastLosses)
 		case *logv1.TaskReport_HangInspected:
 			m.takeHangInspection(n, line, event.HangInspected)
 		case *logv1.TaskReport_BadOutput:

@@ -369,6 +369,8 @@ const (
 	OptionalExports = 12
 	// EvaluatedModels evaluates a step once, and by its model's file.
 	EvaluatedModels = 12
+	// LossRanges keeps the extremes of the loss between progress samples, and bounds the samples of a job instead of an attempt.
+	LossRanges = 12
 	// VanishedSaves believes a node that the newest checkpoint is gone.
 	VanishedSaves = 12
 	// LateCollectiveCounts asks NCCL only after the verdict on a hang, and lets odd stacks outrank its counts.

@@ -533,6 +533,10 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.log.v1.Progressed.last_step":            WatchedSilences,
 	"muster.log.v1.HangInspected.work":              WatchedSilences,
 
+	"muster.api.v1.ProgressSample.loss_range": LossRanges,
+	"muster.log.v1.Progressed.loss_range":     LossRanges,
+	"muster.log.v1.TaskReport.last_losses":    LossRanges,
+
 	"muster.api.v1.UpdateJobRequest.restart":          Restarts,
 	"muster.api.v1.NOTICE_CAUSE_RESTART":              Restarts,
 	"muster.api.v1.Attempt.restart":                   Restarts,

@@ -25,6 +25,7 @@ type scene struct {
 	mu     sync.Mutex
 	said   []string
 	memory *nodev1.ProgressRecord
+	losses []*apiv1.LossRange
 }
 
 func play(t *testing.T, f func(s *scene)) {
@@ -38,6 +39,7 @@ func play(t *testing.T, f func(s *scene)) {
 					s.said = append(s.said, fmt.Sprintf("hung after %d", h.GetSilentS()))
 				} else {
 					s.said = append(s.said, fmt.Sprintf("step %d", r.GetProgressed().GetStep()))
+					s.losses = append(s.losses, r.GetProgressed().GetLossRange())
 				}
 				return 1, true
 			}})

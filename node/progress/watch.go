@@ -67,6 +67,7 @@ type Watch struct {
 
 	mu       sync.Mutex
 	attempts map[string]*watched
+	losses   map[string]*untoldLosses
 }
 
 type watched struct {
@@ -81,7 +82,10 @@ type watched struct {
 
 // New returns a Watch that knows of no attempt.
 func New(cfg Config) *Watch {
-	return &Watch{cfg: cfg, zero: time.Now(), wake: wake.NewSignal(), attempts: map[string]*watched{}}
+	return &Watch{
+		cfg: cfg, zero: time.Now(), wake: wake.NewSignal(),
+		attempts: map[string]*watched{}, losses: map[string]*untoldLosses{},
+	}
 }
 
 func (w *Watch) now() time.Duration { return time.Since(w.zero) }
@@ -103,6 +107,7 @@ func (w *Watch) Tend(a Attempt) {
 		a.Steps = known.Steps
 	}
 	known.Attempt = a
+	w.tendLosses(a)
 	if a.Rules.Several {
 		known.elsewhere(w.now(), a.Told)
 	}
@@ -241,6 +246,7 @@ func (w *Watch) look(ctx context.Context) bool {
 		rules.Suspended = rules.Suspended || (a.IsSaving != nil && a.IsSaving())
 		progressed, hung := a.due(now, rules)
 		if progressed != nil {
+			progressed.LossRange = w.losses[a.Name].take()
 			reports = append(reports, &logv1.TaskReport{JobId: a.Job, Fence: a.Fence, Event: &logv1.TaskReport_Progressed{Progressed: progressed}})
 		}
 		if progressed != nil || a.announcement.isUnsaved {

@@ -31,9 +31,10 @@ func (g guarded) failTask() uint32 {
 	ended.FirstError = &apiv1.ProgramError{
 		Kind: apiv1.ErrorKind_ERROR_KIND_SCRIPT, Text: secretOutput, Location: secretOutput, Time: timestamppb.Now(),
 	}
+	progressed := &logv1.Progressed{LossMicros: new(int64(7)), LossRange: &apiv1.LossRange{LowestMicros: 7, HighestMicros: 9}}
 	g.apply(&apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_NODE, Name: "n2"}, &logv1.Command{Op: &logv1.Command_ReportTasks{
 		ReportTasks: &logv1.ReportTasks{Node: first, Epoch: epoch, Instance: instance("n2"), Reports: []*logv1.TaskReport{
-			{JournalId: 1, JobId: job, Fence: fence, Event: &logv1.TaskReport_Progressed{Progressed: &logv1.Progressed{LossMicros: new(int64(7))}}},
+			{JournalId: 1, JobId: job, Fence: fence, Event: &logv1.TaskReport_Progressed{Progressed: progressed}},
 			{JournalId: 2, JobId: job, Fence: fence, Event: &logv1.TaskReport_StepEnded{StepEnded: ended}}}}}})
 	return job
 }
@@ -75,6 +76,9 @@ func TestProtectionShowsTheLossOnlyToThoseWhoMayReadTheLogs(t *testing.T) {
 		answer, err := caller.Jobs().GetJob(t.Context(), &apiv1.GetJobRequest{JobId: job})
 		if got := answer.GetProtection(); got == nil || got.GetLossMicros() != want {
 			t.Errorf("got %v, %v; want a loss of %d", got, err, want)
+		}
+		if sample := answer.Attempts[0].Samples[0]; (sample.LossRange != nil) != (want > 0) {
+			t.Errorf("a caller who is shown the loss %d gets the sample %v", want, sample)
 		}
 	}
 }

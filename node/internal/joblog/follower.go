@@ -45,6 +45,8 @@ type Config struct {
 
 	// Progressed says that the training has advanced. The step is 0 if it is not known, and lossMicros may be nil.
 	Progressed func(step uint64, lossMicros *int64)
+	// Losses precedes Progressed and Failed with the extremes of a round's losses in the output.
+	Losses func(*apiv1.LossRange)
 	// Worked says that an evaluation, or a bar other than the training's, has advanced.
 	Worked func()
 	// Trained precedes Progressed. The step is 0, except for the first two global steps of the attempt.

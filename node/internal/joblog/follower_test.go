@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/node/internal/trainlog"
 	"github.com/muster-hpc/muster/node/rights"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -24,6 +25,7 @@ type job struct {
 	pids   []int
 	events []string
 	bad    *apiv1.BadOutput
+	losses *apiv1.LossRange
 
 	isSilenceFatal  bool
 	progressPattern string
@@ -57,6 +59,7 @@ func (j *job) startAgent(failurePattern string) {
 		User:       func() (rights.User, error) { return j.user, nil },
 		Processes:  func() map[uint32][]int { return map[uint32][]int{0: j.pids} },
 		Progressed: func(step uint64, _ *int64) { note("step ", step) },
+		Losses:     func(r *apiv1.LossRange) { j.losses = trainlog.JoinLosses(j.losses, r) },
 		Worked:     func() { note("worked") },
 		Trained: func(step uint64) {
 			if step > 0 {
@@ -147,6 +150,25 @@ func TestOneNaNFailsOnlyAProgramThatEndsWithIt(t *testing.T) {
 			want = "step 7"
 		}
 		j.expectOf(question{catchesUp: true, isLast: true}, want)
+	}
+}
+
+func TestASpikeBetweenTwoRoundsIsReportedEvenBeforeAFailure(t *testing.T) {
+	j := newJob(t)
+	out := j.name("out")
+	j.expect("")
+	for i, loss := range []string{"2.6", "6.25", "2.5", "2.7"} {
+		train(out, 5+i, loss)
+	}
+	fmt.Fprintln(out, "{'eval_loss': 99.0, 'epoch': 1.0}")
+	diverge(out, 9)
+	j.runRound(j.Context(), question{catchesUp: true, isLast: true})
+	if r := j.losses; j.bad == nil || r.GetLowestMicros() != 2.5e6 || r.GetHighestMicros() != 6.25e6 || r.GetHighestStep() != 6 {
+		t.Errorf("the losses are %v, and the failure is %v", r, j.bad)
+	}
+	j.losses = nil
+	if j.runRound(j.Context(), question{}); j.losses != nil {
+		t.Errorf("the next round repeats %v", j.losses)
 	}
 }
 

@@ -47,6 +47,9 @@ func (r *reporter) reportRound(ctx context.Context, sources []*file, hasOutput, 
 		if isOver := isLast || f.hasEnded && f.isDone; isOver && s.Failure == nil {
 			s.Failure = f.scanner.UnhealedNaN()
 		}
+		if isFile := i > 0; isFile && s.Losses != nil && f.scanner.HasTrained() {
+			r.cfg.Losses(s.Losses)
+		}
 		if r.doubt.hold(s) {
 			s.Summary = trainlog.Summary{Match: s.Match}
 		}

@@ -149,6 +149,7 @@ func (w *Watcher) startFollower(ctx context.Context, name string, order *nodev1.
 		Memory:     w.cfg.NoticeFile(job.GetId(), order.GetFence().GetAttempt()) + OffsetsSuffix,
 		User:       func() (rights.User, error) { return w.cfg.UserOf(job.GetOwner()) },
 		Progressed: func(step uint64, lossMicros *int64) { w.progress.HearOutput(name, step, lossMicros) },
+		Losses:     func(losses *apiv1.LossRange) { w.hearLosses(order, losses) },
 		Worked:     func() { w.gauges.noteBar(name) },
 		Trained: func(step uint64) {
 			if order.GetFeatureLevel() >= hook.TrainingStepsLevel {

@@ -11,9 +11,14 @@ import (
 	"github.com/muster-hpc/muster/node/progress"
 	"github.com/muster-hpc/muster/node/rights"
 	"github.com/muster-hpc/muster/ops/clustertime"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
 )
+
+// lossRangesLevel is the feature level from which controllers accept the extremes of the loss.
+const lossRangesLevel = 12
 
 // Heartbeat counts a heartbeat of a running attempt. It does not block.
 func (w *Watcher) Heartbeat(at hook.Attempt, request *nodev1.HeartbeatRequest) {
@@ -22,6 +27,7 @@ func (w *Watcher) Heartbeat(at hook.Attempt, request *nodev1.HeartbeatRequest) {
 		w.progress.HearDetails(at.Name, request)
 		w.progress.HearTraining(at.Name, request.GetStep())
 	}
+	w.hearLosses(at.Order, trainlog.RangeOf(request.Step, request.Loss))
 	w.progress.Hear(at.Name, request.Rank, request.GetStep())
 	if follower := w.findFollower(at.Name); follower != nil {
 		follower.Hear(trainlog.Beat{Step: request.Step, Total: request.TotalSteps, Loss: request.Loss, Time: clustertime.Now()})
@@ -50,6 +56,20 @@ func (w *Watcher) noteStepEnd(step hook.Step) { w.progress.EndStep(step.Attempt.
 func (w *Watcher) reportTraining(ctx context.Context, step hook.Step) {
 	if step.IsJudged() {
 		w.progress.Flush(ctx, step.Attempt.Name)
+	}
+}
+
+// hearLosses keeps losses, which may be nil, for the next report.
+func (w *Watcher) hearLosses(order *nodev1.DesiredAttempt, losses *apiv1.LossRange) {
+	if order.GetFeatureLevel() >= lossRangesLevel {
+		w.progress.HearLosses(nameOf(order), losses)
+	}
+}
+
+// reportLastLosses tells of an ended attempt's last minute, in which a spike often precedes the failure.
+func (w *Watcher) reportLastLosses(ctx context.Context, at hook.Attempt) {
+	if losses := w.progress.TakeLastLosses(at.Name); losses != nil {
+		w.report(ctx, at.Order, &logv1.TaskReport{Event: &logv1.TaskReport_LastLosses{LastLosses: losses}})
 	}
 }
 

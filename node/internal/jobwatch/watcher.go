@@ -89,6 +89,7 @@ func (w *Watcher) Hook() hook.Hook {
 		Ending: w.forgetProgress,
 		BeforeCleanup: func(ctx context.Context, at hook.Attempt) {
 			w.finishOutput(ctx, at)
+			w.reportLastLosses(ctx, at)
 			w.forgetInspections(at)
 		},
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/proto/frameworks"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // maxHeadingDistance is how many lines a loss may come after the line with its step. Composer lists some 30 metrics.
@@ -19,6 +20,8 @@ type Summary struct {
 	Step uint64
 	// Loss is the last finite one; it may be nil.
 	Loss *float64
+	// Losses has the extremes of the finite losses; it may be nil.
+	Losses *apiv1.LossRange
 	// HasOtherBar is set if a bar or an evaluation has advanced that is not the training.
 	HasOtherBar bool
 	// FiniteStep is a global step at which the training had not diverged; 0 if none was seen.
@@ -439,6 +442,7 @@ func (s *Scanner) judgeLoss(e entry, series *series, printed time.Time) {
 
 func (s *Scanner) takeFiniteLoss(e entry, series *series, printed time.Time) {
 	s.summary.Loss = new(e.loss)
+	s.summary.Losses = JoinLosses(s.summary.Losses, RangeOf(series.shownStep(), s.summary.Loss))
 	// Trainer and Megatron-LM print a mean since their last line, and leave NaN out of it. So the loss speaks only for
 	// the first of those steps.
 	step := series.globalStep()

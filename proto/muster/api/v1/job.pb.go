@@ -2103,7 +2103,7 @@ func (x AttemptWarning_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AttemptWarning_Kind.Descriptor instead.
 func (AttemptWarning_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{107, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108, 0}
 }
 
 // RecoveryRule sets the action for one class of failures.
@@ -7064,7 +7064,8 @@ type Attempt struct {
 	StoppedGroups []*StoppedGroup `protobuf:"bytes,40,rep,name=stopped_groups,json=stoppedGroups,proto3" json:"stopped_groups,omitempty"`
 	// What its nodes showed when it, or one of its replica groups, last hung (feature level 10).
 	Hang *HangReport `protobuf:"bytes,41,opt,name=hang,proto3" json:"hang,omitempty"`
-	// Its progress over time, oldest first; at most 32 (feature level 10).
+	// Its progress over time, oldest first. All attempts of a job have at most 256 samples together, and those of the last hour are a
+	// minute apart. Below feature level 12, each attempt has at most 32 (feature level 10).
 	Samples []*ProgressSample `protobuf:"bytes,42,rep,name=samples,proto3" json:"samples,omitempty"`
 	// Seconds that earlier attempts have run since the job last waited in the queue at its usual priority (feature level 12).
 	TurnUsedS uint32 `protobuf:"varint,500,opt,name=turn_used_s,json=turnUsedS,proto3" json:"turn_used_s,omitempty"`
@@ -8617,7 +8618,10 @@ type JobSubmission struct {
 	// Environment variables by name. They are added to `environment`, and replace its variables of the same name.
 	Env map[string]string `protobuf:"bytes,243,rep,name=env,proto3" json:"env,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The job to submit for each verified checkpoint. It replaces spec.evaluation.job (feature level 11).
-	Evaluation    *JobSubmission `protobuf:"bytes,380,opt,name=evaluation,proto3" json:"evaluation,omitempty"`
+	Evaluation *JobSubmission `protobuf:"bytes,380,opt,name=evaluation,proto3" json:"evaluation,omitempty"`
+	// The contents of a file for sbatch's --policy, in YAML or JSON; at most 64 KiB. It needs apply_directives, and takes the place of a
+	// file that the script names (feature level 12).
+	PolicyText    string `protobuf:"bytes,500,opt,name=policy_text,json=policyText,proto3" json:"policy_text,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8714,6 +8718,13 @@ func (x *JobSubmission) GetEvaluation() *JobSubmission {
 		return x.Evaluation
 	}
 	return nil
+}
+
+func (x *JobSubmission) GetPolicyText() string {
+	if x != nil {
+		return x.PolicyText
+	}
+	return ""
 }
 
 // SubmitJobsResponse has one result for each job. The call succeeds (HTTP 200) even if jobs are refused, so check every result.
@@ -13748,7 +13759,9 @@ type ProgressSample struct {
 	// Training step; 0 if unknown.
 	Step uint64 `protobuf:"varint,2,opt,name=step,proto3" json:"step,omitempty"`
 	// The loss in millionths; unset if unknown. Only the job's owner and operators see it.
-	LossMicros    *int64 `protobuf:"zigzag64,3,opt,name=loss_micros,json=lossMicros,proto3,oneof" json:"loss_micros,omitempty"`
+	LossMicros *int64 `protobuf:"zigzag64,3,opt,name=loss_micros,json=lossMicros,proto3,oneof" json:"loss_micros,omitempty"`
+	// All losses since the sample before; unset if only loss_micros is known. As private as loss_micros (feature level 12).
+	LossRange     *LossRange `protobuf:"bytes,4,opt,name=loss_range,json=lossRange,proto3" json:"loss_range,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13805,6 +13818,78 @@ func (x *ProgressSample) GetLossMicros() int64 {
 	return 0
 }
 
+func (x *ProgressSample) GetLossRange() *LossRange {
+	if x != nil {
+		return x.LossRange
+	}
+	return nil
+}
+
+// LossRange has the extremes of the finite losses in an interval.
+type LossRange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The lowest loss in millionths.
+	LowestMicros int64 `protobuf:"zigzag64,1,opt,name=lowest_micros,json=lowestMicros,proto3" json:"lowest_micros,omitempty"`
+	// The highest loss in millionths.
+	HighestMicros int64 `protobuf:"zigzag64,2,opt,name=highest_micros,json=highestMicros,proto3" json:"highest_micros,omitempty"`
+	// Training step of the highest loss; 0 if unknown.
+	HighestStep   uint64 `protobuf:"varint,3,opt,name=highest_step,json=highestStep,proto3" json:"highest_step,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LossRange) Reset() {
+	*x = LossRange{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[107]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LossRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LossRange) ProtoMessage() {}
+
+func (x *LossRange) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[107]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LossRange.ProtoReflect.Descriptor instead.
+func (*LossRange) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{107}
+}
+
+func (x *LossRange) GetLowestMicros() int64 {
+	if x != nil {
+		return x.LowestMicros
+	}
+	return 0
+}
+
+func (x *LossRange) GetHighestMicros() int64 {
+	if x != nil {
+		return x.HighestMicros
+	}
+	return 0
+}
+
+func (x *LossRange) GetHighestStep() uint64 {
+	if x != nil {
+		return x.HighestStep
+	}
+	return 0
+}
+
 // AttemptWarning is something that Muster has observed of an attempt, and not acted on.
 type AttemptWarning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -13818,7 +13903,7 @@ type AttemptWarning struct {
 
 func (x *AttemptWarning) Reset() {
 	*x = AttemptWarning{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[107]
+	mi := &file_muster_api_v1_job_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13831,7 +13916,7 @@ func (*AttemptWarning) ProtoMessage() {}
 
 func (x *AttemptWarning) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[107]
+	mi := &file_muster_api_v1_job_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13844,7 +13929,7 @@ func (x *AttemptWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptWarning.ProtoReflect.Descriptor instead.
 func (*AttemptWarning) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{107}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *AttemptWarning) GetKind() AttemptWarning_Kind {
@@ -13878,7 +13963,7 @@ type BadOutput struct {
 
 func (x *BadOutput) Reset() {
 	*x = BadOutput{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[108]
+	mi := &file_muster_api_v1_job_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13891,7 +13976,7 @@ func (*BadOutput) ProtoMessage() {}
 
 func (x *BadOutput) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[108]
+	mi := &file_muster_api_v1_job_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13904,7 +13989,7 @@ func (x *BadOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BadOutput.ProtoReflect.Descriptor instead.
 func (*BadOutput) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *BadOutput) GetGoodStep() uint64 {
@@ -13952,7 +14037,7 @@ type GpuUsage struct {
 
 func (x *GpuUsage) Reset() {
 	*x = GpuUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[109]
+	mi := &file_muster_api_v1_job_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13965,7 +14050,7 @@ func (*GpuUsage) ProtoMessage() {}
 
 func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[109]
+	mi := &file_muster_api_v1_job_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13978,7 +14063,7 @@ func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GpuUsage.ProtoReflect.Descriptor instead.
 func (*GpuUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{109}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *GpuUsage) GetSampledMs() uint64 {
@@ -14040,7 +14125,7 @@ type HangReport struct {
 
 func (x *HangReport) Reset() {
 	*x = HangReport{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[110]
+	mi := &file_muster_api_v1_job_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14053,7 +14138,7 @@ func (*HangReport) ProtoMessage() {}
 
 func (x *HangReport) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[110]
+	mi := &file_muster_api_v1_job_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14066,7 +14151,7 @@ func (x *HangReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HangReport.ProtoReflect.Descriptor instead.
 func (*HangReport) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{110}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *HangReport) GetDeadline() *timestamppb.Timestamp {
@@ -14161,7 +14246,7 @@ type CollectiveLag struct {
 
 func (x *CollectiveLag) Reset() {
 	*x = CollectiveLag{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[111]
+	mi := &file_muster_api_v1_job_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14174,7 +14259,7 @@ func (*CollectiveLag) ProtoMessage() {}
 
 func (x *CollectiveLag) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[111]
+	mi := &file_muster_api_v1_job_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14187,7 +14272,7 @@ func (x *CollectiveLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectiveLag.ProtoReflect.Descriptor instead.
 func (*CollectiveLag) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{111}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *CollectiveLag) GetNode() string {
@@ -14228,7 +14313,7 @@ type RankProgress struct {
 
 func (x *RankProgress) Reset() {
 	*x = RankProgress{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[112]
+	mi := &file_muster_api_v1_job_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14241,7 +14326,7 @@ func (*RankProgress) ProtoMessage() {}
 
 func (x *RankProgress) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[112]
+	mi := &file_muster_api_v1_job_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14254,7 +14339,7 @@ func (x *RankProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankProgress.ProtoReflect.Descriptor instead.
 func (*RankProgress) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{112}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *RankProgress) GetRank() uint32 {
@@ -14302,7 +14387,7 @@ type StackGroup struct {
 
 func (x *StackGroup) Reset() {
 	*x = StackGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[113]
+	mi := &file_muster_api_v1_job_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14315,7 +14400,7 @@ func (*StackGroup) ProtoMessage() {}
 
 func (x *StackGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[113]
+	mi := &file_muster_api_v1_job_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14328,7 +14413,7 @@ func (x *StackGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackGroup.ProtoReflect.Descriptor instead.
 func (*StackGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{113}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *StackGroup) GetNodes() []uint32 {
@@ -14374,7 +14459,7 @@ type Stack struct {
 
 func (x *Stack) Reset() {
 	*x = Stack{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[114]
+	mi := &file_muster_api_v1_job_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14387,7 +14472,7 @@ func (*Stack) ProtoMessage() {}
 
 func (x *Stack) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[114]
+	mi := &file_muster_api_v1_job_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14400,7 +14485,7 @@ func (x *Stack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stack.ProtoReflect.Descriptor instead.
 func (*Stack) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{114}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Stack) GetFrames() string {
@@ -14439,7 +14524,7 @@ type JobAnnotation struct {
 
 func (x *JobAnnotation) Reset() {
 	*x = JobAnnotation{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[115]
+	mi := &file_muster_api_v1_job_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14452,7 +14537,7 @@ func (*JobAnnotation) ProtoMessage() {}
 
 func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[115]
+	mi := &file_muster_api_v1_job_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14465,7 +14550,7 @@ func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAnnotation.ProtoReflect.Descriptor instead.
 func (*JobAnnotation) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{115}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *JobAnnotation) GetComment() string {
@@ -14502,7 +14587,7 @@ type SiteOptionValue struct {
 
 func (x *SiteOptionValue) Reset() {
 	*x = SiteOptionValue{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[116]
+	mi := &file_muster_api_v1_job_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14515,7 +14600,7 @@ func (*SiteOptionValue) ProtoMessage() {}
 
 func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[116]
+	mi := &file_muster_api_v1_job_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14528,7 +14613,7 @@ func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SiteOptionValue.ProtoReflect.Descriptor instead.
 func (*SiteOptionValue) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{116}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *SiteOptionValue) GetName() string {
@@ -14558,7 +14643,7 @@ type PairSearch_Member struct {
 
 func (x *PairSearch_Member) Reset() {
 	*x = PairSearch_Member{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[119]
+	mi := &file_muster_api_v1_job_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14571,7 +14656,7 @@ func (*PairSearch_Member) ProtoMessage() {}
 
 func (x *PairSearch_Member) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[119]
+	mi := &file_muster_api_v1_job_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14620,7 +14705,7 @@ type PairSearch_Test struct {
 
 func (x *PairSearch_Test) Reset() {
 	*x = PairSearch_Test{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[120]
+	mi := &file_muster_api_v1_job_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14633,7 +14718,7 @@ func (*PairSearch_Test) ProtoMessage() {}
 
 func (x *PairSearch_Test) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[120]
+	mi := &file_muster_api_v1_job_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15406,7 +15491,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x120\n" +
 	"\x04jobs\x18\x02 \x03(\v2\x1c.muster.api.v1.JobSubmissionR\x04jobs\x12#\n" +
-	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\xd7\x03\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\xf9\x03\n" +
 	"\rJobSubmission\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.muster.api.v1.JobSpecR\x04spec\x12\x16\n" +
 	"\x06script\x18\x02 \x01(\fR\x06script\x12 \n" +
@@ -15420,7 +15505,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x03env\x18\xf3\x01 \x03(\v2%.muster.api.v1.JobSubmission.EnvEntryR\x03env\x12=\n" +
 	"\n" +
 	"evaluation\x18\xfc\x02 \x01(\v2\x1c.muster.api.v1.JobSubmissionR\n" +
-	"evaluation\x1a6\n" +
+	"evaluation\x12 \n" +
+	"\vpolicy_text\x18\xf4\x03 \x01(\tR\n" +
+	"policyText\x1a6\n" +
 	"\bEnvEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x13\n" +
@@ -15932,13 +16019,19 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"EndWarning\x125\n" +
 	"\bend_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\aendTime\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"\x8a\x01\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xc3\x01\n" +
 	"\x0eProgressSample\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\x04R\x04step\x12$\n" +
 	"\vloss_micros\x18\x03 \x01(\x12H\x00R\n" +
-	"lossMicros\x88\x01\x01B\x0e\n" +
-	"\f_loss_micros\"\xa1\x03\n" +
+	"lossMicros\x88\x01\x01\x127\n" +
+	"\n" +
+	"loss_range\x18\x04 \x01(\v2\x18.muster.api.v1.LossRangeR\tlossRangeB\x0e\n" +
+	"\f_loss_micros\"z\n" +
+	"\tLossRange\x12#\n" +
+	"\rlowest_micros\x18\x01 \x01(\x12R\flowestMicros\x12%\n" +
+	"\x0ehighest_micros\x18\x02 \x01(\x12R\rhighestMicros\x12!\n" +
+	"\fhighest_step\x18\x03 \x01(\x04R\vhighestStep\"\xa1\x03\n" +
 	"\x0eAttemptWarning\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".muster.api.v1.AttemptWarning.KindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"\xbc\x02\n" +
@@ -16204,7 +16297,7 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 28)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 121)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -16341,83 +16434,84 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(*TimeCap)(nil),                // 132: muster.api.v1.TimeCap
 	(*EndWarning)(nil),             // 133: muster.api.v1.EndWarning
 	(*ProgressSample)(nil),         // 134: muster.api.v1.ProgressSample
-	(*AttemptWarning)(nil),         // 135: muster.api.v1.AttemptWarning
-	(*BadOutput)(nil),              // 136: muster.api.v1.BadOutput
-	(*GpuUsage)(nil),               // 137: muster.api.v1.GpuUsage
-	(*HangReport)(nil),             // 138: muster.api.v1.HangReport
-	(*CollectiveLag)(nil),          // 139: muster.api.v1.CollectiveLag
-	(*RankProgress)(nil),           // 140: muster.api.v1.RankProgress
-	(*StackGroup)(nil),             // 141: muster.api.v1.StackGroup
-	(*Stack)(nil),                  // 142: muster.api.v1.Stack
-	(*JobAnnotation)(nil),          // 143: muster.api.v1.JobAnnotation
-	(*SiteOptionValue)(nil),        // 144: muster.api.v1.SiteOptionValue
-	nil,                            // 145: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 146: muster.api.v1.NodeShare.GresEntry
-	(*PairSearch_Member)(nil),      // 147: muster.api.v1.PairSearch.Member
-	(*PairSearch_Test)(nil),        // 148: muster.api.v1.PairSearch.Test
-	(*timestamppb.Timestamp)(nil),  // 149: google.protobuf.Timestamp
-	(*StepRate)(nil),               // 150: muster.api.v1.StepRate
-	(ProtectionCheck_Question)(0),  // 151: muster.api.v1.ProtectionCheck.Question
-	(*Policy)(nil),                 // 152: muster.api.v1.Policy
-	(*CheckpointOptions)(nil),      // 153: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 154: muster.api.v1.Revision
-	(*Fence)(nil),                  // 155: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 156: muster.api.v1.ResumePoint
-	(*FiniteLoss)(nil),             // 157: muster.api.v1.FiniteLoss
-	(*Drill)(nil),                  // 158: muster.api.v1.Drill
-	(*Finding)(nil),                // 159: muster.api.v1.Finding
-	(*TrainingEnd)(nil),            // 160: muster.api.v1.TrainingEnd
-	(*ErrorDetail)(nil),            // 161: muster.api.v1.ErrorDetail
-	(*PolicyChange)(nil),           // 162: muster.api.v1.PolicyChange
-	(Drill_Kind)(0),                // 163: muster.api.v1.Drill.Kind
-	(*ReadOptions)(nil),            // 164: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 165: muster.api.v1.ReadInfo
-	(*Protection)(nil),             // 166: muster.api.v1.Protection
-	(*Page)(nil),                   // 167: muster.api.v1.Page
-	(*TaskExit)(nil),               // 168: muster.api.v1.TaskExit
+	(*LossRange)(nil),              // 135: muster.api.v1.LossRange
+	(*AttemptWarning)(nil),         // 136: muster.api.v1.AttemptWarning
+	(*BadOutput)(nil),              // 137: muster.api.v1.BadOutput
+	(*GpuUsage)(nil),               // 138: muster.api.v1.GpuUsage
+	(*HangReport)(nil),             // 139: muster.api.v1.HangReport
+	(*CollectiveLag)(nil),          // 140: muster.api.v1.CollectiveLag
+	(*RankProgress)(nil),           // 141: muster.api.v1.RankProgress
+	(*StackGroup)(nil),             // 142: muster.api.v1.StackGroup
+	(*Stack)(nil),                  // 143: muster.api.v1.Stack
+	(*JobAnnotation)(nil),          // 144: muster.api.v1.JobAnnotation
+	(*SiteOptionValue)(nil),        // 145: muster.api.v1.SiteOptionValue
+	nil,                            // 146: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 147: muster.api.v1.NodeShare.GresEntry
+	(*PairSearch_Member)(nil),      // 148: muster.api.v1.PairSearch.Member
+	(*PairSearch_Test)(nil),        // 149: muster.api.v1.PairSearch.Test
+	(*timestamppb.Timestamp)(nil),  // 150: google.protobuf.Timestamp
+	(*StepRate)(nil),               // 151: muster.api.v1.StepRate
+	(ProtectionCheck_Question)(0),  // 152: muster.api.v1.ProtectionCheck.Question
+	(*Policy)(nil),                 // 153: muster.api.v1.Policy
+	(*CheckpointOptions)(nil),      // 154: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 155: muster.api.v1.Revision
+	(*Fence)(nil),                  // 156: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 157: muster.api.v1.ResumePoint
+	(*FiniteLoss)(nil),             // 158: muster.api.v1.FiniteLoss
+	(*Drill)(nil),                  // 159: muster.api.v1.Drill
+	(*Finding)(nil),                // 160: muster.api.v1.Finding
+	(*TrainingEnd)(nil),            // 161: muster.api.v1.TrainingEnd
+	(*ErrorDetail)(nil),            // 162: muster.api.v1.ErrorDetail
+	(*PolicyChange)(nil),           // 163: muster.api.v1.PolicyChange
+	(Drill_Kind)(0),                // 164: muster.api.v1.Drill.Kind
+	(*ReadOptions)(nil),            // 165: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 166: muster.api.v1.ReadInfo
+	(*Protection)(nil),             // 167: muster.api.v1.Protection
+	(*Page)(nil),                   // 168: muster.api.v1.Page
+	(*TaskExit)(nil),               // 169: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
 	4,   // 1: muster.api.v1.RecoveryRule.action:type_name -> muster.api.v1.RecoveryAction
 	16,  // 2: muster.api.v1.ProgressWatch.phase:type_name -> muster.api.v1.ProgressWatch.Phase
-	149, // 3: muster.api.v1.ProgressWatch.first_sign_time:type_name -> google.protobuf.Timestamp
-	149, // 4: muster.api.v1.ProgressWatch.last_sign_time:type_name -> google.protobuf.Timestamp
-	149, // 5: muster.api.v1.ProgressWatch.silent_since:type_name -> google.protobuf.Timestamp
-	149, // 6: muster.api.v1.ProgressWatch.watched_since:type_name -> google.protobuf.Timestamp
-	149, // 7: muster.api.v1.ProgressWatch.review_time:type_name -> google.protobuf.Timestamp
+	150, // 3: muster.api.v1.ProgressWatch.first_sign_time:type_name -> google.protobuf.Timestamp
+	150, // 4: muster.api.v1.ProgressWatch.last_sign_time:type_name -> google.protobuf.Timestamp
+	150, // 5: muster.api.v1.ProgressWatch.silent_since:type_name -> google.protobuf.Timestamp
+	150, // 6: muster.api.v1.ProgressWatch.watched_since:type_name -> google.protobuf.Timestamp
+	150, // 7: muster.api.v1.ProgressWatch.review_time:type_name -> google.protobuf.Timestamp
 	33,  // 8: muster.api.v1.ProgressWatch.work:type_name -> muster.api.v1.WorkSigns
 	31,  // 9: muster.api.v1.ProgressWatch.memory:type_name -> muster.api.v1.ProgressMemory
 	33,  // 10: muster.api.v1.ProgressWatch.answers:type_name -> muster.api.v1.WorkSigns
-	149, // 11: muster.api.v1.ProgressWatch.timed_out_since:type_name -> google.protobuf.Timestamp
+	150, // 11: muster.api.v1.ProgressWatch.timed_out_since:type_name -> google.protobuf.Timestamp
 	32,  // 12: muster.api.v1.ProgressMemory.hung_start:type_name -> muster.api.v1.HangVerdict
 	32,  // 13: muster.api.v1.ProgressMemory.hung_training:type_name -> muster.api.v1.HangVerdict
-	150, // 14: muster.api.v1.ProgressMemory.rate:type_name -> muster.api.v1.StepRate
-	151, // 15: muster.api.v1.ProgressMemory.announced:type_name -> muster.api.v1.ProtectionCheck.Question
+	151, // 14: muster.api.v1.ProgressMemory.rate:type_name -> muster.api.v1.StepRate
+	152, // 15: muster.api.v1.ProgressMemory.announced:type_name -> muster.api.v1.ProtectionCheck.Question
 	17,  // 16: muster.api.v1.WorkSigns.verdict:type_name -> muster.api.v1.WorkSigns.Verdict
 	28,  // 17: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
 	29,  // 18: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
 	35,  // 19: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
 	41,  // 20: muster.api.v1.RecoveryPolicy.exit_rules:type_name -> muster.api.v1.ExitRule
-	152, // 21: muster.api.v1.RecoveryPolicy.policy:type_name -> muster.api.v1.Policy
+	153, // 21: muster.api.v1.RecoveryPolicy.policy:type_name -> muster.api.v1.Policy
 	40,  // 22: muster.api.v1.RecoveryPolicy.error_rules:type_name -> muster.api.v1.OwnErrorRule
 	5,   // 23: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	149, // 24: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	149, // 25: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	150, // 24: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	150, // 25: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 26: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	149, // 27: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	149, // 28: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	150, // 27: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	150, // 28: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
 	6,   // 29: muster.api.v1.ProgramError.kind:type_name -> muster.api.v1.ErrorKind
-	149, // 30: muster.api.v1.ProgramError.time:type_name -> google.protobuf.Timestamp
+	150, // 30: muster.api.v1.ProgramError.time:type_name -> google.protobuf.Timestamp
 	6,   // 31: muster.api.v1.OwnErrorRule.kind:type_name -> muster.api.v1.ErrorKind
 	4,   // 32: muster.api.v1.ExitRule.action:type_name -> muster.api.v1.RecoveryAction
-	149, // 33: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	150, // 33: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
 	45,  // 34: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
 	44,  // 35: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
 	43,  // 36: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
 	50,  // 37: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
 	51,  // 38: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
 	47,  // 39: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
-	144, // 40: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
+	145, // 40: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
 	48,  // 41: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
 	7,   // 42: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
 	8,   // 43: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
@@ -16425,12 +16519,12 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	0,   // 45: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
 	43,  // 46: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
 	46,  // 47: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	149, // 48: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	150, // 48: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
 	52,  // 49: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
 	34,  // 50: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	153, // 51: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	154, // 51: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
 	56,  // 52: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	149, // 53: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	150, // 53: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
 	10,  // 54: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
 	47,  // 55: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
 	54,  // 56: muster.api.v1.JobSpec.evaluation:type_name -> muster.api.v1.EvaluationOptions
@@ -16438,15 +16532,15 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	11,  // 58: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
 	1,   // 59: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
 	2,   // 60: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	149, // 61: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	149, // 62: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	149, // 63: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	149, // 64: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	149, // 65: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	150, // 61: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	150, // 62: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	150, // 63: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	150, // 64: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	150, // 65: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
 	37,  // 66: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
 	60,  // 67: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
 	117, // 68: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	154, // 69: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	155, // 69: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
 	118, // 70: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
 	119, // 71: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
 	120, // 72: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
@@ -16459,7 +16553,7 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	125, // 79: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
 	126, // 80: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
 	128, // 81: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
-	149, // 82: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
+	150, // 82: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
 	132, // 83: muster.api.v1.JobStatus.cap:type_name -> muster.api.v1.TimeCap
 	133, // 84: muster.api.v1.JobStatus.end_warning:type_name -> muster.api.v1.EndWarning
 	131, // 85: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
@@ -16468,234 +16562,235 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	55,  // 88: muster.api.v1.JobStatus.verified_checkpoints:type_name -> muster.api.v1.VerifiedCheckpoints
 	18,  // 89: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
 	19,  // 90: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	154, // 91: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	155, // 91: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
 	53,  // 92: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
 	57,  // 93: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
 	58,  // 94: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
 	62,  // 95: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
 	64,  // 96: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
 	63,  // 97: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	154, // 98: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	155, // 99: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	155, // 98: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	156, // 99: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
 	12,  // 100: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
 	65,  // 101: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
 	66,  // 102: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	149, // 103: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	149, // 104: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	149, // 105: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	150, // 103: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	150, // 104: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	150, // 105: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
 	3,   // 106: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
 	67,  // 107: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
 	1,   // 108: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
 	79,  // 109: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
 	78,  // 110: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
 	79,  // 111: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	149, // 112: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	156, // 113: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	150, // 112: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	157, // 113: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
 	4,   // 114: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	149, // 115: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	150, // 115: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
 	36,  // 116: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
 	38,  // 117: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	149, // 118: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	150, // 118: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
 	117, // 119: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	154, // 120: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	155, // 120: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
 	77,  // 121: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	156, // 122: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	157, // 122: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
 	71,  // 123: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
 	69,  // 124: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
 	121, // 125: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
 	129, // 126: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
-	138, // 127: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
+	139, // 127: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
 	134, // 128: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
-	136, // 129: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
-	137, // 130: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	137, // 129: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
+	138, // 130: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
 	94,  // 131: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
-	156, // 132: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
-	135, // 133: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
-	157, // 134: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	157, // 132: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
+	136, // 133: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
+	158, // 134: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
 	119, // 135: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
 	123, // 136: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
 	39,  // 137: muster.api.v1.Attempt.first_error:type_name -> muster.api.v1.ProgramError
 	30,  // 138: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
-	138, // 139: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
-	138, // 140: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
-	158, // 141: muster.api.v1.Attempt.drill:type_name -> muster.api.v1.Drill
-	159, // 142: muster.api.v1.Attempt.findings:type_name -> muster.api.v1.Finding
-	160, // 143: muster.api.v1.Attempt.training_end:type_name -> muster.api.v1.TrainingEnd
-	149, // 144: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	139, // 139: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
+	139, // 140: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
+	159, // 141: muster.api.v1.Attempt.drill:type_name -> muster.api.v1.Drill
+	160, // 142: muster.api.v1.Attempt.findings:type_name -> muster.api.v1.Finding
+	161, // 143: muster.api.v1.Attempt.training_end:type_name -> muster.api.v1.TrainingEnd
+	150, // 144: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
 	70,  // 145: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
-	149, // 146: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	150, // 146: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
 	75,  // 147: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
 	73,  // 148: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
 	74,  // 149: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
 	72,  // 150: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
-	149, // 151: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	150, // 151: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
 	20,  // 152: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	149, // 153: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	149, // 154: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	149, // 155: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
-	149, // 156: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	150, // 153: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	150, // 154: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	150, // 155: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	150, // 156: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
 	76,  // 157: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
 	13,  // 158: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	149, // 159: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	150, // 159: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
 	64,  // 160: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
 	81,  // 161: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
 	53,  // 162: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	145, // 163: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	146, // 163: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
 	81,  // 164: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
 	83,  // 165: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	154, // 166: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	161, // 167: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	155, // 166: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	162, // 167: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
 	87,  // 168: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	161, // 169: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	154, // 170: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	162, // 169: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	155, // 170: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
 	1,   // 171: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	149, // 172: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	149, // 173: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	150, // 172: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	150, // 173: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
 	86,  // 174: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
 	96,  // 175: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	149, // 176: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	149, // 177: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	150, // 176: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	150, // 177: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
 	43,  // 178: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
 	89,  // 179: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
 	95,  // 180: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
 	90,  // 181: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
 	91,  // 182: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
 	92,  // 183: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
-	143, // 184: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
-	162, // 185: muster.api.v1.UpdateJobRequest.policy:type_name -> muster.api.v1.PolicyChange
+	144, // 184: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
+	163, // 185: muster.api.v1.UpdateJobRequest.policy:type_name -> muster.api.v1.PolicyChange
 	86,  // 186: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
 	53,  // 187: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
 	93,  // 188: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
 	34,  // 189: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	153, // 190: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	163, // 191: muster.api.v1.RestartRequest.drill:type_name -> muster.api.v1.Drill.Kind
+	154, // 190: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	164, // 191: muster.api.v1.RestartRequest.drill:type_name -> muster.api.v1.Drill.Kind
 	92,  // 192: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
-	149, // 193: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
+	150, // 193: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
 	56,  // 194: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	161, // 195: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	154, // 196: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	164, // 197: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	162, // 195: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	155, // 196: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	165, // 197: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
 	61,  // 198: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
 	68,  // 199: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
 	108, // 200: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	165, // 201: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	166, // 201: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
 	100, // 202: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	166, // 203: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
-	146, // 204: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	167, // 203: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
+	147, // 204: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
 	87,  // 205: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	167, // 206: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	164, // 207: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	168, // 206: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	165, // 207: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
 	61,  // 208: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
 	108, // 209: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	165, // 210: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	166, // 210: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
 	87,  // 211: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	154, // 212: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	155, // 212: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
 	61,  // 213: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
 	108, // 214: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	154, // 215: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	155, // 215: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
 	43,  // 216: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
 	46,  // 217: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
 	105, // 218: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
 	52,  // 219: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
 	106, // 220: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	154, // 221: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	155, // 221: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
 	105, // 222: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
 	14,  // 223: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
 	65,  // 224: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	168, // 225: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	149, // 226: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	149, // 227: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	149, // 228: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	169, // 225: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	150, // 226: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	150, // 227: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	150, // 228: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
 	66,  // 229: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
 	14,  // 230: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
 	107, // 231: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	149, // 232: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	149, // 233: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	150, // 232: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	150, // 233: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
 	42,  // 234: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
 	62,  // 235: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
 	47,  // 236: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	156, // 237: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	157, // 237: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
 	121, // 238: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
 	38,  // 239: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
 	39,  // 240: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
-	136, // 241: muster.api.v1.Step.divergence:type_name -> muster.api.v1.BadOutput
+	137, // 241: muster.api.v1.Step.divergence:type_name -> muster.api.v1.BadOutput
 	105, // 242: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
 	108, // 243: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
 	100, // 244: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	154, // 245: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	164, // 246: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	155, // 245: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	165, // 246: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
 	108, // 247: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
 	100, // 248: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	165, // 249: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	154, // 250: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	164, // 251: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	165, // 252: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	149, // 253: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	149, // 254: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	149, // 255: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	149, // 256: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	166, // 249: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	155, // 250: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	165, // 251: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	166, // 252: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	150, // 253: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	150, // 254: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	150, // 255: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	150, // 256: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
 	3,   // 257: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
 	122, // 258: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
-	149, // 259: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	150, // 259: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
 	3,   // 260: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
 	4,   // 261: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
 	21,  // 262: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
 	125, // 263: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
 	22,  // 264: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
-	147, // 265: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
-	148, // 266: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
-	148, // 267: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
+	148, // 265: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
+	149, // 266: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
+	149, // 267: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
 	23,  // 268: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
-	149, // 269: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
-	149, // 270: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
+	150, // 269: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
+	150, // 270: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
 	127, // 271: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
-	149, // 272: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
+	150, // 272: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
 	24,  // 273: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
-	149, // 274: muster.api.v1.Interruptions.first_time:type_name -> google.protobuf.Timestamp
-	149, // 275: muster.api.v1.Interruptions.last_time:type_name -> google.protobuf.Timestamp
-	149, // 276: muster.api.v1.Interruptions.announce_time:type_name -> google.protobuf.Timestamp
-	149, // 277: muster.api.v1.Interruptions.recover_time:type_name -> google.protobuf.Timestamp
+	150, // 274: muster.api.v1.Interruptions.first_time:type_name -> google.protobuf.Timestamp
+	150, // 275: muster.api.v1.Interruptions.last_time:type_name -> google.protobuf.Timestamp
+	150, // 276: muster.api.v1.Interruptions.announce_time:type_name -> google.protobuf.Timestamp
+	150, // 277: muster.api.v1.Interruptions.recover_time:type_name -> google.protobuf.Timestamp
 	25,  // 278: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
-	149, // 279: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	150, // 279: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
 	26,  // 280: muster.api.v1.TimeCap.cause:type_name -> muster.api.v1.TimeCap.Cause
-	149, // 281: muster.api.v1.EndWarning.end_time:type_name -> google.protobuf.Timestamp
-	149, // 282: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
-	27,  // 283: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
-	149, // 284: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
-	149, // 285: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
-	149, // 286: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
-	140, // 287: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
-	141, // 288: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
-	139, // 289: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
-	149, // 290: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
-	142, // 291: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
-	124, // 292: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
-	23,  // 293: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
-	80,  // 294: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	84,  // 295: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	88,  // 296: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	98,  // 297: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	101, // 298: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	103, // 299: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	109, // 300: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	111, // 301: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	113, // 302: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	115, // 303: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	82,  // 304: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	85,  // 305: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	97,  // 306: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	99,  // 307: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	102, // 308: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	104, // 309: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	110, // 310: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	112, // 311: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	114, // 312: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	116, // 313: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	304, // [304:314] is the sub-list for method output_type
-	294, // [294:304] is the sub-list for method input_type
-	294, // [294:294] is the sub-list for extension type_name
-	294, // [294:294] is the sub-list for extension extendee
-	0,   // [0:294] is the sub-list for field type_name
+	150, // 281: muster.api.v1.EndWarning.end_time:type_name -> google.protobuf.Timestamp
+	150, // 282: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
+	135, // 283: muster.api.v1.ProgressSample.loss_range:type_name -> muster.api.v1.LossRange
+	27,  // 284: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
+	150, // 285: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
+	150, // 286: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
+	150, // 287: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
+	141, // 288: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
+	142, // 289: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
+	140, // 290: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
+	150, // 291: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
+	143, // 292: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
+	124, // 293: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
+	23,  // 294: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
+	80,  // 295: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	84,  // 296: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	88,  // 297: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	98,  // 298: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	101, // 299: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	103, // 300: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	109, // 301: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	111, // 302: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	113, // 303: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	115, // 304: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	82,  // 305: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	85,  // 306: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	97,  // 307: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	99,  // 308: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	102, // 309: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	104, // 310: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	110, // 311: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	112, // 312: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	114, // 313: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	116, // 314: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	305, // [305:315] is the sub-list for method output_type
+	295, // [295:305] is the sub-list for method input_type
+	295, // [295:295] is the sub-list for extension type_name
+	295, // [295:295] is the sub-list for extension extendee
+	0,   // [0:295] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -16754,15 +16849,15 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_job_proto_msgTypes[87].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[99].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[106].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[110].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[115].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[111].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[116].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
 			NumEnums:      28,
-			NumMessages:   121,
+			NumMessages:   122,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
