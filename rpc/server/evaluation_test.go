@@ -34,3 +34,23 @@ func TestTheSubmitHookSeesAnEvaluationHoweverItIsSent(t *testing.T) {
 		}
 	}
 }
+
+func TestAnEvaluationHasItsTrainingsAccountUnlessItNamesOne(t *testing.T) {
+	c := newCluster(t, 1)
+	for _, test := range []struct{ training, evaluation, want string }{
+		{"project", "", "project"}, {"project", "scoring", "scoring"}, {"", "", ""},
+	} {
+		job := batch("training")
+		job.Evaluation = batch("score")
+		job.Spec.Account, job.Evaluation.Spec.Account = test.training, test.evaluation
+		request := &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{job}}
+		answer, err := c.user(1000, "alice").Jobs().SubmitJobs(t.Context(), request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		stored := c.members[0].View().Job(answer.Results[0].JobId).GetSpec().GetEvaluation().GetJob()
+		if stored == nil || stored.Account != test.want {
+			t.Errorf("%+v: %v, with the evaluation %v", test, answer.Results[0], stored)
+		}
+	}
+}

@@ -53,6 +53,7 @@ func Key(job *apiv1.JobSubmission, requestID string) (*logv1.SubmissionKey, erro
 // workOf returns what a repeated submission must have in common with the first.
 func workOf(job *apiv1.JobSubmission) *apiv1.JobSubmission {
 	work := &apiv1.JobSubmission{Spec: withoutIncidentals(cmp.Or(job.Spec, &apiv1.JobSpec{})), ScriptText: job.ScriptText}
+	work.PolicyText = job.PolicyText
 	if len(job.Script) > 0 {
 		sum := sha256.Sum256(job.Script)
 		work.Spec.ScriptBlob = hex.EncodeToString(sum[:])

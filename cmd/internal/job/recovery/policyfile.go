@@ -32,6 +32,11 @@ func LoadPolicy(dir, name string) (*PolicyFile, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the policy file: %w", err)
 	}
+	return ParsePolicy(name, text)
+}
+
+// ParsePolicy reads the contents of a file. Its name appears in errors.
+func ParsePolicy(name, text string) (*PolicyFile, error) {
 	document, err := yamlproto.Parse(name, text)
 	if err != nil {
 		return nil, err

@@ -43,7 +43,7 @@ func apply(job *apiv1.JobSubmission, owner *apiv1.Principal, cluster *apiv1.Conf
 	if explicit.Kind != apiv1.JobKind_JOB_KIND_UNSPECIFIED && explicit.Kind != apiv1.JobKind_JOB_KIND_BATCH {
 		return nil, errors.New("only a batch job has a script; leave out apply_directives")
 	}
-	options, components, err := parse(job.Script, cluster.GetSettings().GetJobOptions())
+	options, components, err := parse(job, cluster.GetSettings().GetJobOptions())
 	if err != nil {
 		return nil, err
 	}
@@ -61,6 +61,7 @@ func apply(job *apiv1.JobSubmission, owner *apiv1.Principal, cluster *apiv1.Conf
 	}
 	// Values that are derived from several options must follow from the request's, too.
 	first := caller
+	first.PolicyText = job.PolicyText
 	first.Override = func(spec *apiv1.JobSpec) { overlay(spec, explicit) }
 	options = submit.Sbatch.GatherJobOptions(options, components)
 	spec, err := submit.Job(options, first)
@@ -84,13 +85,16 @@ func apply(job *apiv1.JobSubmission, owner *apiv1.Principal, cluster *apiv1.Conf
 }
 
 // parse returns the options of a script's first component, and those of the others.
-func parse(script []byte, site []*apiv1.SiteOption) (first *option.Set, more []*option.Set, err error) {
-	if err := directive.Check(script); err != nil {
+func parse(job *apiv1.JobSubmission, site []*apiv1.SiteOption) (first *option.Set, more []*option.Set, err error) {
+	if err := directive.Check(job.Script); err != nil {
 		return nil, nil, err
 	}
-	asked, err := directive.Parse("script", script, false)
+	asked, err := directive.Parse("script", job.Script, false)
 	if err != nil {
 		return nil, nil, err
+	}
+	if job.PolicyText != "" { // The option has effects of its own, and its value names the text in errors.
+		asked.Words = append(asked.Words, "--policy=policy")
 	}
 	table := submit.DirectiveTable(site)
 	var sets []*option.Set

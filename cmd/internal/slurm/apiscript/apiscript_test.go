@@ -55,6 +55,31 @@ func TestRequestFieldsActLikeTheCommandLineOfSbatch(t *testing.T) {
 	}
 }
 
+func TestAPolicysTextActsLikeTheFileOfSbatch(t *testing.T) {
+	const text = "saves: {dir: out, keep: 3}\nlimits: {standstill: 2m}\nresponses: {nan-loss: warn}\nsignal: USR1@90\n"
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "policy.yaml"), []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, directives := range []string{"-N2", "--policy=elsewhere.yaml --checkpoint-keep=5", "--auto-resume=observe"} {
+		script := scriptWith(directives)
+		want, err := sbatch.Spec(&session.Session{
+			Args: []string{"--policy=policy.yaml"}, Stdin: strings.NewReader(script), Dir: dir, Now: time.Now,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		want.Kind, want.Name, want.CommandLine = apiv1.JobKind_JOB_KIND_UNSPECIFIED, "", ""
+		job := &apiv1.JobSubmission{Script: []byte(script), Spec: &apiv1.JobSpec{}, PolicyText: text}
+		if _, err := (Directives{}).Apply(job, alice, "test", dir); err != nil || !proto.Equal(job.Spec, want) {
+			t.Errorf("%q: %v\n got %v\nwant %v", directives, err, job.Spec, want)
+		}
+	}
+	if _, err := applyTo(t, "--policy="+dir+"/policy.yaml", ""); err == nil || !strings.Contains(err.Error(), "policy_text") {
+		t.Errorf("a file of the controller is answered with %v", err)
+	}
+}
+
 func TestDirectivesReadNothingOfTheController(t *testing.T) {
 	hosts := filepath.Join(t.TempDir(), "hosts")
 	if err := os.WriteFile(hosts, []byte("n1\n"), 0o600); err != nil {

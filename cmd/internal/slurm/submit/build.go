@@ -36,6 +36,8 @@ type Caller struct {
 	Warn func(message string)
 	// Remote is set if this process is not the submitter's. Options that would read its files or limits are refused.
 	Remote bool
+	// PolicyText, if set, is the contents of the file that --policy names.
+	PolicyText string
 	// Override, if set, changes the specification after the options are stored and before further values are derived from them.
 	Override func(*apiv1.JobSpec)
 }

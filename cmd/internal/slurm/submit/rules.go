@@ -240,8 +240,10 @@ func loadPolicy(j *job) (*recovery.PolicyFile, error) {
 	switch {
 	case !j.options.Has("policy"):
 		return nil, nil
+	case j.caller.PolicyText != "":
+		return recovery.ParsePolicy(j.options.Text("policy"), j.caller.PolicyText)
 	case j.caller.Remote:
-		return nil, errors.New("--policy names a file that the controller cannot read; send its contents in JobSpec.recovery and checkpoint")
+		return nil, errors.New("--policy names a file that the controller cannot read; send its contents in JobSubmission.policy_text")
 	}
 	return recovery.LoadPolicy(j.caller.Dir, j.options.Text("policy"))
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/muster-hpc/muster/fsm"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -16,7 +18,7 @@ import (
 func (s *Service) prepareWithEvaluation(ctx context.Context, view *fsm.View, newest func() (*fsm.View, error), index int,
 	job *apiv1.JobSubmission, printed bool) (*submission, error) {
 	if job.Spec == nil || job.Evaluation == nil && job.Spec.Evaluation == nil {
-		return s.completeAndPrepare(ctx, view, newest, index, job, printed)
+		return s.completeAndPrepare(ctx, view, newest, index, job, "", printed)
 	}
 	options := cmp.Or(job.Spec.Evaluation, &apiv1.EvaluationOptions{})
 	sent := cmp.Or(job.Evaluation, &apiv1.JobSubmission{Spec: options.Job})
@@ -28,7 +30,7 @@ func (s *Service) prepareWithEvaluation(ctx context.Context, view *fsm.View, new
 		return refusedSubmission(index, intake.Malformed("evaluation", message)), nil
 	}
 	sent.Spec.WorkDir = cmp.Or(sent.Spec.WorkDir, job.Spec.WorkDir)
-	evaluation, err := s.completeAndPrepare(ctx, view, newest, index, sent, printed)
+	evaluation, err := s.completeAndPrepare(ctx, view, newest, index, sent, s.findNamedAccount(ctx, view, job), printed)
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +40,7 @@ func (s *Service) prepareWithEvaluation(ctx context.Context, view *fsm.View, new
 		return evaluation, nil
 	}
 	options.Job, job.Spec.Evaluation = evaluation.spec, options
-	training, err := s.completeAndPrepare(ctx, view, newest, index, job, printed)
+	training, err := s.completeAndPrepare(ctx, view, newest, index, job, "", printed)
 	if err != nil {
 		return nil, err
 	}
@@ -48,4 +50,15 @@ func (s *Service) prepareWithEvaluation(ctx context.Context, view *fsm.View, new
 		training.warnings = append(training.warnings, prefix+warning)
 	}
 	return training, nil
+}
+
+// findNamedAccount returns the account that a training names in its request or its script; empty if it names none.
+func (s *Service) findNamedAccount(ctx context.Context, view *fsm.View, training *apiv1.JobSubmission) string {
+	draft := proto.CloneOf(training)
+	// Without a job here, the script's --evaluate would be refused.
+	draft.Spec.Evaluation = &apiv1.EvaluationOptions{Job: &apiv1.JobSpec{}}
+	if _, err := s.completeJob(ctx, view, draft, ""); err != nil {
+		return training.Spec.Account // The training itself is going to be refused with that error.
+	}
+	return draft.Spec.Account
 }

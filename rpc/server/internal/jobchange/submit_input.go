@@ -21,8 +21,12 @@ import (
 
 const ignoredDirectivesWarning = "the script's #SBATCH lines were ignored; set apply_directives to true to apply them, or to false to silence this warning"
 
+// maxPolicyBytes is several times a policy file with the most error rules, and bounds the work of parsing one.
+const maxPolicyBytes = 64 << 10
+
 // completeJob applies a submission's directives, defaults and variables.
-func (s *Service) completeJob(ctx context.Context, view *fsm.View, job *apiv1.JobSubmission) (warnings []string, err error) {
+func (s *Service) completeJob(ctx context.Context, view *fsm.View, job *apiv1.JobSubmission,
+	inheritedAccount string) (warnings []string, err error) {
 	owner := rpc.PrincipalOf(ctx)
 	if job.GetApplyDirectives() || len(job.Env) > 0 {
 		if err := s.inlineBlobs(ctx, view, job); err != nil {
@@ -41,6 +45,8 @@ func (s *Service) completeJob(ctx context.Context, view *fsm.View, job *apiv1.Jo
 		if warnings, err = s.applyDirectives(view, owner, job, home); err != nil {
 			return nil, err
 		}
+	case job.PolicyText != "":
+		return nil, intake.Malformed("policy_text", "a policy file is read together with the script's #SBATCH lines; set apply_directives")
 	case job.ApplyDirectives == nil && !isFromCommand(ctx, job.Spec) && s.hasDirectives(ctx, view, job):
 		warnings = []string{ignoredDirectivesWarning}
 	}
@@ -48,6 +54,7 @@ func (s *Service) completeJob(ctx context.Context, view *fsm.View, job *apiv1.Jo
 		warnings = append(warnings, `the script's first line ends with \r\n, so its interpreter will not be found; use \n line breaks`)
 	}
 	job.Spec.WorkDir = cmp.Or(job.Spec.WorkDir, home)
+	job.Spec.Account = cmp.Or(job.Spec.Account, inheritedAccount)
 	jobinput.DefaultToBatch(job)
 	fitIntoReservation(view, owner, job.Spec)
 	if err := jobinput.MergeEnv(job); err != nil {
@@ -73,13 +80,20 @@ func (s *Service) applyDirectives(view *fsm.View, owner *apiv1.Principal, job *a
 	if len(job.Script) > rpc.MaxScriptBytes {
 		return nil, tooLarge("script", len(job.Script), rpc.MaxScriptBytes)
 	}
+	if len(job.PolicyText) > maxPolicyBytes {
+		return nil, tooLarge("policy file", len(job.PolicyText), maxPolicyBytes)
+	}
 	if site, ok := s.directives.(siteDirectives); ok {
 		warnings, err = site.ApplyAtSite(job, owner, view.Configuration(), home)
 	} else {
 		warnings, err = s.directives.Apply(job, owner, view.Configuration().GetClusterName(), home)
 	}
 	if err != nil {
-		return nil, rpc.Refuse(connect.CodeInvalidArgument, "DIRECTIVE_INVALID", "script", "the script's #SBATCH lines cannot be applied: "+err.Error())
+		source := "the script's #SBATCH lines"
+		if job.PolicyText != "" {
+			source += " and the policy"
+		}
+		return nil, rpc.Refuse(connect.CodeInvalidArgument, "DIRECTIVE_INVALID", "script", source+" cannot be applied: "+err.Error())
 	}
 	return warnings, nil
 }

@@ -86,8 +86,9 @@ func (s *Service) prepareOnce(ctx context.Context, view *fsm.View, newest func()
 	return sub, nil
 }
 
+// completeAndPrepare gives a job that names no account the inherited one, which may be empty.
 func (s *Service) completeAndPrepare(ctx context.Context, view *fsm.View, newest func() (*fsm.View, error), index int,
-	job *apiv1.JobSubmission, printed bool) (*submission, error) {
+	job *apiv1.JobSubmission, inheritedAccount string, printed bool) (*submission, error) {
 	if job.Spec == nil {
 		return refusedSubmission(index, intake.Malformed("spec", "job %d of the request has no specification and no script", index)), nil
 	}
@@ -95,11 +96,11 @@ func (s *Service) completeAndPrepare(ctx context.Context, view *fsm.View, newest
 	spec, script, environment := job.Spec, job.Script, job.Environment
 	defer func() { job.Spec, job.Script, job.Environment = spec, script, environment }()
 	sent := len(job.Script) + len(job.Environment)
-	warnings, err := s.completeJob(ctx, view, job)
+	warnings, err := s.completeJob(ctx, view, job, inheritedAccount)
 	if err != nil {
 		return refusedSubmission(index, err), nil
 	}
-	sub, err := s.prepare(ctx, view, newest, index, job, printed && !job.GetApplyDirectives())
+	sub, err := s.prepare(ctx, view, newest, index, job, printed && !job.GetApplyDirectives() && inheritedAccount == "")
 	if err != nil {
 		return nil, err
 	}
