@@ -3,12 +3,16 @@
 from ._client import Client
 from ._errors import JobBlocked, JobFailed, MusterError, NotFound, PermissionDenied, TooLarge, Unavailable
 from ._heartbeat import heartbeat
-from ._records import JSON, Checkpoint, Job, JobId, Outcome
+from ._records import JSON, Checkpoint, Evaluation, Job, JobId, Outcome
+from ._runs import Attempt, Finding, ProtectionCheck, Sample
 
 __all__ = [
     "JSON",
+    "Attempt",
     "Checkpoint",
     "Client",
+    "Evaluation",
+    "Finding",
     "Job",
     "JobBlocked",
     "JobFailed",
@@ -17,6 +21,8 @@ __all__ = [
     "NotFound",
     "Outcome",
     "PermissionDenied",
+    "ProtectionCheck",
+    "Sample",
     "TooLarge",
     "Unavailable",
     "heartbeat",

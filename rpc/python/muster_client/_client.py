@@ -12,10 +12,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
+from typing import Literal
 
 from ._errors import MusterError, NotFound, check_items, check_json, check_type, check_values, error_for
 from ._records import JSON, Checkpoint, Job, JobId, Message, Outcome, read_checkpoint, read_job, read_outcome
-from ._transport import Failover, Transport, logger
+from ._runs import Attempt, ProtectionCheck, read_attempt, read_protection, write_policy_change
+from ._transport import Failover, Transport, logger, new_request_id
 
 # How long one call waits at the controller: well below the transport's timeout.
 POLL_S = 10
@@ -49,10 +51,17 @@ class Client:
         work_dir: str | os.PathLike[str] = "",
         after_ok: Sequence[int] = (),
         spec: Mapping[str, JSON] | None = None,
+        policy: str | Mapping[str, JSON] | None = None,
+        evaluate: str | None = None,
+        evaluate_every: int | None = None,
+        evaluate_backlog: int | None = None,
     ) -> JobId:
         """Submits a batch script with its #SBATCH lines, and returns the job's id. A repeated key returns the first job.
 
         The job's environment is `env` alone. `spec` sets further fields of the API's JobSpec, by their JSON names.
+
+        The other arguments are sbatch's options of those names, with contents in place of files. `policy` is the text of a policy
+        file, or its keys and values. `evaluate` is the script to run for each checkpoint, which gets `env` too.
         """
         for argument, text in ("key", key), ("script", script), ("name", name):
             check_type(argument, text, str)
@@ -62,11 +71,27 @@ class Client:
         check_items("after_ok", after_ok, int)
         check_type("spec", spec, Mapping, NONE)
         check_json("spec", spec)
+        check_type("policy", policy, str, Mapping, NONE)
+        check_json("policy", policy)
+        check_type("evaluate", evaluate, str, NONE)
+        for argument, content in ("policy", policy), ("evaluate", evaluate):
+            if content == "":
+                raise ValueError(f"{argument} is empty; pass the contents of a file, or None")
+        for argument, count in ("evaluate_every", evaluate_every), ("evaluate_backlog", evaluate_backlog):
+            check_type(argument, count, int, NONE)
+            if count is not None and (evaluate is None or count < 1):
+                raise ValueError(f"{argument} must be at least 1, and needs a script in evaluate")
         if not key:
             raise ValueError("a job needs a key, such as 'run-7/train', so that a retry cannot submit it twice")
         dependencies: list[JSON] = [{"kind": "DEPENDENCY_KIND_AFTER_OK", "jobId": job_id} for job_id in after_ok]
         fields: dict[str, JSON] = {"name": name, "args": list(args), "workDir": os.fspath(work_dir), "dependencies": dependencies, **(spec or {})}
-        job: JSON = {"idempotencyKey": key, "scriptText": script, "applyDirectives": True, "env": dict(env or {}), "spec": fields}
+        job: dict[str, JSON] = {"idempotencyKey": key, "scriptText": script, "applyDirectives": True, "env": dict(env or {}), "spec": fields}
+        if policy is not None:
+            job["policyText"] = policy if isinstance(policy, str) else json.dumps(policy, ensure_ascii=False, sort_keys=True)
+        if evaluate is not None:
+            job["evaluation"] = {"scriptText": evaluate, "applyDirectives": True, "env": job["env"]}
+        if evaluate_every or evaluate_backlog:
+            fields["evaluation"] = {"every": evaluate_every, "backlog": evaluate_backlog}
         result = self._transport.call("JobService/SubmitJobs", {"jobs": [job]}).children("results")[0]
         if (refusal := result.child("refusal")).fields:
             raise error_for(refusal.read("reason", str), refusal.read("sentence", str))
@@ -163,7 +188,7 @@ class Client:
         check_type("timeout_s", timeout_s, int, float)
         deadline = time.monotonic() + timeout_s
         decoder = codecs.getincrementaldecoder("utf-8")(errors="replace")
-        job = self._transport.call("JobService/GetJob", {"jobId": job_id}).child("job")
+        job = self._get_job(job_id).child("job")
         if array_index is None and job.child("status").read("arrayJobId", int) == job_id:
             raise ValueError(f"job {job_id} is an array; name an element with array_index")
         truncates = job.child("spec").read("openTruncate", bool) and not job.child("spec").read("openAppend", bool)
@@ -231,8 +256,49 @@ class Client:
             restart["script"] = base64.b64encode(script.encode() or b" ").decode()  # An empty one would mean no change.
         if args is not None:
             restart["arguments"] = {"args": list(args)}
-        for refusal in self._transport.call("JobService/UpdateJob", {"jobIds": [job_id], "restart": restart}).children("refusals"):
+        self._update(job_id, {"restart": restart})
+
+    def release(self, job_id: int) -> None:
+        """Lets a held job start again, or ends its pause between two retries."""
+        self._update(job_id, {"requestId": new_request_id(), "hold": False})
+
+    def drill(self, job_id: int, kind: Literal["crash", "notice"] = "crash") -> None:
+        """Kills a rank of a job that has saved, or gives it a notice, to test its recovery.
+
+        It returns at once. `protection` has the result when the next attempt has trained.
+        """
+        if kind not in ("crash", "notice"):
+            raise ValueError(f"kind must be 'crash' or 'notice', not {kind!r}")
+        self._update(job_id, {"requestId": new_request_id(), "restart": {"drill": "KIND_" + kind.upper()}})
+
+    def set_policy(
+        self, job_id: int, *, observe: bool | None = None, responses: Mapping[str, str] | None = None, limits: Mapping[str, int] | None = None
+    ) -> None:
+        """Changes what Muster may do to a job, without a restart, as `muster policy set` does.
+
+        The names are those of a policy file, as in `responses={"nan-loss": "warn"}, limits={"standstill": 1200}`. Times are in seconds.
+        """
+        self._update(job_id, {"requestId": new_request_id(), "policy": write_policy_change(observe, responses, limits)})
+
+    def _update(self, job_id: int, change: Mapping[str, JSON]) -> None:
+        check_type("job_id", job_id, int)
+        for refusal in self._transport.call("JobService/UpdateJob", {"jobIds": [job_id], **change}).children("refusals"):
             raise error_for(refusal.read("reason", str), refusal.read("sentence", str))
+
+    def attempts(self, job_id: int) -> list[Attempt]:
+        """Returns a job's attempts, oldest first, each with the cause of its end. An array's id names only the element that has it."""
+        return [read_attempt(attempt) for attempt in self._get_job(job_id).children("attempts")]
+
+    def protection(self, job_id: int) -> dict[str, ProtectionCheck]:
+        """Returns what a job would survive, by question: "saves", "resume", "hangs", "nans", "crash" and "notice".
+
+        It is empty for a job that asks for no recovery and shows no training.
+        """
+        return read_protection(self._get_job(job_id).child("protection"))
+
+    def _get_job(self, job_id: int) -> Message:
+        check_type("job_id", job_id, int)
+        return self._transport.call("JobService/GetJob", {"jobId": job_id})
 
     def outputs(self, job_id: int, *, array_index: int | None = None) -> Mapping[str, JSON]:
         """Returns what a completed job has published with `muster output set`. For any other job it raises as Outcome.check does."""

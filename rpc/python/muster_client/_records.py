@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import TypeAlias, TypeVar
 
 from ._errors import JobBlocked, JobFailed
@@ -23,6 +24,15 @@ class Message:
     def read(self, name: str, kind: type[_T]) -> _T:
         value = self.fields.get(name)
         return kind(value) if isinstance(value, str | int) else kind()
+
+    def word(self, name: str, prefix: str) -> str:
+        """Returns an enum's value as the commands write it, such as "user-code"; empty if it is not set."""
+        return self.read(name, str).removeprefix(prefix).lower().replace("_", "-")
+
+    def time(self, name: str) -> datetime | None:
+        """Returns a timestamp in whole seconds."""
+        text = self.read(name, str)
+        return datetime.fromisoformat(text[: len("2026-01-31T14:00:00")] + "+00:00") if text else None
 
     def child(self, name: str) -> Message:
         value = self.fields.get(name)
@@ -53,6 +63,11 @@ class Job:
     @property
     def ended(self) -> bool:
         return self.state not in _ACTIVE_STATES
+
+    @property
+    def intervention(self) -> str:
+        """Why the job needs a person, and the remedy; empty if it needs none."""
+        return Message(self.record).child("status").child("intervention").read("message", str)
 
 
 @dataclass(frozen=True)
@@ -86,6 +101,18 @@ class JobId(int):
 
 
 @dataclass(frozen=True)
+class Evaluation:
+    """What became of a checkpoint's evaluation. `state` is "waiting", "active", "ended" or "skipped".
+
+    `message` says why it waits or was skipped, or in which state its job has ended.
+    """
+
+    state: str
+    job_id: int | None
+    message: str
+
+
+@dataclass(frozen=True)
 class Checkpoint:
     """An entry of a job's checkpoint ledger. `usable` means complete, and neither torn, pruned, skipped, abandoned nor another job's."""
 
@@ -93,6 +120,7 @@ class Checkpoint:
     path: str
     size_bytes: int
     usable: bool
+    evaluation: Evaluation | None = None
 
 
 def read_job(message: Message) -> Job:
@@ -129,4 +157,11 @@ def read_checkpoint(message: Message) -> Checkpoint:
         path=message.read("path", str),
         size_bytes=message.read("bytes", int),
         usable=message.read("verdict", str) == "CHECKPOINT_VERDICT_COMPLETE" and not is_spoiled,
+        evaluation=read_evaluation(message.child("evaluation")),
     )
+
+
+def read_evaluation(message: Message) -> Evaluation | None:
+    if not message.fields:
+        return None
+    return Evaluation(message.word("state", "STATE_"), message.read("jobId", int) or None, message.read("message", str))

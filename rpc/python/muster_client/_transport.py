@@ -4,9 +4,11 @@ import http.client
 import json
 import logging
 import os
+import secrets
 import ssl
 import struct
 import time
+import uuid
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
@@ -24,6 +26,12 @@ ENVELOPE = struct.Struct(">BI")
 END_OF_STREAM = 2
 # A controller closes the connection on a much larger request, which would look like an outage.
 MAX_REQUEST_BYTES = 16 << 20
+
+
+def new_request_id() -> str:
+    """Returns a UUIDv7, under which a controller executes a request only once."""
+    milliseconds, version, variant = time.time_ns() // 1_000_000, 7, 0b10
+    return str(uuid.UUID(int=milliseconds << 80 | version << 76 | variant << 62 | secrets.randbits(62)))
 
 
 class Transport:

@@ -27,7 +27,7 @@ class MusterJobOperator(BaseOperator):
     output of `muster token create --json`. The other arguments are those of Client.submit.
     """
 
-    template_fields = ("script", "args", "env", "work_dir", "spec")
+    template_fields = ("script", "args", "env", "work_dir", "spec", "policy", "evaluate")
 
     def __init__(
         self,
@@ -38,6 +38,8 @@ class MusterJobOperator(BaseOperator):
         env: Mapping[str, str] | None = None,
         work_dir: str = "",
         spec: Mapping[str, JSON] | None = None,
+        policy: str | Mapping[str, JSON] | None = None,
+        evaluate: str | None = None,
         cancel_on_kill: bool = True,
         **operator_options: object,
     ) -> None:
@@ -48,6 +50,8 @@ class MusterJobOperator(BaseOperator):
         self.env = env
         self.work_dir = work_dir
         self.spec = spec
+        self.policy = policy
+        self.evaluate = evaluate
         self.cancel_on_kill = cancel_on_kill
         self._job_id: int | None = None
 
@@ -81,7 +85,10 @@ class MusterJobOperator(BaseOperator):
             if job is not None and job.state != "COMPLETED":
                 continue
             try:
-                job_id = client.submit(key, self.script, name=self.task_id, args=self.args, env=self.env, work_dir=self.work_dir, spec=self.spec)
+                job_id = client.submit(
+                    key, self.script, name=self.task_id, args=self.args, env=self.env, work_dir=self.work_dir, spec=self.spec,
+                    policy=self.policy, evaluate=self.evaluate,
+                )
             except MusterError as error:
                 if error.code != "IDEMPOTENCY_KEY_REUSED":  # The completed job had another script or other arguments.
                     raise

@@ -2,7 +2,9 @@
 
 import os
 import subprocess
+import time
 import unittest
+from collections.abc import Callable
 from pathlib import Path
 
 from muster_client import Client, JobBlocked, JobFailed, JobId, MusterError, NotFound, TooLarge
@@ -12,6 +14,22 @@ CREDENTIALS = Path(DIRECTORY, "credentials.json")
 ENV = {"PATH": os.environ["PATH"]}
 PATIENCE_S = 120
 
+# TRAINING saves once. It then has a spike and crashes, or else waits for the file NAME.finish.
+TRAINING = """#!/bin/bash
+#SBATCH --account=project
+step=$((MUSTER_CHECKPOINT_STEP + 1))
+echo "step: $step  loss: 2.6"
+echo "step: $((step + 1))  loss: 2.5"
+mkdir -p $NAME/$step && echo weights > $NAME/$step/state
+muster checkpoint commit --step $step $NAME/$step
+if [ "$NAME $MUSTER_ATTEMPT" = "crashing 1" ]; then
+    printf 'step: %d  loss: %s\\n' 3 6.25 4 2.4
+    echo 'ValueError: the shard is empty' >&2
+    exit 1
+fi
+until [ -e $NAME.finish ]; do sleep 0.1; done
+"""
+
 
 class ClientTest(unittest.TestCase):
     def setUp(self) -> None:
@@ -19,6 +37,67 @@ class ClientTest(unittest.TestCase):
 
     def submit(self, stage: str, body: str, after_ok: tuple[int, ...] = ()) -> JobId:
         return self.client.submit(f"{self.id()}/{stage}", "#!/bin/sh\n" + body, env=ENV, work_dir=DIRECTORY, after_ok=after_ok)
+
+    def wait_until(self, holds: Callable[[], object]) -> None:
+        deadline = time.monotonic() + PATIENCE_S
+        while not holds():
+            self.assertLess(time.monotonic(), deadline)
+            time.sleep(0.2)
+
+    def test_a_run_has_its_policy_its_evaluations_and_the_cause_of_its_crash(self) -> None:
+        job_id = self.client.submit(
+            "crashing", TRAINING, env={**ENV, "NAME": "crashing"}, work_dir=DIRECTORY, policy={"saves": {"dir": "crashing"}, "responses": {"nan-loss": "warn"}},
+            evaluate='#!/bin/sh\nmuster output set of="$NAME $MUSTER_EVALUATE_STEP $SLURM_JOB_ACCOUNT"', evaluate_backlog=2,
+        )
+        self.wait_until(lambda: len(self.client.checkpoints(job_id)) == 2)
+        self.client.set_policy(job_id, responses={"old-save": "off"}, limits={"standstill": 1200, "nan-lines": 7})
+        Path(DIRECTORY, "crashing.finish").touch()
+        outcome = self.client.wait(job_id, PATIENCE_S)
+        self.assertEqual((outcome.state, outcome.job.intervention), ("COMPLETED", ""))
+        for part in "NAN_LOSS', 'response': 'RESPONSE_WARN", "OLD_SAVE', 'response': 'RESPONSE_OFF", "'standstillS': 1200", "'nanLines': 7", "'backlog': 2":
+            self.assertIn(part, str(outcome.job.record))
+
+        first, second = self.client.attempts(job_id)
+        self.assertEqual((first.failure, first.first_error, first.action), ("user-code", "ValueError: the shard is empty", "in-place"))
+        self.assertIn(("crash", True), [(finding.kind, finding.acted) for finding in first.findings])
+        self.assertIn((6.25, 3), [(sample.highest_loss, sample.highest_loss_step) for sample in first.samples])
+        self.assertEqual((second.number, second.resume_step, second.failure, first.resume_step), (2, 1, "", None))
+        self.assertEqual(self.client.protection(job_id)["saves"].answer, "yes")
+
+        results = []
+        for checkpoint in self.client.checkpoints(job_id):
+            assert checkpoint.evaluation and checkpoint.evaluation.job_id, checkpoint
+            self.client.wait(checkpoint.evaluation.job_id, PATIENCE_S).check()
+            results.append(self.client.outputs(checkpoint.evaluation.job_id)["of"])
+        self.assertEqual(results, ["crashing 1 project", "crashing 2 project"])
+
+    def test_a_drill_shows_that_a_held_and_released_run_resumes(self) -> None:
+        job_id = self.client.submit(
+            "drilled", TRAINING, env={**ENV, "NAME": "drilled"}, work_dir=DIRECTORY, policy="saves: {dir: drilled}", spec={"hold": True}
+        )
+        self.assertEqual(self.client.attempts(job_id), [])
+        self.client.release(job_id)
+        self.wait_until(lambda: self.client.resume_point(job_id))
+        self.client.drill(job_id)
+        self.wait_until(lambda: self.client.protection(job_id)["resume"].answer == "yes")
+        self.client.cancel(job_id)
+
+    def test_a_wrong_policy_or_evaluation_is_refused_with_its_cause(self) -> None:
+        with self.assertRaisesRegex(MusterError, "policy:1.*nan-los"):
+            self.client.submit("wrong", "#!/bin/sh", policy="responses: {nan-los: warn}")
+        with self.assertRaises(TooLarge):
+            self.client.submit("wrong", "#!/bin/sh", policy="#" * 70_000)
+        with self.assertRaisesRegex(MusterError, "the evaluation job.*nosuch"):
+            self.client.submit("wrong", "#!/bin/sh", evaluate="#!/bin/sh\n#SBATCH -p nosuch")
+        with self.assertRaisesRegex(ValueError, "needs a script"):
+            self.client.submit("wrong", "#!/bin/sh", evaluate_every=2)
+        with self.assertRaisesRegex(ValueError, "standstill"):
+            self.client.set_policy(1, limits={"stillstand": 60})
+        with self.assertRaisesRegex(MusterError, "NAN_LOS"):
+            self.client.set_policy(1, responses={"nan-los": "warn"})
+        self.client.submit("one-policy", "#!/bin/sh", work_dir=DIRECTORY, policy="limits: {standstill: 2m}")
+        with self.assertRaisesRegex(MusterError, "IDEMPOTENCY_KEY_REUSED"):
+            self.client.submit("one-policy", "#!/bin/sh", work_dir=DIRECTORY, policy="limits: {standstill: 3m}")
 
     def test_a_key_submits_once_and_finds_the_job(self) -> None:
         body = "#SBATCH -J named\necho grüß\nmuster output set model=best.pt"
