@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"connectrpc.com/connect/v2"
 	g "maragu.dev/gomponents"
@@ -44,11 +45,7 @@ func actions() []action {
 			},
 			send: page.HoldJobs(true),
 		},
-		{
-			verb: "release", applies: mayRelease,
-			consequence: func(*record) string { return "The job competes for nodes again, and may start at once." },
-			send:        page.HoldJobs(false),
-		},
+		{verb: "release", applies: mayRelease, consequence: describeRelease, send: page.HoldJobs(false)},
 		{verb: "restart", applies: mayRestart, consequence: describeRestart, stopsJob: true, fields: restartFields, send: sendRestart},
 		{
 			verb: "requeue", applies: mayRequeue, consequence: describeRequeue, stopsJob: true,
@@ -59,8 +56,26 @@ func actions() []action {
 }
 
 func mayRelease(j *record, viewer page.Viewer) bool {
-	held := j.Job.Status.Held
-	return j.isPending() && held != 0 && (held != heldByOperator || viewer.IsOperator())
+	status := j.Job.Status
+	if j.hasStoppedGroups() {
+		return true
+	}
+	isHeldOrPaused := status.Held != 0 || j.isPaused
+	return j.isPending() && isHeldOrPaused && (status.Held != heldByOperator || viewer.IsOperator())
+}
+
+func (j *record) hasStoppedGroups() bool {
+	return j.Job.Status.Intervention.GetKind() == apiv1.Intervention_KIND_STOPPED_GROUPS
+}
+
+func describeRelease(j *record) string {
+	switch {
+	case j.hasStoppedGroups():
+		return "The stopped replica groups start again. The others keep running."
+	case j.Job.Status.Held == 0:
+		return "The job's pause ends, and it tries again at once."
+	}
+	return "The job competes for nodes again, and may start at once."
 }
 
 func mayRequeue(j *record, _ page.Viewer) bool {
@@ -88,15 +103,15 @@ func mayManage(viewer page.Viewer, job *apiv1.Job) bool {
 	return viewer.MayChange() && (viewer.UID == job.Owner.GetUid() || viewer.Role >= apiv1.Role_ROLE_COORDINATOR)
 }
 
-func (v *view) buttons() g.Node {
+func (v *view) offeredActions() []action {
 	viewer := v.request.Viewer
-	var buttons []g.Node
-	for _, a := range actions() {
-		if mayManage(viewer, v.Job) && a.applies(v.record, viewer) {
-			buttons = append(buttons, h.A(h.ID(a.verb), h.Class("button"), h.Href(v.path+"/"+a.verb), g.Text(ui.Capitalize(a.verb)+"…")))
-		}
-	}
-	return ui.Actions(buttons...)
+	return slices.DeleteFunc(actions(), func(a action) bool { return !mayManage(viewer, v.Job) || !a.applies(v.record, viewer) })
+}
+
+func (v *view) buttons() g.Node {
+	return ui.Actions(g.Map(v.offeredActions(), func(a action) g.Node {
+		return h.A(h.ID(a.verb), h.Class("button"), h.Href(v.path+"/"+a.verb), g.Text(ui.Capitalize(a.verb)+"…"))
+	}))
 }
 
 func (a action) confirm(r *page.Request) (page.Response, error) {

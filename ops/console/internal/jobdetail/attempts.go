@@ -3,6 +3,8 @@ package jobdetail
 import (
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
@@ -15,25 +17,33 @@ import (
 )
 
 const (
-	// openAttempts are shown at once; maxAttempts bounds the table of a job that restarts in a loop.
+	// openAttempts rows are shown at once; maxAttempts bounds the table of a job that keeps failing in new ways.
 	openAttempts = 5
 	maxAttempts  = 200
 )
 
-// attempts lists the attempts with their causes and losses, newest first.
+// attempts lists the attempts with their causes and losses, newest first. Equal ones in a row share a row.
 func (v *view) attempts() g.Node {
-	shown := lastOf(v.Attempts, maxAttempts)
 	faultyNode := v.latestFaultyNode()
 	var rows []g.Node
-	for i := len(v.Attempts) - 1; i >= len(v.Attempts)-len(shown); i-- {
-		rows = append(rows, v.attemptRow(i, faultyNode))
+	last, inOpenRows := len(v.Attempts)-1, 0
+	for last >= 0 && len(rows) < maxAttempts {
+		first := last
+		for first > 0 && v.mayFold(v.Attempts[first-1], v.Attempts[first]) {
+			first--
+		}
+		if len(rows) < openAttempts {
+			inOpenRows = len(v.Attempts) - first
+		}
+		rows, last = append(rows, v.attemptRow(first, last, faultyNode)), first-1
 	}
 	heads := columns("Attempt", "Outcome", "Nodes", "Started", "Ran", "Resumed from", "Work lost", "Cause")
 	open := min(len(rows), openAttempts)
 	var earlier g.Node
 	if len(rows) > open {
-		summary := ui.Count(len(rows)-open, "earlier attempt")
-		if len(shown) < len(v.Attempts) {
+		unlisted := last + 1
+		summary := ui.Count(len(v.Attempts)-inOpenRows-unlisted, "earlier attempt")
+		if unlisted > 0 {
 			summary += "; muster postmortem has all " + ui.Number(len(v.Attempts))
 		}
 		earlier = h.Details(h.ID("earlier-attempts"), h.Summary(g.Text(summary)), ui.Table(heads, rows[open:]))
@@ -80,8 +90,9 @@ func (v *view) latestFaultyNode() *apiv1.Node {
 	return nil
 }
 
-func (v *view) attemptRow(i int, faultyNode *apiv1.Node) g.Node {
-	attempt := v.Attempts[i]
+// attemptRow shows the attempts with the indexes first to last by the last one, with the sums of their times.
+func (v *view) attemptRow(first, last int, faultyNode *apiv1.Node) g.Node {
+	attempt := v.Attempts[last]
 	number, resumed := fmt.Sprint(attempt.Number), ui.None
 	if _, isAsNamed := checkpoint.Resumed(attempt); !isAsNamed {
 		resumed = "before step " + ui.Number(attempt.FirstTrainingStep)
@@ -90,10 +101,53 @@ func (v *view) attemptRow(i int, faultyNode *apiv1.Node) g.Node {
 	} else if attempt.Resume != nil {
 		resumed = describeSavedStep(attempt.Resume.Step)
 	}
-	return h.Tr(h.ID("attempt-"+number), h.Td(ui.Link(v.link(zoomParameter, number, attemptParameter, number, stepParameter, "", rankParameter, ""), number)),
+	var ran time.Duration
+	for _, each := range v.Attempts[first : last+1] {
+		ran += v.runTime(each)
+	}
+	numbers := g.Group{v.attemptLink(attempt)}
+	if first < last {
+		numbers = g.Group{v.attemptLink(v.Attempts[first]), g.Text("–"), numbers, h.Div(ui.Muted(ui.Count(last-first+1, "time")))}
+	}
+	return h.Tr(h.ID("attempt-"+number), h.Td(numbers),
 		h.Td(outcomeBadge(attempt)), ui.TextCell(ui.Number(len(attempt.Placement.GetEpochs()))),
-		h.Td(v.clock.Time(attempt.StartTime)), ui.TextCell(ui.Duration(v.runTime(attempt))), ui.TextCell(resumed),
-		ui.TextCell(v.workLost(i)), h.Td(h.Class("job-cause"), v.cause(attempt, faultyNode), v.hang(attempt)))
+		h.Td(v.clock.Time(v.Attempts[first].StartTime)), ui.TextCell(ui.Duration(ran)), ui.TextCell(resumed),
+		ui.TextCell(v.workLost(first, last)), h.Td(h.Class("job-cause"), v.cause(attempt, faultyNode), v.hang(attempt)))
+}
+
+func (v *view) attemptLink(attempt *apiv1.Attempt) g.Node {
+	number := fmt.Sprint(attempt.Number)
+	return ui.Link(v.link(zoomParameter, number, attemptParameter, number, stepParameter, "", rankParameter, ""), number)
+}
+
+// mayFold reports whether two attempts began at the same place and ended in the same way. The one that the URL chooses
+// has a row of its own.
+func (v *view) mayFold(a, b *apiv1.Attempt) bool {
+	chosen, _ := parseNumber(v.request.Query().Get(attemptParameter))
+	hasFailed := a.Failure != apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED
+	return hasFailed && a.Number != chosen && b.Number != chosen && storyOf(a) == storyOf(b)
+}
+
+// story is what tells an attempt from others.
+type story struct {
+	nodes                            int
+	resumeStep, localStep, firstStep uint64
+	hasSaved                         bool
+	failure                          apiv1.FailureClass
+	action                           apiv1.RecoveryAction
+	faultNode, cause                 string
+}
+
+func storyOf(a *apiv1.Attempt) story {
+	s := story{
+		nodes: len(a.Placement.GetEpochs()), resumeStep: a.Resume.GetStep(), localStep: a.LocalResume.GetStep(), firstStep: a.FirstTrainingStep,
+		hasSaved: a.HasSaved, failure: a.Failure, action: a.Action, faultNode: a.FaultNode, cause: a.EndSentence,
+	}
+	// The same error may have other numbers in it, and reach another rank first.
+	if fingerprint := a.FirstError.GetFingerprint(); fingerprint != 0 {
+		s.cause = fmt.Sprint(fingerprint)
+	}
+	return s
 }
 
 func outcomeBadge(attempt *apiv1.Attempt) g.Node {
@@ -112,36 +166,48 @@ func outcomeBadge(attempt *apiv1.Attempt) g.Node {
 	return ui.Badge(ui.Busy, ui.EnumWords(attempt.State.String(), "ATTEMPT_STATE_"))
 }
 
-func (v *view) workLost(i int) string {
-	attempt := v.Attempts[i]
-	if attempt.Failure == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED {
+func (v *view) workLost(first, last int) string {
+	if v.Attempts[last].Failure == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED {
 		return ui.None
 	}
-	hasRestarted := slices.ContainsFunc(v.Attempts[i+1:], func(later *apiv1.Attempt) bool { return later.StartTime != nil })
-	if v.ledgerErr != nil && !hasRestarted {
+	if v.ledgerErr != nil && !v.hasRestartedAfter(v.Attempts[last]) {
 		return "unknown"
 	}
 	var upcoming *apiv1.ResumePoint
 	if resume := v.ledger.GetResume(); resume != nil {
 		upcoming = checkpoint.Point(resume)
 	}
-	resume := jobreport.ResumeAfter(v.Attempts, i, upcoming)
-	steps, seconds := jobreport.Loss(attempt, resume)
+	var isUncertain bool
+	var steps, seconds uint64
+	for i := first; i <= last; i++ {
+		resume := jobreport.ResumeAfter(v.Attempts, i, upcoming)
+		moreSteps, moreSeconds := jobreport.Loss(v.Attempts[i], resume)
+		steps, seconds = steps+moreSteps, seconds+moreSeconds
+		isUncertain = isUncertain || resume == nil && moreSteps+moreSeconds > 0
+	}
 	lost := ui.Duration(secondsOf(seconds))
 	if steps > 0 {
 		lost += ", at least " + ui.Count(steps, "step")
 	}
-	if resume == nil && steps+seconds > 0 { // Muster has no checkpoint, but the program may have its own.
+	if isUncertain { // Muster has no checkpoint, but the program may have its own.
 		lost += ", unless the program resumes by itself"
 	}
 	return lost
 }
 
+func (v *view) hasRestartedAfter(attempt *apiv1.Attempt) bool {
+	for _, later := range slices.Backward(v.Attempts) {
+		if later.StartTime != nil {
+			return later.Number > attempt.Number
+		}
+	}
+	return false
+}
+
 func (v *view) cause(attempt *apiv1.Attempt, faultyNode *apiv1.Node) g.Node {
 	var lines g.Group
 	if e := attempt.FirstError; e.GetText() != "" {
-		origin := h.Span(h.Class("muted"), g.Text(jobreport.ErrorOrigin(e)))
-		lines = append(lines, h.Div(g.Text("First error: "), origin), h.Pre(h.Class("job-last-lines"), g.Text(plainText([]byte(e.Text)))))
+		lines = append(lines, renderError("First error: ", e))
 	}
 	if attempt.EndSentence != "" {
 		lines = append(lines, h.Div(g.Text(sentence(attempt.EndSentence))))
@@ -167,6 +233,9 @@ func (v *view) cause(attempt *apiv1.Attempt, faultyNode *apiv1.Node) g.Node {
 		facts = append(facts, g.Textf("Detected after %s. ", ui.Duration(attempt.EndTime.AsTime().Sub(attempt.FaultTime.AsTime()))))
 	}
 	if action := jobreport.Decision(attempt); action != "" {
+		if strings.HasPrefix(action, "restarted") && !v.hasRestartedAfter(attempt) {
+			action = "to be " + action
+		}
 		facts = append(facts, g.Text(sentence(action)))
 	}
 	return append(lines, h.Div(h.Class("muted"), facts), v.firstFailedTask(attempt))

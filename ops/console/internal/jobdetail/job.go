@@ -1,7 +1,6 @@
 package jobdetail
 
 import (
-	"cmp"
 	_ "embed"
 	"fmt"
 	"strings"
@@ -39,9 +38,9 @@ func showJob(r *page.Request) (page.Response, error) {
 	}
 	v := loadView(r, job)
 	title := strings.TrimSpace("Job " + job.name + " " + job.Job.Spec.Name)
-	body := g.Group{ui.Heading(title, v.stateBadge(), v.buttons()), v.arrayNotice(), v.notices(), v.warnings(), v.tiles(), v.waiting()}
+	body := g.Group{ui.Heading(title, v.stateBadge(), v.buttons()), v.arrayNotice(), v.banner(), v.warnings(), v.tiles(), v.waiting()}
 	if len(job.Attempts) > 0 {
-		body = append(body, v.timeline(), v.protection(), v.progress(), v.attempts(), v.nodeChanges())
+		body = append(body, v.timeline(), v.progress(), v.attempts(), v.nodeChanges(), v.deeds(), v.evaluations(), v.protection())
 		body = append(body, ui.Columns(v.goodputSplit(), v.gpus()), v.output())
 	}
 	body = append(body, v.dependencies(), v.steps(), v.details())
@@ -72,38 +71,6 @@ func (j *record) arrayNotice() g.Node {
 		ui.Link(ui.ArrayURL(array), fmt.Sprint("Show or change all of array ", array)))
 }
 
-// notices are what the owner should know first: why the job ended, or that it is about to be stopped.
-func (v *view) notices() g.Node {
-	status, last := v.Job.Status, v.lastAttempt()
-	if v.hasEnded() && status.State != apiv1.JobState_JOB_STATE_COMPLETED {
-		cause := cmp.Or(status.Sentence, last.GetEndSentence(), describeExit(status))
-		if remedy := jobreport.RemedyFor(v.Job, last.GetFailure()); remedy != "" {
-			cause += "; " + remedy
-		}
-		return ui.Notice(ui.JobTone(status.State), g.Text(sentence(cause)))
-	}
-	if needed := status.Intervention; needed != nil && !v.hasEnded() {
-		return ui.Notice(ui.Bad, g.Text("This job needs a person. "+sentence(needed.Message)))
-	}
-	notice := last.GetNotice()
-	if notice == nil || notice.WithdrawTime != nil || last.EndTime != nil {
-		return nil
-	}
-	end := notice.Time.AsTime().Add(secondsOf(uint64(notice.LeadS)))
-	return ui.Notice(ui.Warning, g.Textf("This attempt will be stopped at %s: %s", v.clock.Format(end), notice.Sentence))
-}
-
-func describeExit(status *apiv1.JobStatus) string {
-	state := ui.JobStateName(status.State)
-	switch {
-	case status.ExitSignal != 0:
-		return fmt.Sprintf("%s by signal %d", state, status.ExitSignal)
-	case status.ExitCode != 0:
-		return fmt.Sprintf("%s with exit code %d", state, status.ExitCode)
-	}
-	return state
-}
-
 func (v *view) tiles() g.Node {
 	status, last := v.Job.Status, v.lastAttempt()
 	if last == nil {
@@ -122,16 +89,25 @@ func (v *view) tiles() g.Node {
 	}
 	tiles = append(tiles, allocation)
 	if v.goodput != nil {
-		lost := millisecondsOf(jobreport.Sum(v.goodput.Split, jobreport.Lost))
 		tiles = append(tiles,
 			ui.Tile{Label: "Goodput", Value: fmt.Sprintf("%.1f%%", float64(v.goodput.EttrPpm)/1e4), Note: "useful share of all time since the first placement"},
-			ui.Tile{Label: "Time lost", Value: ui.Duration(lost), Note: ui.Count(v.goodput.HardwareFailures, "hardware failure")})
+			ui.Tile{Label: "Time lost", Value: ui.Duration(v.timeLost()), Note: ui.Count(v.goodput.HardwareFailures, "hardware failure")})
 	}
 	if resume := v.ledger.GetResume(); resume != nil {
 		age := v.clock.Now.Sub(checkpoint.Point(resume).SaveTime.AsTime())
 		tiles = append(tiles, ui.Tile{Label: "Last checkpoint", Value: ui.Duration(age), Note: "ago, at " + describeSavedStep(resume.Step)})
 	}
 	return ui.Tiles(tiles...)
+}
+
+// timeLost includes the waits for a restart, but not the job's first wait in the queue.
+func (v *view) timeLost() time.Duration {
+	lost := millisecondsOf(jobreport.Sum(v.goodput.Split, jobreport.Lost))
+	if wasInterrupted := len(v.Attempts) > 1 || v.isPending(); !wasInterrupted {
+		return lost
+	}
+	firstWait := v.wholeRun().From.Sub(v.Job.Status.SubmitTime.AsTime())
+	return lost + max(0, millisecondsOf(jobreport.Sum(v.goodput.Split, jobreport.Waiting))-firstWait)
 }
 
 // runTime leaves out suspensions.

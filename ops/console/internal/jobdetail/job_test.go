@@ -39,6 +39,7 @@ type fakeAPI struct {
 	logRequest   *apiv1.ReadLogRequest
 	isExplaining bool
 	isForeign    bool
+	outputReads  int
 	cancelled    *apiv1.JobFilter
 	updated      *apiv1.UpdateJobRequest
 }

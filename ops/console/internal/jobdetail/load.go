@@ -29,6 +29,8 @@ type record struct {
 	path string
 	// elements are the indexes that the page stands for; empty unless the job is part of an array.
 	elements string
+	// isPaused is set while the job may not be retried yet.
+	isPaused bool
 }
 
 // maxNameIndexes bounds the characters of an index list in a job's name.
@@ -65,6 +67,7 @@ func loadRecord(r *page.Request) (*record, error) {
 		GetJobResponse: answer.Record, stepsAttempt: answer.StepsAttempt, totalSteps: answer.TotalSteps, firstFailedSteps: answer.FirstFailedSteps,
 		name: word, path: ui.JobsPath + "/" + word, elements: indexText,
 	}
+	job.isPaused = job.Job.Status.NotBefore.AsTime().After(r.Clock.Now)
 	if !isElement {
 		job.name, job.elements = jobreport.Name(job.Job, maxNameIndexes), job.Job.Status.ArrayIndexes
 	}

@@ -1,10 +1,10 @@
 package jobdetail
 
 import (
+	"cmp"
 	"fmt"
-	"math"
+	"slices"
 	"strconv"
-	"strings"
 
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
@@ -13,98 +13,128 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-const (
-	// A plot is curveBins units wide, and has at most one point in each, however many attempts there are.
-	curveBins = 1000
-	// The rows of a plot, in pixels. The axis has the space above them.
-	curveTop, curveHeight = 24, 110
-)
+// leastRateSpanS keeps two reports that come close together from giving a wild rate.
+const leastRateSpanS = 30
 
-// curve is one figure of the progress samples.
-type curve struct {
-	name   string
-	tone   ui.Tone
-	read   func(*apiv1.ProgressSample) (value float64, isKnown bool)
-	format func(float64) string
-}
-
-var curves = []curve{
-	{
-		name: "Step", tone: ui.Busy,
-		read:   func(s *apiv1.ProgressSample) (float64, bool) { return float64(s.Step), s.Step > 0 },
-		format: func(step float64) string { return ui.Number(uint64(step)) },
-	},
-	{
-		name: "Loss", tone: ui.Special,
-		read: func(s *apiv1.ProgressSample) (float64, bool) {
-			return float64(s.GetLossMicros()) / 1e6, s.LossMicros != nil
-		},
-		format: func(loss float64) string { return strconv.FormatFloat(loss, 'g', 4, 64) },
-	},
-}
-
-type point struct {
-	attempt uint32
-	bin     int
-	value   float64
-}
-
-// progress plots the samples on the timeline's axis.
+// progress plots the samples and the evaluations on the timeline's axis.
 func (v *view) progress() g.Node {
 	axis := v.axis()
+	restarts := v.restartMarks(axis)
 	var plots g.Group
-	for _, c := range curves {
-		if points := c.pointsOf(v.Attempts, axis); len(points) > 0 {
-			plots = append(plots, c.plot(points, axis, v.restartMarks(axis)))
-		}
+	var lossNote string
+	if losses := binPoints(v.Attempts, axis, readLosses); len(losses) > 0 {
+		isFromStart := !axis.From.After(v.wholeRun().From)
+		s := lossScale(losses, isFromStart)
+		plots = append(plots, plot{"Loss", ui.Special, formatFigure, s}.render(losses, axis, restarts))
+		lossNote = describeLosses(losses, s)
 	}
-	return g.If(len(plots) > 0, ui.Section("Progress", h.ID("progress"), plots, ui.Muted("Dashed lines mark restarts.")))
+	if rates := binPoints(v.Attempts, axis, readRates); len(rates) > 0 {
+		fromZero := scale{top: scaleOf(rates).top}
+		plots = append(plots, plot{"Steps/s", ui.Good, formatFigure, fromZero}.render(rates, axis, restarts))
+	}
+	if steps := binPoints(v.Attempts, axis, readSteps); len(steps) > 0 {
+		formatStep := func(step float64) string { return ui.Number(uint64(step)) }
+		plots = append(plots, plot{"Step", ui.Busy, formatStep, scaleOf(steps)}.render(steps, axis, restarts))
+	}
+	if lane := v.evaluationLane(axis); lane != nil {
+		plots = append(plots, lane)
+	}
+	if len(plots) == 0 {
+		return nil
+	}
+	return ui.Section("Progress", h.ID("progress"), plots, ui.Muted(lossNote+"Dashed lines mark restarts."))
 }
 
-// pointsOf returns the last sample of each bin.
-func (c curve) pointsOf(attempts []*apiv1.Attempt, axis ui.Axis) (points []point) {
-	for _, attempt := range attempts {
-		for _, sample := range attempt.Samples {
-			value, isKnown := c.read(sample)
-			t := sample.Time.AsTime()
-			if !isKnown || t.Before(axis.From) || t.After(axis.To) {
-				continue
-			}
-			bin := int(curveBins * axis.Fraction(t))
-			for len(points) > 0 && points[len(points)-1].bin >= bin {
-				points = points[:len(points)-1]
-			}
-			points = append(points, point{attempt: attempt.Number, bin: bin, value: value})
+func formatFigure(value float64) string { return strconv.FormatFloat(value, 'g', 4, 64) }
+
+func readSteps(samples []*apiv1.ProgressSample) (readings []reading) {
+	for _, s := range samples {
+		if s.Step > 0 {
+			readings = append(readings, readingOf(s, float64(s.Step)))
 		}
 	}
-	return points
+	return readings
 }
 
-func (c curve) plot(points []point, axis ui.Axis, restarts g.Node) g.Node {
-	lowest, highest := math.Inf(1), math.Inf(-1)
-	for _, p := range points {
-		lowest, highest = min(lowest, p.value), max(highest, p.value)
-	}
-	var path strings.Builder
-	for i, p := range points {
-		y := curveHeight / 2.0
-		if highest > lowest {
-			y = curveHeight * (highest - p.value) / (highest - lowest)
+func readLosses(samples []*apiv1.ProgressSample) (readings []reading) {
+	for _, s := range samples {
+		if s.LossMicros == nil && s.LossRange == nil {
+			continue
 		}
-		if i == 0 || p.attempt != points[i-1].attempt {
-			fmt.Fprintf(&path, "M%d %.1fh0", p.bin, y) // h0 makes a single sample a dot
-		} else {
-			fmt.Fprintf(&path, "L%d %.1f", p.bin, y)
+		last := cmp.Or(s.LossMicros, new(s.LossRange.GetLowestMicros()))
+		r := readingOf(s, float64(*last)/1e6)
+		if extremes := s.LossRange; extremes != nil {
+			r.lowest, r.highest = float64(extremes.LowestMicros)/1e6, float64(extremes.HighestMicros)/1e6
+			r.highestStep = extremes.HighestStep
+		}
+		readings = append(readings, r)
+	}
+	return readings
+}
+
+// readRates returns the mean steps per second between the samples of an attempt.
+func readRates(samples []*apiv1.ProgressSample) (readings []reading) {
+	var from *apiv1.ProgressSample
+	for _, s := range samples {
+		if from == nil || from.Step == 0 || s.Step < from.Step {
+			from = s
+			continue
+		}
+		spanS := s.Time.AsTime().Sub(from.Time.AsTime()).Seconds()
+		if s.Step == from.Step || spanS < leastRateSpanS {
+			continue
+		}
+		rate := float64(s.Step-from.Step) / spanS
+		if len(readings) == 0 {
+			readings = append(readings, readingOf(from, rate))
+		}
+		readings, from = append(readings, readingOf(s, rate)), s
+	}
+	return readings
+}
+
+// lossScale leaves out the fall at the start of a training, beside which all later changes would look flat.
+func lossScale(points []point, isFromStart bool) scale {
+	s := scaleOf(points)
+	later := slices.IndexFunc(points, func(p point) bool { return p.bin > points[0].bin+curveBins/10 })
+	if isFromStart && later > 0 && len(points) >= leastPointsToClip {
+		ceiling := scaleOf(points[later:]).top
+		// The interval in which the loss first comes down that far still has a part of the fall.
+		if settled := slices.IndexFunc(points, func(p point) bool { return p.value <= ceiling }); settled > 0 {
+			s.top = scaleOf(points[min(settled+1, later):]).top
 		}
 	}
-	description := fmt.Sprintf("%s over time: first %s, last %s, lowest %s, highest %s",
-		c.name, c.format(points[0].value), c.format(points[len(points)-1].value), c.format(lowest), c.format(highest))
-	// A path cannot have percentages, so it is stretched by an SVG element of its own.
-	line := h.SVG(g.Attr("y", fmt.Sprint(curveTop)), h.Height(fmt.Sprint(curveHeight)), g.Attr("preserveAspectRatio", "none"),
-		g.Attr("viewBox", fmt.Sprintf("0 0 %d %d", curveBins, curveHeight)), g.El("path", h.Class(c.tone.Class()), g.Attr("d", path.String())))
-	return h.Div(h.Class("job-chart"),
-		h.Div(h.Class("job-scale"), h.Aria("hidden", "true"), ui.Muted(c.format(highest)), h.Strong(g.Text(c.name)), ui.Muted(c.format(lowest))),
-		h.SVG(h.Class("job-curve"), h.Height(fmt.Sprint(curveTop+curveHeight)), h.Role("img"), h.Aria("label", description), axis.Ticks(), restarts, line))
+	s.isLogarithmic = s.bottom > 0 && s.top > 2*s.bottom
+	return s
+}
+
+// leastPointsToClip leaves the whole curve to a run of a few minutes.
+const leastPointsToClip = 10
+
+// describeLosses explains the plot, and names the step of a spike, which a rollback must precede.
+func describeLosses(points []point, s scale) string {
+	note := "The band spans the lowest and the highest loss between two samples. "
+	if whole := scaleOf(points); whole.top > s.top {
+		note += fmt.Sprintf("The first losses, up to %s, are above the scale. ", formatFigure(whole.top))
+	}
+	if s.isLogarithmic {
+		note += "The scale of the loss is logarithmic. "
+	}
+	if spike := findSpike(points); spike != nil && spike.highestStep > 0 {
+		note = fmt.Sprintf("The largest rise of the loss was to %s, at step %s. ", formatFigure(spike.highest), ui.Number(spike.highestStep)) + note
+	}
+	return note
+}
+
+// findSpike returns the point that rises the most above the one before it; nil if none rises.
+func findSpike(points []point) (spike *point) {
+	var largest float64
+	for i := 1; i < len(points); i++ {
+		if rise := points[i].highest - points[i-1].highest; rise > largest {
+			spike, largest = &points[i], rise
+		}
+	}
+	return spike
 }
 
 // restartMarks draws the starts of later attempts. Of close ones only the first is drawn.
