@@ -27,9 +27,11 @@ exit 1
 `
 
 func TestThePersonOnCallSeesTheErrorAndTheSpikeAndEndsThePause(t *testing.T) {
-	// The first pause is a tenth of this time, so only the button can end it.
-	config := filepath.Join(t.TempDir(), "cluster.yaml")
-	if err := os.WriteFile(config, []byte("settings: {progress_after_s: 36000}\n"), 0o644); err != nil {
+	// The first pause is a tenth of progress_after_s, so only the button ends it. keep_nodes_s shortens the waits before that.
+	const settings = `{"cluster_name":"dev","partitions":[{"name":"main","nodes":"ALL","is_default":true}],
+		"settings":{"progress_after_s":36000,"keep_nodes_s":10}}`
+	config := filepath.Join(t.TempDir(), "cluster.json")
+	if err := os.WriteFile(config, []byte(settings), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	c := startCluster(t, "--controllers", "1", "--nodes", "1", "--kill-grace", "2s", "--config", config)
