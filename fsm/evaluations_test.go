@@ -200,3 +200,29 @@ func TestABadEvaluationRefusesItsTraining(t *testing.T) {
 		}
 	}
 }
+
+func TestEvaluationsMoveWithTheirTrainingUnlessTheyHaveAnotherAccount(t *testing.T) {
+	for _, c := range []struct {
+		level     uint32
+		own, want string
+	}{
+		{level.MovedEvaluations, "lab", "chem"}, {level.MovedEvaluations, "physics", "physics"}, {level.MovedEvaluations - 1, "lab", "lab"},
+	} {
+		r := newRig(t)
+		r.bootAt(c.level)
+		r.enforce(func(request *apiv1.ChangeAccountsRequest) {
+			request.Accounts[0].Users = []*apiv1.Membership{{User: "alice"}}
+			request.Accounts[2].Users = []*apiv1.Membership{{User: "alice"}}
+		})
+		spec := batchSpec()
+		spec.Evaluation = &apiv1.EvaluationOptions{Job: batchSpec()}
+		spec.Account, spec.Evaluation.Job.Account = "lab", c.own
+		job := r.submit(alice, spec)
+		before := r.m.s.Job(job)
+		move := &apiv1.UpdateJobRequest{JobIds: []uint32{job}, Change: &apiv1.UpdateJobRequest_Account{Account: "chem"}}
+		r.must(alice, &logv1.UpdateJobs{Request: move})
+		if got := r.check().Job(job).Spec.Evaluation.Job.Account; got != c.want || before.Spec.Evaluation.Job.Account != c.own {
+			t.Errorf("%+v: the evaluations have the account %s, and had %s", c, got, before.Spec.Evaluation.Job.Account)
+		}
+	}
+}

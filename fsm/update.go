@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/access"
 	"github.com/muster-hpc/muster/fsm/internal/admission"
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/evaluations"
 	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/internal/outputs"
 	"github.com/muster-hpc/muster/fsm/internal/records"
@@ -127,6 +128,7 @@ func (m *Machine) changeSpec(job *apiv1.Job, change func(*apiv1.JobSpec, *apiv1.
 	next.Spec, next.Status = state.CopyJobSpec(job.Spec), state.CopyJobStatus(job.Status)
 	next.Revision = m.rev
 	change(next.Spec, next.Status)
+	evaluations.FollowAccount(&m.s.View, job, next.Spec)
 	if next.Status.TimeLimitS != job.Status.TimeLimitS || next.Spec.TimeLimitS != job.Spec.TimeLimitS {
 		next.Status.TimeUsedS = 0 // The new limit is the whole one.
 	}

@@ -369,6 +369,8 @@ const (
 	OptionalExports = 12
 	// EvaluatedModels evaluates a step once, and by its model's file.
 	EvaluatedModels = 12
+	// MovedEvaluations moves a training's later evaluations with it to another account.
+	MovedEvaluations = 12
 	// LossRanges keeps the extremes of the loss between progress samples, and bounds the samples of a job instead of an attempt.
 	LossRanges = 12
 	// VanishedSaves believes a node that the newest checkpoint is gone.
