@@ -33,10 +33,11 @@ func operatorsAndOwnNode(v *View, cmd *logv1.Command) bool {
 	return operators(v, cmd) || isEvictionNotice(v, cmd.Principal, cmd.GetUpdateNodes().GetRequest()) || isBySiteScript(v, cmd)
 }
 
-// powerChangers allows controllers every step, and operators to request and release nodes in their own name.
+// powerChangers allows controllers every step, and operators to resume machines, and to request and release nodes in
+// their own name.
 func powerChangers(v *View, cmd *logv1.Command) bool {
 	c := cmd.GetChangePower()
-	isOperatorStep := c.GetRequest().GetCause() == causeOperator || c.GetRelease().GetCause() == causeOperator
+	isOperatorStep := c.GetRequest().GetCause() == causeOperator || c.GetRelease().GetCause() == causeOperator || c.GetResumeMachines() != nil
 	return controllers(v, cmd) || (isOperatorStep && operators(v, cmd))
 }
 

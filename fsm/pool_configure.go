@@ -151,7 +151,7 @@ func reshapeNode(n *apiv1.Node, config *apiv1.NodePool) {
 	n.Power.Pool = config.Name
 	if pools.IsRetired(n) {
 		n.Power.ReleaseWhenIdle = false
-		if isDrainedForRelease(n) {
+		if pools.IsDrainedForRelease(n) {
 			undrain(n)
 		}
 	}

@@ -51,6 +51,12 @@ func (m *Machine) changePower(c *logv1.ChangePower) *logv1.Result {
 		m.failPower(m.nodesOfRequests(c.Nodes, step.Fail.Requests, pools.Starting), step.Fail)
 	case *logv1.ChangePower_Finish:
 		m.finishPower(c.Nodes, step.Finish)
+	case *logv1.ChangePower_Locate:
+		return &logv1.Result{Refusal: m.locatePods(c.Nodes, step.Locate.Locations)}
+	case *logv1.ChangePower_ResumeMachines:
+		return m.resumeMachines(step.ResumeMachines.Names)
+	case *logv1.ChangePower_Limit:
+		m.limitPool(step.Limit)
 	default:
 		return txn.Refused(txn.Refuse("CHANGE_MISSING", "step", "the request does not say what to do with the nodes"))
 	}
@@ -59,12 +65,15 @@ func (m *Machine) changePower(c *logv1.ChangePower) *logv1.Result {
 
 // checkPowerNodes checks that a command names each node once, and has a request number for each if its step takes them.
 func checkPowerNodes(c *logv1.ChangePower) *apiv1.ErrorDetail {
+	if c.GetResumeMachines() != nil || c.GetLimit() != nil {
+		return nil
+	}
 	distinct := slices.Compact(slices.Sorted(slices.Values(c.Nodes)))
 	if len(c.Nodes) == 0 || len(distinct) != len(c.Nodes) {
 		return txn.Refuse("COMMAND_MALFORMED", "nodes", "a change of power names at least one node, and each node once")
 	}
 	requests := len(c.GetIssue().GetRequests()) + len(c.GetAccept().GetRequests()) + len(c.GetFail().GetRequests()) + len(c.GetFinish().GetRequests())
-	takesRequests := c.Step != nil && c.GetRequest() == nil && c.GetRelease() == nil
+	takesRequests := c.Step != nil && c.GetRequest() == nil && c.GetRelease() == nil && c.GetLocate() == nil
 	if takesRequests && requests != len(c.Nodes) {
 		return txn.Refuse("COMMAND_MALFORMED", "requests", "the command has %d nodes and %d request numbers", len(c.Nodes), requests)
 	}
@@ -123,6 +132,9 @@ func (m *Machine) enterPowerState(n *apiv1.Node, power apiv1.PowerState, cause a
 	}
 	n.Power = &apiv1.NodePower{
 		Pool: old.Pool, State: power, Since: m.now(), Request: old.Request, Cause: cause, JobId: old.JobId, Undersized: old.Undersized,
+	}
+	if power != pools.Down {
+		n.Power.Machine, n.Power.MachineTime = old.Machine, old.MachineTime
 	}
 }
 

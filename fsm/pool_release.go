@@ -102,7 +102,9 @@ func (m *Machine) stopNode(n *apiv1.Node, cause apiv1.PowerCause) *apiv1.Node {
 	mayRunWork := len(m.liveAttemptsOn(n.Number)) > 0
 	m.s.Touch(n.Number)
 	return m.changeNode(n, func(n *apiv1.Node) {
+		wasLost := n.Power.State == pools.Up && n.State == nodeDown
 		m.enterPowerState(n, pools.Stopping, cause)
+		n.Power.WasLost = wasLost && n.Power.Machine != ""
 		if n.State == nodeUp {
 			n.Epoch++
 		}
@@ -165,7 +167,7 @@ func (m *Machine) finishPower(numbers []uint32, finish *logv1.FinishPower) {
 	names := map[string]map[string]bool{} // of each pool
 	for _, n := range m.nodesOfRequests(numbers, finish.Requests, pools.Stopping) {
 		config := pools.Configured(&m.s.View, n.Power.Pool)
-		n = m.powerDown(m.endWorkOfMachine(n, finish.Confirmed), config)
+		n = m.powerDown(m.leaveMachine(m.endWorkOfMachine(n, finish.Confirmed)), config)
 		if names[config.Name] == nil {
 			names[config.Name] = pools.NameSet(config)
 		}
@@ -197,7 +199,7 @@ func (m *Machine) powerDown(n *apiv1.Node, config *apiv1.NodePool) *apiv1.Node {
 		if !pools.IsPersistent(config) {
 			forgetMachine(n)
 		}
-		if isDrainedForRelease(n) {
+		if pools.IsDrainedForRelease(n) {
 			undrain(n)
 		}
 		restoreShape(n, config)
@@ -216,13 +218,8 @@ func forgetMachine(n *apiv1.Node) {
 	}
 }
 
-// isDrainedForRelease reports whether a node's drain is that of an eviction or of a release that waits.
-func isDrainedForRelease(n *apiv1.Node) bool {
-	return n.Drain && (n.ReasonBy == n.Spec.Name || n.ReasonBy == txn.PoolSubject(n.GetPower().GetPool()))
-}
-
 func isDrainedByOperator(n *apiv1.Node) bool {
-	return hasLastingDrain(n) && n.DrainCause != siteScriptCause && n.ReasonBy != "muster" && !isDrainedForRelease(n)
+	return hasLastingDrain(n) && n.DrainCause != siteScriptCause && n.ReasonBy != "muster" && !pools.IsDrainedForRelease(n)
 }
 
 // isEvictionNotice reports whether a node's agent drains that node with a deadline, as it does when its machine is being taken away.
@@ -246,10 +243,13 @@ func (m *Machine) evictNode(n *apiv1.Node, reason string) *apiv1.Node {
 }
 
 // resumePoolNode withdraws an operator's release that waits, and lets a name be requested whose last machine was too small.
-// It also ends the wait for a machine after a restore.
+// It also ends the wait for a machine after a restore, and the drain of the machine that a pod is on.
 func (m *Machine) resumePoolNode(n *apiv1.Node) *apiv1.Node {
 	n = m.ruleOutLostMachine(n)
-	isWaiting := n.GetPower().GetReleaseWhenIdle() && n.Power.Cause == causeOperator
+	if machine := n.GetPower().GetMachine(); machine != "" {
+		m.undrainMachine(machine)
+	}
+	isWaiting := n.GetPower().GetReleaseWhenIdle() && (n.Power.Cause == causeOperator || n.Power.Cause == pools.MachineClosed)
 	if !isWaiting && !n.GetPower().GetUndersized() {
 		return n
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 // This file keeps the nodes that a job has blamed without proof.
@@ -30,9 +31,9 @@ func (m *Machine) avoidSuspects(a *apiv1.Attempt, group *apiv1.Step, c diagnosis
 		if n == nil { // It was removed since.
 			continue
 		}
-		suspect := &apiv1.AvoidedNode{Node: name, Resumes: n.Resumes}
+		suspect := &apiv1.AvoidedNode{Node: name, Resumes: n.Resumes, Machine: n.Power.GetMachine()}
 		if m.s.Level() < level.ConfirmedSuspects {
-			m.chargeSuspect(n, a.JobId, d.ActionMessage)
+			m.chargeSuspect(suspect, a.JobId, d.ActionMessage)
 		} else {
 			suspect.Position = uint32(slices.Index(records.NodesOf(a.Placement), n.Number) + 1)
 			// A node is repaired only after two failures there, so a line of output is no shorter way to that.
@@ -60,11 +61,16 @@ func withoutAvoided(avoided []*apiv1.AvoidedNode, names ...string) []*apiv1.Avoi
 	return slices.DeleteFunc(slices.Clone(avoided), func(n *apiv1.AvoidedNode) bool { return slices.Contains(names, n.Node) })
 }
 
-// chargeSuspect enters a suspicion in the node's history, where the repair rules find it.
-func (m *Machine) chargeSuspect(n *apiv1.Node, job uint32, message string) {
-	m.changeNode(n, func(n *apiv1.Node) {
-		n.Faults = withFault(n.Faults, &apiv1.NodeFault{Time: m.now(), JobId: job, Sentence: message, Reported: true, Suspected: true})
-	})
+// chargeSuspect enters a suspicion in the node's history, where the repair rules find it. If the node was a pod
+// that is gone, its machine is charged.
+func (m *Machine) chargeSuspect(suspect *apiv1.AvoidedNode, job uint32, message string) {
+	fault := &apiv1.NodeFault{Time: m.now(), JobId: job, Sentence: message, Reported: true, Suspected: true}
+	n := m.s.NodeByName(suspect.Node)
+	if suspect.Machine != "" && suspect.Machine != n.Power.GetMachine() {
+		m.changeMachine(suspect.Machine, func(record *logv1.MachineRecord) { record.Faults = withFault(record.Faults, fault) })
+		return
+	}
+	m.changeNode(n, func(n *apiv1.Node) { n.Faults = withFault(n.Faults, fault) })
 }
 
 // clearSuspects takes back the blame of a job's last suspects, because the job has failed without them too.
@@ -89,7 +95,7 @@ func (m *Machine) judgeSuspects(a *apiv1.Attempt) {
 		case diagnosis.Undecided:
 			continue
 		case diagnosis.Confirmed:
-			m.chargeSuspect(m.s.NodeByName(suspect.Node), a.JobId, "a job failed or stalled first here, and got further without this node")
+			m.chargeSuspect(suspect, a.JobId, "a job failed or stalled first here, and got further without this node")
 			incidents.ConfirmSuspect(m.tx(), a, suspect)
 		case diagnosis.Dropped:
 		}

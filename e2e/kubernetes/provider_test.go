@@ -38,6 +38,10 @@ func TestProviderUnderTheChartsRole(t *testing.T) {
 	t.Run("any node name makes a pod", f.testNodeNames)
 	t.Run("evicted and vanished pods are noticed", f.testEviction)
 	t.Run("the scheduler's reason is reported", f.testUnschedulable)
+	t.Run("pods keep away from drained and doubted machines", f.testAvoidedMachines)
+	t.Run("cordons are listed, and nothing else needs that right", func(t *testing.T) {
+		installProviderFixture(t, c, "cordons").testCordons(t)
+	})
 	t.Run("a missing template or permission names its remedy", f.testMisconfiguration)
 	t.Run("a gang above the quota is undone", func(t *testing.T) { installProviderFixture(t, c, "quota").testQuota(t) })
 	t.Run("an uninstall leaves no pod or token", f.testUninstall)
@@ -218,7 +222,15 @@ func (f *providerFixture) testEviction(t *testing.T) {
 	if grace := *f.pods(t, 60)["cpu-1"].DeletionGracePeriodSeconds; grace != *pod.Spec.TerminationGracePeriodSeconds {
 		t.Errorf("its grace period is now %d seconds", grace)
 	}
-	f.kubectl(t, "delete", "pod", pod.Name, "--force")
+	if status, _ := f.status(t, 60, "cpu-1"); status.Host != "machine" || status.StopDeadline.IsZero() {
+		t.Errorf("an evicted pod has the status %+v", status)
+	}
+	f.start(t, 61, "cpu-1")
+	if err := f.provider.Remove(t.Context(), []provider.Machine{{Name: "cpu-1", Request: 60}, {Name: "cpu-1", Request: 61}}); err != nil {
+		t.Fatal(err)
+	}
+	f.wantPods(t, 61, "cpu-1") // It was not Terminating.
+	f.stop(t, 61, "cpu-1")
 	if status, listed := f.status(t, 60, "cpu-1"); listed {
 		t.Errorf("a vanished pod has the status %+v", status)
 	}

@@ -351,6 +351,8 @@ const (
 	NetworkRules = 12
 	// FollowedFiles records which version of their cluster file the controllers have applied, so that any of them can apply the next.
 	FollowedFiles = 12
+	// PodMachines ties the drains, failures and suspicions of a pod to its Kubernetes Node.
+	PodMachines = 12
 	// RelapsedStarts gives a start no longer limit for hangs after a hang that a former suspect explains.
 	RelapsedStarts = 12
 	// OutlastingSuspects lets a wide job replace one more suspect, if that has failed first before and after another was replaced.

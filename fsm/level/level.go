@@ -565,6 +565,17 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Attempt.fence_delay_ms":         DelayedFencing,
 	"muster.api.v1.JobStatus.failed_node":          DelayedFencing,
 
+	"muster.api.v1.NodePower.machine":             PodMachines,
+	"muster.api.v1.NodePower.machine_time":        PodMachines,
+	"muster.api.v1.NodePower.was_lost":            PodMachines,
+	"muster.api.v1.POWER_CAUSE_MACHINE_CLOSED":    PodMachines,
+	"muster.api.v1.PoolStatus.limitation_message": PodMachines,
+	"muster.api.v1.AvoidedNode.machine":           PodMachines,
+	"muster.log.v1.ChangePower.locate":            PodMachines,
+	"muster.log.v1.ChangePower.resume_machines":   PodMachines,
+	"muster.log.v1.ChangePower.limit":             PodMachines,
+	"muster.log.v1.Entry.machine":                 PodMachines,
+
 	"muster.api.v1.Reservation.announce_time":  IgnoredJobs,
 	"muster.api.v1.Reservation.preempt":        ReplacedReservedNodes,
 	"muster.api.v1.JobStatus.interruptions":    Attention,

@@ -44,6 +44,7 @@ const (
 	EntryReservationUsage
 	EntryIncident
 	EntryNodeEvent
+	EntryMachine
 	entryKinds
 )
 
@@ -60,6 +61,7 @@ var entryNames = [entryKinds]string{
 	"pool",
 	"groups", "reservationusage",
 	"incident", "nodeevent",
+	"machine",
 }
 
 // String returns the kind as it is written in keys.
@@ -211,6 +213,8 @@ func itemKind(e *logv1.Entry) EntryKind {
 		return EntryMailTimer
 	case *logv1.Entry_PoolStatus:
 		return EntryPool
+	case *logv1.Entry_Machine:
+		return EntryMachine
 	case *logv1.Entry_UserGroups:
 		return EntryUserGroups
 	case *logv1.Entry_ReservationUsage:

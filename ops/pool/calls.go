@@ -5,8 +5,11 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
+	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/ops/pool/lifecycle"
 	"github.com/muster-hpc/muster/ops/pool/provider"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -56,6 +59,8 @@ func (w *worker) prepareGang(ctx context.Context, call lifecycle.Call, timeout t
 	view, power := w.loop.Cluster.View(), call.Nodes[0].Power
 	issuer := tokenIssuer{Authority: authority, clusterID: view.ClusterID(), expires: power.GetSince().AsTime().Add(timeout)}
 	gang := provider.Gang{Request: power.GetRequest(), JobID: power.GetJobId()}
+	gang.DrainedHosts = slices.Sorted(maps.Keys(pools.DrainedMachines(view)))
+	gang.DoubtedHosts = pools.DoubtedMachines(view, view.Job(gang.JobID))
 	var hashes [][]byte
 	for _, machine := range call.Machines() {
 		token := issuer.deriveToken(machine)

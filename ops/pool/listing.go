@@ -3,6 +3,7 @@ package pool
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -32,6 +33,7 @@ type listing struct {
 	before map[phase]bool
 	// deadSince has the nodes that are up and whose machines are absent or failed.
 	deadSince map[phase]time.Time
+	cordons   cordons
 	isRunning bool
 	last      lifecycle.Outcome
 }
@@ -44,7 +46,9 @@ func (l *listing) covers(node lifecycle.Node) bool {
 
 func (l *listing) isDue(nodes []lifecycle.Node) bool {
 	pause := quietListPause
-	if slices.ContainsFunc(nodes, isStartingOrStopping) {
+	// A pod that joins between two listings may not have been located yet.
+	hasJustJoined := func(node lifecycle.Node) bool { return node.Power.GetState() == pools.Up && !l.covers(node) }
+	if slices.ContainsFunc(nodes, isStartingOrStopping) || slices.ContainsFunc(nodes, hasJustJoined) {
 		pause = busyListPause
 	}
 	if l.last.Failures > 0 {
@@ -65,8 +69,8 @@ func (l *listing) alarms(pool string) []string {
 	return []string{fmt.Sprintf("pool %s cannot check its machines: %s", pool, l.last.Message)}
 }
 
-// list stops the strays of the last listing and asks for a new one, if that is due.
-func (w *worker) list(ctx context.Context, lister provider.Lister, nodes []lifecycle.Node, strays []provider.Machine) {
+// list carries out the strays and removals of a plan, and asks for a new listing, if that is due.
+func (w *worker) list(ctx context.Context, lister provider.Lister, nodes []lifecycle.Node, plan lifecycle.Plan) {
 	if !w.listing.isDue(nodes) {
 		return
 	}
@@ -75,9 +79,10 @@ func (w *worker) list(ctx context.Context, lister provider.Lister, nodes []lifec
 		before[phaseOf(node)] = node.Power.GetAcceptTime() != nil
 	}
 	w.listing.isRunning = true
-	generation := w.listing.generation
+	generation, lastCordons := w.listing.generation, w.listing.cordons
 	w.runInBackground(ctx, func() func() {
-		strayErr := w.stopStrays(ctx, lister, strays)
+		stopErr := errors.Join(w.stopStrays(ctx, lister, plan.Strays), w.removeMachines(ctx, lister, plan.Removals))
+		cordons := w.readCordons(ctx, lister, lastCordons)
 		ctx, cancel := context.WithTimeout(ctx, listTimeout)
 		defer cancel()
 		statuses, err := lister.List(ctx)
@@ -85,11 +90,12 @@ func (w *worker) list(ctx context.Context, lister provider.Lister, nodes []lifec
 			if generation != w.listing.generation {
 				return
 			}
+			w.listing.cordons = cordons
 			if err == nil {
 				now := decisionTime(w.loop.Cluster.View())
 				w.listing.replace(statuses, before, now)
 				w.listing.noteDeadMachines(nodes, now)
-				err = strayErr
+				err = stopErr
 			}
 			w.recordListing(err)
 		}

@@ -112,6 +112,7 @@ func (w *worker) runRound(ctx context.Context) time.Duration {
 	lister, lists := w.provider.(provider.Lister)
 	pool := lifecycle.Pool{
 		Config: config, Nodes: nodes, Lists: lists, LeaderSince: w.leaderSince, FenceDelay: fenceDelay(view), Machines: w.listing.machines,
+		Hosts: w.hosts(view),
 	}
 	plan := lifecycle.Decide(pool, now)
 
@@ -131,7 +132,8 @@ func (w *worker) runRound(ctx context.Context) time.Duration {
 		w.stop(ctx, call)
 	}
 	if lists {
-		w.list(ctx, lister, nodes, plan.Strays)
+		w.list(ctx, lister, nodes, plan)
+		w.recordLimitation(ctx, view)
 	}
 	w.loop.setAlarms(w.name, append(plan.Alarms, w.listing.alarms(w.name)...))
 	if plan.Wake.IsZero() {

@@ -33,4 +33,5 @@ var causeTexts = map[apiv1.PowerCause]string{
 	apiv1.PowerCause_POWER_CAUSE_REQUEST_FAILED: "released because its request failed",
 	apiv1.PowerCause_POWER_CAUSE_REPLACEMENT:    "requested as a replacement",
 	apiv1.PowerCause_POWER_CAUSE_EVICTED:        "evicted",
+	apiv1.PowerCause_POWER_CAUSE_MACHINE_CLOSED: "released from a cordoned, drained or dead machine",
 }

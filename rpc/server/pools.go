@@ -4,12 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os/exec"
+	"slices"
 	"strings"
 
 	"connectrpc.com/connect/v2"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -43,6 +47,12 @@ func (s poolService) ListPools(ctx context.Context, request *apiv1.ListPoolsRequ
 		}
 		response.Pools = append(response.Pools, summary)
 	}
+	drained := pools.DrainedMachines(view)
+	for _, name := range slices.Sorted(maps.Keys(drained)) {
+		shown := proto.CloneOf(drained[name])
+		shown.Message = viewer.Text(shown.Message)
+		response.DrainedMachines = append(response.DrainedMachines, shown)
+	}
 	return response, nil
 }
 
@@ -54,7 +64,7 @@ func (s poolService) PowerNodes(ctx context.Context, request *apiv1.PowerNodesRe
 	if len(request.Names) == 0 {
 		return nil, intake.Malformed("names", "the request names no node")
 	}
-	change, err := newPowerChange(request.Action)
+	change, err := newPowerChange(request)
 	if err != nil {
 		return nil, err
 	}
@@ -66,12 +76,17 @@ func (s poolService) PowerNodes(ctx context.Context, request *apiv1.PowerNodesRe
 	if err != nil {
 		return nil, err
 	}
-	// Below the feature level of pools no node has a pool, so nothing is proposed there.
-	if change.Nodes, err = selectPoolNodes(view, request); err != nil {
-		return nil, err
-	}
-	if len(change.Nodes) == 0 {
-		return &apiv1.PowerNodesResponse{Revision: s.core.ReadInfo(view).Revision}, nil
+	if change.GetResumeMachines() == nil {
+		// Below the feature level of pools no node has a pool, so nothing is proposed there.
+		if change.Nodes, err = selectPoolNodes(view, request); err != nil {
+			return nil, err
+		}
+		if len(change.Nodes) == 0 {
+			return &apiv1.PowerNodesResponse{Revision: s.core.ReadInfo(view).Revision}, nil
+		}
+	} else if view.Level() < level.PodMachines {
+		return nil, rpc.Refuse(connect.CodeFailedPrecondition, "MACHINE_NOT_DRAINED", "names",
+			fmt.Sprintf("below feature level %d a drain stays with the node's name; run `muster nodes resume NODE`", level.PodMachines))
 	}
 	command.Op = &logv1.Command_ChangePower{ChangePower: change}
 	result, err := s.core.Commit(ctx, command, false)
@@ -81,9 +96,12 @@ func (s poolService) PowerNodes(ctx context.Context, request *apiv1.PowerNodesRe
 	return &apiv1.PowerNodesResponse{Refusals: result.Refusals, Revision: result.Revision}, nil
 }
 
-func newPowerChange(action apiv1.PowerAction) (*logv1.ChangePower, error) {
+func newPowerChange(request *apiv1.PowerNodesRequest) (*logv1.ChangePower, error) {
 	const cause = apiv1.PowerCause_POWER_CAUSE_OPERATOR
-	switch action {
+	switch action := request.Action; action {
+	case apiv1.PowerAction_POWER_ACTION_RESUME_MACHINES:
+		resume := &logv1.ResumeMachines{Names: request.Names}
+		return &logv1.ChangePower{Step: &logv1.ChangePower_ResumeMachines{ResumeMachines: resume}}, nil
 	case apiv1.PowerAction_POWER_ACTION_UP:
 		return &logv1.ChangePower{Step: &logv1.ChangePower_Request{Request: &logv1.RequestPower{Cause: cause}}}, nil
 	case apiv1.PowerAction_POWER_ACTION_DOWN, apiv1.PowerAction_POWER_ACTION_DOWN_WHEN_IDLE:

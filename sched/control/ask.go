@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
@@ -275,10 +276,11 @@ func (a *around) waitsForNodes(job *apiv1.Job) bool {
 func (a *around) avoided(job *apiv1.Job, listed []sched.Obstacle) []sched.Obstacle {
 	found := sched.Obstacle{Sentence: "avoided, because the job kept failing there first; an operator's `muster nodes resume` ends that", Free: sched.Never}
 	for _, suspect := range job.Status.AvoidedNodes {
-		n := a.v.NodeByName(suspect.Node)
-		isListed := func(o sched.Obstacle) bool { return slices.Contains(o.Nodes, sched.NodeID(n.Number)) }
-		if n != nil && n.Resumes == suspect.Resumes && !slices.ContainsFunc(listed, isListed) {
-			found.Nodes = append(found.Nodes, sched.NodeID(n.Number))
+		for _, n := range pools.NodesOfSuspect(a.v, suspect) {
+			isListed := func(o sched.Obstacle) bool { return slices.Contains(o.Nodes, sched.NodeID(n.Number)) }
+			if !isListed(found) && !slices.ContainsFunc(listed, isListed) {
+				found.Nodes = append(found.Nodes, sched.NodeID(n.Number))
+			}
 		}
 	}
 	if len(found.Nodes) == 0 {

@@ -35,7 +35,9 @@ func RecordCommand(tx txn.Tx, action string, operation proto.Message, before *ap
 	} else {
 		entry = auditentry.Of(action, operation)
 	}
-	if change := cmd.GetChangePower(); change != nil {
+	if resume := cmd.GetChangePower().GetResumeMachines(); resume != nil {
+		entry = entry.About("machine", resume.Names)
+	} else if change := cmd.GetChangePower(); change != nil {
 		entry = entry.About("node", nodeNames(tx.View(), change.Nodes))
 	}
 	record := &apiv1.AuditRecord{

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -79,9 +80,9 @@ func JudgeSuspect(v *state.View, a *apiv1.Attempt, suspect *apiv1.AvoidedNode) V
 	verdict := Undecided
 	switch {
 	case s.Step != nil:
-		verdict = judgeByGroup(v, a, s, n)
+		verdict = judgeByGroup(v, a, suspect)
 	case a.Number > s.Attempt:
-		verdict = judgeByAttempt(v, a, s, n)
+		verdict = judgeByAttempt(v, a, suspect)
 	default:
 		return Undecided
 	}
@@ -110,9 +111,16 @@ func hasUnrelatedFailure(v *state.View, a *apiv1.Attempt, suspect *apiv1.Avoided
 	return len(positions) > 0 && !slices.Contains(positions, int(suspect.Position))
 }
 
-func judgeByAttempt(v *state.View, a *apiv1.Attempt, s *apiv1.Suspicion, n *apiv1.Node) Verdict {
+// includesSuspect reports whether a placement has the suspect, or a pod on the suspect's machine.
+func includesSuspect(v *state.View, placement *apiv1.Placement, suspect *apiv1.AvoidedNode) bool {
+	nodes := records.NodesOf(placement)
+	return slices.ContainsFunc(pools.NodesOfSuspect(v, suspect), func(n *apiv1.Node) bool { return slices.Contains(nodes, n.Number) })
+}
+
+func judgeByAttempt(v *state.View, a *apiv1.Attempt, suspect *apiv1.AvoidedNode) Verdict {
+	s := suspect.Suspicion
 	hasWaitedLong := a.Number == s.Attempt+1 && a.StartTime.Seconds-s.Time.Seconds > maxRestartWaitS
-	if hasWaitedLong || slices.Contains(records.NodesOf(a.Placement), n.Number) {
+	if hasWaitedLong || includesSuspect(v, a.Placement, suspect) {
 		return Dropped
 	}
 	hasCompleted := a.FinalState == apiv1.JobState_JOB_STATE_COMPLETED
@@ -125,12 +133,13 @@ func judgeByAttempt(v *state.View, a *apiv1.Attempt, s *apiv1.Suspicion, n *apiv
 }
 
 // judgeByGroup goes by time, as progressOfGroup does.
-func judgeByGroup(v *state.View, a *apiv1.Attempt, s *apiv1.Suspicion, n *apiv1.Node) Verdict {
+func judgeByGroup(v *state.View, a *apiv1.Attempt, suspect *apiv1.AvoidedNode) Verdict {
+	s := suspect.Suspicion
 	group := v.Step(a.JobId, s.Attempt, s.GetStep()).GetSpec().GetGroup().GetIndex()
 	for step := range v.AttemptSteps(a.JobId, a.Number) {
 		isOfGroup := step.Spec.GetGroup() != nil && step.Spec.Group.Index == group
 		isLater := a.Number > s.Attempt || step.Id > s.GetStep()
-		if !isOfGroup || !isLater || step.StartTime == nil || slices.Contains(records.NodesOf(step.Placement), n.Number) {
+		if !isOfGroup || !isLater || step.StartTime == nil || includesSuspect(v, step.Placement, suspect) {
 			continue
 		}
 		if isProgramFailure(step.Diagnosis.GetFailure()) || step.Diagnosis.GetBlamesByOutput() {

@@ -3,6 +3,7 @@ package reservations
 import (
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -18,7 +19,7 @@ func avoidedIn(v *state.View, r *apiv1.Reservation) map[uint32]bool {
 			continue
 		}
 		for _, avoided := range v.Job(a.JobId).Status.AvoidedNodes {
-			if n := v.NodeByName(avoided.Node); n != nil && n.Resumes == avoided.Resumes {
+			for _, n := range pools.NodesOfSuspect(v, avoided) {
 				nodes[n.Number] = true
 			}
 		}

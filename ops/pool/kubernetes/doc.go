@@ -9,6 +9,7 @@
 //	pods:         create, list, delete
 //	secrets:      create
 //	podtemplates: get
+//	nodes:        list (optional, to follow cordons)
 //
 // Only muster-controller links this package. It uses client-go's REST client, because the typed clients link every API group.
 //

@@ -35,7 +35,7 @@ type Provider struct {
 	namespace string
 }
 
-var _ provider.Lister = (*Provider)(nil)
+var _ provider.Hoster = (*Provider)(nil)
 
 // Start creates the pods that the gang lacks. No pod gets its token until all are admitted, so the pods of a refused gang
 // cannot have joined, and Start deletes them at once.
@@ -56,6 +56,7 @@ func (p *Provider) ensurePods(ctx context.Context, gang provider.Gang) ([]*corev
 	if err != nil {
 		return nil, explainTemplateError(p.namespace, p.pool.PodTemplate, err)
 	}
+	p.avoidHosts(ctx, &template.Template, gang)
 	// Admission precedes the check for duplicates: with a full quota, creating a pod that exists is refused as over the quota.
 	existing, err := p.listPods(ctx)
 	if err != nil {
@@ -78,7 +79,7 @@ func (p *Provider) ensurePods(ctx context.Context, gang provider.Gang) ([]*corev
 	})
 	if err != nil {
 		created = slices.DeleteFunc(created, func(pod *corev1.Pod) bool { return pod == nil })
-		_ = p.deletePods(ctx, created) // Stop follows a failed Start, and is repeated until it succeeds
+		_ = p.deletePods(ctx, created, nil) // Stop follows a failed Start, and is repeated until it succeeds
 		return nil, err
 	}
 	return pods, nil
@@ -126,21 +127,39 @@ func (p *Provider) Stop(ctx context.Context, machines []provider.Machine) error 
 			pods = append(pods, pod)
 		}
 	}
-	return p.deletePods(ctx, pods)
+	return p.deletePods(ctx, pods, nil)
+}
+
+// Remove deletes Terminating pods without their kubelet's word, as `kubectl delete --force` does. A new pod beside the
+// old one would not do: the node's name would resolve to both.
+func (p *Provider) Remove(ctx context.Context, machines []provider.Machine) error {
+	existing, err := p.listPods(ctx)
+	if err != nil {
+		return err
+	}
+	var pods []*corev1.Pod
+	for _, machine := range machines {
+		if pod, exists := existing[machine]; exists && pod.DeletionTimestamp != nil {
+			pods = append(pods, pod)
+		}
+	}
+	return p.deletePods(ctx, pods, new(int64(0)))
 }
 
 // deletePods tries every pod, so that one that cannot be deleted does not keep the others alive. It returns the first error.
-func (p *Provider) deletePods(ctx context.Context, pods []*corev1.Pod) error {
+// A nil grace period means the pod's own.
+func (p *Provider) deletePods(ctx context.Context, pods []*corev1.Pod, graceSeconds *int64) error {
 	var calls errgroup.Group
 	calls.SetLimit(parallelCalls)
 	for _, pod := range pods {
-		calls.Go(func() error { return p.deletePod(ctx, pod) })
+		calls.Go(func() error { return p.deletePod(ctx, pod, graceSeconds) })
 	}
 	return calls.Wait()
 }
 
-func (p *Provider) deletePod(ctx context.Context, pod *corev1.Pod) error {
+func (p *Provider) deletePod(ctx context.Context, pod *corev1.Pod, graceSeconds *int64) error {
 	options := metav1.NewPreconditionDeleteOptions(string(pod.UID))
+	options.GracePeriodSeconds = graceSeconds
 	err := p.client.Delete().Namespace(p.namespace).Resource("pods").Name(pod.Name).Body(options).Do(ctx).Error()
 	// A conflict means that the name belongs to another pod by now.
 	if err == nil || apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
@@ -157,8 +176,14 @@ func (p *Provider) List(ctx context.Context) ([]provider.Status, error) {
 	}
 	statuses := make([]provider.Status, 0, len(pods))
 	for machine, pod := range pods {
-		phase, message := diagnosePod(pod)
-		statuses = append(statuses, provider.Status{Machine: machine, Phase: phase, Message: message})
+		status := provider.Status{
+			Machine: machine, Host: pod.Spec.NodeName, IsHostSilent: isHostSilent(pod), DrainedHosts: pod.Annotations[drainedKey],
+		}
+		status.Phase, status.Message = diagnosePod(pod)
+		if pod.DeletionTimestamp != nil { // It includes the grace period.
+			status.StopDeadline = pod.DeletionTimestamp.Time
+		}
+		statuses = append(statuses, status)
 	}
 	return statuses, nil
 }

@@ -28,6 +28,7 @@ func Decide(pool Pool, now time.Time) Plan {
 	for _, machine := range pool.Machines {
 		d.listed[machine.Machine] = machine.Status
 	}
+	d.followHosts()
 	for _, gang := range groupBy(d.nodesIn(pools.Starting), func(n Node) uint64 { return n.Power.GetRequest() }) {
 		d.decideStart(gang)
 	}

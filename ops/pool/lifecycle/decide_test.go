@@ -67,6 +67,10 @@ func describe(plan Plan) string {
 			add(fmt.Sprint("accept ", c.Nodes), nil)
 		case c.GetFail() != nil:
 			add(fmt.Sprintf("fail %v %s", c.Nodes, c.GetFail().Message), map[string]bool{"unconfirmed": c.GetFail().Unconfirmed})
+		case c.GetLocate() != nil:
+			for i, location := range c.GetLocate().Locations {
+				add(strings.TrimSpace(fmt.Sprint("locate ", c.Nodes[i], " ", location.Machine, " ", location.Message)), nil)
+			}
 		case c.GetRelease().GetWhenIdle():
 			add(fmt.Sprint("evict ", c.Nodes), nil)
 		default:
@@ -81,6 +85,9 @@ func describe(plan Plan) string {
 	}
 	for _, stray := range plan.Strays {
 		add(fmt.Sprint("stray ", stray), nil)
+	}
+	for _, removal := range plan.Removals {
+		add(fmt.Sprint("remove ", removal), nil)
 	}
 	for range plan.Alarms {
 		add("alarm", nil)

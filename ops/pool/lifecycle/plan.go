@@ -16,6 +16,8 @@ type Plan struct {
 	Starts, Stops []Call
 	// Strays are machines that belong to no node and are to be stopped.
 	Strays []provider.Machine
+	// Removals are Terminating machines for whose hosts nothing needs to wait.
+	Removals []provider.Machine
 	// Alarms are conditions that need an operator.
 	Alarms []string
 	// Wake is when to decide again even if nothing changes; zero means never.

@@ -23,6 +23,16 @@ type Pool struct {
 	FenceDelay time.Duration
 	// Machines is the latest listing of a provider.Lister.
 	Machines []Machine
+	// Hosts is nil unless the provider is a provider.Hoster and the cluster has level.PodMachines.
+	Hosts *Hosts
+}
+
+// Hosts is what is known of the hosts of a provider.Hoster.
+type Hosts struct {
+	// Drained are the hosts that Muster has drained, by name.
+	Drained map[string]*apiv1.DrainedMachine
+	// Cordoned is nil until the provider has answered.
+	Cordoned map[string]bool
 }
 
 // Node is a node of the pool, and what this leader remembers of it.
@@ -30,6 +40,12 @@ type Node struct {
 	Number uint32
 	Name   string
 	Power  *apiv1.NodePower
+	// IsDown is set if the node is powered off, lost or marked down.
+	IsDown bool
+	// HasOwners is set while a job runs on the node, or its cleanup there is not confirmed.
+	HasOwners bool
+	// DrainsHost is set if the node has a drain that passes to its host.
+	DrainsHost bool
 	// Calling is set while any call of this leader for the node is running.
 	Calling bool
 	// Outcome is that of this leader's last call for the present request and power state.

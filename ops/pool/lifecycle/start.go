@@ -80,7 +80,11 @@ func (d *decision) failLateGang(gang []Node, isInherited bool) {
 	for _, node := range gang {
 		status := d.listed[node.Machine()]
 		if status.Phase == provider.Unschedulable {
-			d.plan.fail(gang, withDetail(message+": the provider has no capacity", status.Message), false)
+			message += ": the provider has no capacity"
+			if status.DrainedHosts != "" {
+				message += " outside the drained machines that `muster pools` lists"
+			}
+			d.plan.fail(gang, withDetail(message, status.Message), false)
 			return
 		}
 		detail = cmp.Or(detail, status.Message)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm/pools"
+	"github.com/muster-hpc/muster/ops/pool/provider"
 	"github.com/muster-hpc/muster/proto/nodestatus"
 )
 
@@ -41,6 +42,9 @@ func (d *decision) decideStops(stopping []Node) {
 		if isAccepted && exists && d.hasCome(node.Power.GetAcceptTime().AsTime().Add(releaseTimeout(d.Config)+lingerAlarm)) {
 			lingering = append(lingering, node)
 		}
+		if d.mayRemove(node) {
+			d.plan.Removals = append(d.plan.Removals, node.Machine())
+		}
 		switch {
 		case node.Calling:
 		case !isAccepted && node.Outcome.succeeded():
@@ -60,6 +64,17 @@ func (d *decision) decideStops(stopping []Node) {
 	if len(lingering) > 0 {
 		d.raiseAlarm(fmt.Sprintf("has stopped %s, but the machines still exist; delete them at the provider", hostList(lingering)))
 	}
+}
+
+// mayRemove reports whether a stopping node's machine may be taken out of the listing although its host has not
+// confirmed its end, which a dead host never does. Absence from the listing counts as proof of death, so the cleanup
+// of every job there must be confirmed already.
+func (d *decision) mayRemove(node Node) bool {
+	status := d.listed[node.Machine()]
+	if status.Phase != provider.Terminating || node.HasOwners {
+		return false
+	}
+	return node.Power.GetWasLost() || (!status.StopDeadline.IsZero() && d.hasCome(status.StopDeadline.Add(releaseTimeout(d.Config))))
 }
 
 func (d *decision) raiseAlarm(predicate string) {

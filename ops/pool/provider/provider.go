@@ -3,6 +3,7 @@ package provider
 import (
 	"context"
 	"errors"
+	"time"
 )
 
 // ErrNoCapacity is wrapped by an error of Start that says that the provider has no more machines, as with an exhausted quota.
@@ -28,6 +29,19 @@ type Lister interface {
 	List(ctx context.Context) ([]Status, error)
 }
 
+// ErrForbidden is wrapped by an error of ListCordoned that lasts until the site grants a right. Its text is shown to operators.
+var ErrForbidden = errors.New("forbidden")
+
+// Hoster is a Lister whose machines are guests on hosts that outlive them, as pods are on Kubernetes Nodes. Users read
+// "pod" and "machine" for the two.
+type Hoster interface {
+	Lister
+	// ListCordoned returns the hosts that their owner has closed for new work.
+	ListCordoned(ctx context.Context) ([]string, error)
+	// Remove makes Terminating machines disappear without waiting for their hosts. No job can run on them any more.
+	Remove(ctx context.Context, machines []Machine) error
+}
+
 // FailureReporter is a Provider that wants to know of machines that did not come up.
 type FailureReporter interface {
 	Provider
@@ -51,6 +65,8 @@ type Gang struct {
 	JobID uint32
 	// Members are the machines to create.
 	Members []Member
+	// DrainedHosts must get no member, and DoubtedHosts only if no other host has room. Only a Hoster heeds them.
+	DrainedHosts, DoubtedHosts []string
 }
 
 // Member is one machine of a Gang.
@@ -84,4 +100,12 @@ type Status struct {
 	// Message explains the phase to users, for example "0/3 nodes are available: 3 Insufficient nvidia.com/gpu". An Active
 	// machine may have one too ("pulling the image failed"); it is quoted if the boot times out.
 	Message string
+	// Host is where a Hoster runs the machine; empty until that is decided.
+	Host string
+	// IsHostSilent is set if the provider has lost contact with that host.
+	IsHostSilent bool
+	// DrainedHosts are those of the Gang that created the machine, separated by commas so that a Status is comparable.
+	DrainedHosts string
+	// StopDeadline is when a Terminating machine should be gone; zero if that is not known.
+	StopDeadline time.Time
 }

@@ -27,3 +27,16 @@ func TestNodeThatIsOffIsNoFindingButAPoolThatBacksOffIs(t *testing.T) {
 		t.Errorf("found %v", c.findings)
 	}
 }
+
+func TestDoctorNamesDrainedMachinesAndAMissingRight(t *testing.T) {
+	c := &check{}
+	checkPools(c, &apiv1.ListPoolsResponse{
+		Pools:           []*apiv1.PoolSummary{{Pool: &apiv1.NodePool{Name: "gpu"}, Status: &apiv1.PoolStatus{LimitationMessage: "forbidden"}}},
+		DrainedMachines: []*apiv1.DrainedMachine{{Name: "m1", Message: "bad fan"}},
+	}, nil)
+	for _, want := range []string{"forbidden", "followCordons", "m1", "bad fan", "muster pools resume"} {
+		if !strings.Contains(fmt.Sprint(c.findings), want) {
+			t.Errorf("%q is not in %v", want, c.findings)
+		}
+	}
+}

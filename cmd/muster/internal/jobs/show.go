@@ -319,12 +319,17 @@ func jobFields(j *apiv1.Job, now time.Time) *cli.Fields {
 	if st.Attempt > 0 {
 		f.Add("Attempt", "%d (%s)", st.Attempt, jobreport.Restarts(st))
 	}
-	var avoided []string
+	var avoided, avoidedMachines []string
 	for _, n := range st.AvoidedNodes {
-		avoided = append(avoided, n.Node)
+		if n.Machine != "" {
+			avoidedMachines = append(avoidedMachines, n.Machine)
+		} else {
+			avoided = append(avoided, n.Node)
+		}
 	}
 	notation.Sort(avoided)
 	f.Add("Avoided nodes", "%s", notation.Fold(avoided))
+	f.Add("Avoided machines", "%s", strings.Join(avoidedMachines, ", "))
 	if st.RestoreWarningMessage != "" {
 		f.Add("After a restore", "%s", st.RestoreWarningMessage)
 	}

@@ -47,7 +47,13 @@ func PoolsCommand(a *cli.App) *cobra.Command {
 		}),
 	}
 	down.Flags().BoolVar(&whenIdle, "when-idle", false, "drain busy nodes and release them once their jobs have ended, instead of refusing them")
-	c.AddCommand(up, down)
+	resume := &cobra.Command{
+		Use: "resume MACHINE…", Short: "Let drained Kubernetes machines have pods again", Args: cli.AtLeastOne("machine names"),
+		RunE: a.Connected(func(ctx context.Context, api *client.Client, names []string) error {
+			return resumeMachines(ctx, a, api, names)
+		}),
+	}
+	c.AddCommand(up, down, resume)
 	return c
 }
 
@@ -82,7 +88,34 @@ func listPools(ctx context.Context, a *cli.App, api *client.Client) error {
 		t.Add(poolRow(summary, alarms)...)
 	}
 	t.Write(a.Out, a.Colour)
+	printDrainedMachines(a, answer.DrainedMachines)
 	return nil
+}
+
+func printDrainedMachines(a *cli.App, machines []*apiv1.DrainedMachine) {
+	if len(machines) == 0 {
+		return
+	}
+	fmt.Fprintln(a.Out, "\nThese machines get no pods until `muster pools resume MACHINE`:")
+	t := cli.Table{Header: []string{"MACHINE", "DRAINED AS", "SINCE", "BY", "REASON"}}
+	for _, machine := range machines {
+		t.Add(machine.Name, machine.Node, describe.Timestamp(machine.Time), machine.DrainedBy, machine.Message)
+	}
+	t.Write(a.Out, a.Colour)
+}
+
+func resumeMachines(ctx context.Context, a *cli.App, api *client.Client, names []string) error {
+	answer, err := api.Pools().PowerNodes(ctx, &apiv1.PowerNodesRequest{
+		RequestId: client.NewRequestID(), Names: names, Action: apiv1.PowerAction_POWER_ACTION_RESUME_MACHINES,
+	})
+	if err != nil {
+		return explainPoolError(err)
+	}
+	return a.ReportChange(answer, answer.Refusals, func() {
+		if len(answer.Refusals) == 0 {
+			fmt.Fprintln(a.Out, "Resumed", strings.Join(names, ", "))
+		}
+	})
 }
 
 func poolRow(summary *apiv1.PoolSummary, alarms []string) []string {

@@ -36,6 +36,7 @@ func PrintNode(ctx context.Context, a *cli.App, c *client.Client, name string) e
 		f.Add("Reason", "%s (%s, %s)", n.Reason, n.ReasonBy, describe.Timestamp(n.ReasonTime))
 	}
 	f.Add("Pool", "%s", describePower(n.Power))
+	f.Add("Machine", "%s", n.Power.GetMachine())
 	f.Add("Less hardware", "%s", n.Shortfall.GetMessage())
 	f.Add("Partitions", "%s", partitionsOf(n.Spec.Name, answer.Partitions))
 	f.Add("CPUs", "%d of %d allocated (%s)", n.CpusAllocated, n.Spec.Cpus, notation.Mask(n.CpusAllocatedMask))

@@ -86,6 +86,10 @@ login:
 # A Secret with the key sssd.conf. Login and compute pods then run SSSD, and know the users of LDAP. Their images must have it.
 sssdSecret: ""
 
+# Drains the compute pods of a machine after `kubectl cordon`. This adds a ClusterRole that may list nodes.
+# Set it to false if you may create nothing outside your namespace.
+followCordons: true
+
 # Takes each node's block and switches from the labels of its pod's machine. This adds a ClusterRole that may get nodes.
 topology:
   enabled: false

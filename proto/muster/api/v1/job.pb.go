@@ -13168,7 +13168,9 @@ type AvoidedNode struct {
 	// Set while the job's progress can still confirm that the node was at fault (feature level 11).
 	Suspicion *Suspicion `protobuf:"bytes,3,opt,name=suspicion,proto3" json:"suspicion,omitempty"`
 	// The node's position in the job's node list, from 1; 0 if it is not known (feature level 11).
-	Position      uint32 `protobuf:"varint,4,opt,name=position,proto3" json:"position,omitempty"`
+	Position uint32 `protobuf:"varint,4,opt,name=position,proto3" json:"position,omitempty"`
+	// NodePower.machine at the time. If it is set, the job avoids the nodes on that machine, whatever their names (feature level 12).
+	Machine       string `protobuf:"bytes,5,opt,name=machine,proto3" json:"machine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13230,6 +13232,13 @@ func (x *AvoidedNode) GetPosition() uint32 {
 		return x.Position
 	}
 	return 0
+}
+
+func (x *AvoidedNode) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
 }
 
 // Suspicion is blame without proof. It counts against the node only when the job has got further without it.
@@ -15954,12 +15963,13 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0flongest_start_s\x18\n" +
 	" \x01(\rR\rlongestStartS\x12/\n" +
 	"\x13successful_searches\x18\v \x01(\rR\x12successfulSearches\x12-\n" +
-	"\x12fruitless_searches\x18\f \x01(\rR\x11fruitlessSearches\"\x8f\x01\n" +
+	"\x12fruitless_searches\x18\f \x01(\rR\x11fruitlessSearches\"\xa9\x01\n" +
 	"\vAvoidedNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
 	"\aresumes\x18\x02 \x01(\rR\aresumes\x126\n" +
 	"\tsuspicion\x18\x03 \x01(\v2\x18.muster.api.v1.SuspicionR\tsuspicion\x12\x1a\n" +
-	"\bposition\x18\x04 \x01(\rR\bposition\"\x97\x01\n" +
+	"\bposition\x18\x04 \x01(\rR\bposition\x12\x18\n" +
+	"\amachine\x18\x05 \x01(\tR\amachine\"\x97\x01\n" +
 	"\tSuspicion\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x17\n" +
 	"\x04step\x18\x02 \x01(\rH\x00R\x04step\x88\x01\x01\x12.\n" +

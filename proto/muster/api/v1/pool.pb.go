@@ -110,6 +110,8 @@ const (
 	PowerCause_POWER_CAUSE_REPLACEMENT PowerCause = 7
 	// Released because its machine is being taken away, as by the eviction of a pod.
 	PowerCause_POWER_CAUSE_EVICTED PowerCause = 8
+	// Released because the machine of its pod is cordoned, drained or dead (feature level 12).
+	PowerCause_POWER_CAUSE_MACHINE_CLOSED PowerCause = 9
 )
 
 // Enum value maps for PowerCause.
@@ -124,6 +126,7 @@ var (
 		6: "POWER_CAUSE_REQUEST_FAILED",
 		7: "POWER_CAUSE_REPLACEMENT",
 		8: "POWER_CAUSE_EVICTED",
+		9: "POWER_CAUSE_MACHINE_CLOSED",
 	}
 	PowerCause_value = map[string]int32{
 		"POWER_CAUSE_UNSPECIFIED":    0,
@@ -135,6 +138,7 @@ var (
 		"POWER_CAUSE_REQUEST_FAILED": 6,
 		"POWER_CAUSE_REPLACEMENT":    7,
 		"POWER_CAUSE_EVICTED":        8,
+		"POWER_CAUSE_MACHINE_CLOSED": 9,
 	}
 )
 
@@ -740,7 +744,13 @@ type NodePower struct {
 	// While STARTING: id of the join token of its request, once that is issued.
 	JoinTokenId string `protobuf:"bytes,431,opt,name=join_token_id,json=joinTokenId,proto3" json:"join_token_id,omitempty"`
 	// Its last machine had less than the pool's shape. The node is drained until the shape changes or an operator resumes it.
-	Undersized    bool `protobuf:"varint,432,opt,name=undersized,proto3" json:"undersized,omitempty"`
+	Undersized bool `protobuf:"varint,432,opt,name=undersized,proto3" json:"undersized,omitempty"`
+	// The Kubernetes Node of its pod; empty while that is not known, and in other pools (feature level 12).
+	Machine string `protobuf:"bytes,11,opt,name=machine,proto3" json:"machine,omitempty"`
+	// When machine was recorded. An operator's drain from before then is about the node's name (feature level 12).
+	MachineTime *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=machine_time,json=machineTime,proto3" json:"machine_time,omitempty"`
+	// While STOPPING: the node had a machine, and was down when it was released (feature level 12).
+	WasLost       bool `protobuf:"varint,13,opt,name=was_lost,json=wasLost,proto3" json:"was_lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -860,6 +870,27 @@ func (x *NodePower) GetUndersized() bool {
 	return false
 }
 
+func (x *NodePower) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
+}
+
+func (x *NodePower) GetMachineTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.MachineTime
+	}
+	return nil
+}
+
+func (x *NodePower) GetWasLost() bool {
+	if x != nil {
+		return x.WasLost
+	}
+	return false
+}
+
 // PoolStatus is what the cluster remembers of a pool besides its nodes.
 type PoolStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -874,9 +905,11 @@ type PoolStatus struct {
 	// When faulty nodes were released in the last hour, oldest first.
 	ReplacementTimes []*timestamppb.Timestamp `protobuf:"bytes,5,rep,name=replacement_times,json=replacementTimes,proto3" json:"replacement_times,omitempty"`
 	// Number of the last request for its nodes.
-	LastRequest   uint64 `protobuf:"varint,431,opt,name=last_request,json=lastRequest,proto3" json:"last_request,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LastRequest uint64 `protobuf:"varint,431,opt,name=last_request,json=lastRequest,proto3" json:"last_request,omitempty"`
+	// What the provider lacks the right to do, and what is lost by that (feature level 12).
+	LimitationMessage string `protobuf:"bytes,6,opt,name=limitation_message,json=limitationMessage,proto3" json:"limitation_message,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *PoolStatus) Reset() {
@@ -952,6 +985,96 @@ func (x *PoolStatus) GetLastRequest() uint64 {
 	return 0
 }
 
+func (x *PoolStatus) GetLimitationMessage() string {
+	if x != nil {
+		return x.LimitationMessage
+	}
+	return ""
+}
+
+// DrainedMachine is a Kubernetes Node that gets no pod of any pool until an operator resumes it (feature level 12).
+type DrainedMachine struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the Kubernetes Node.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The node that was drained while its pod was there.
+	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	// The reason of that drain.
+	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// Name of the user who drained the node, or "muster".
+	DrainedBy string `protobuf:"bytes,4,opt,name=drained_by,json=drainedBy,proto3" json:"drained_by,omitempty"`
+	// When the node was drained.
+	Time          *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DrainedMachine) Reset() {
+	*x = DrainedMachine{}
+	mi := &file_muster_api_v1_pool_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DrainedMachine) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DrainedMachine) ProtoMessage() {}
+
+func (x *DrainedMachine) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_pool_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DrainedMachine.ProtoReflect.Descriptor instead.
+func (*DrainedMachine) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_pool_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *DrainedMachine) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DrainedMachine) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *DrainedMachine) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *DrainedMachine) GetDrainedBy() string {
+	if x != nil {
+		return x.DrainedBy
+	}
+	return ""
+}
+
+func (x *DrainedMachine) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
 var File_muster_api_v1_pool_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_pool_proto_rawDesc = "" +
@@ -1004,7 +1127,7 @@ const file_muster_api_v1_pool_proto_rawDesc = "" +
 	"persistent\"7\n" +
 	"\x12KubernetesProvider\x12!\n" +
 	"\fpod_template\x18\x01 \x01(\tR\vpodTemplate\"\x0f\n" +
-	"\rLocalProvider\"\xef\x03\n" +
+	"\rLocalProvider\"\xe3\x04\n" +
 	"\tNodePower\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12/\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x19.muster.api.v1.PowerStateR\x05state\x120\n" +
@@ -1023,7 +1146,10 @@ const file_muster_api_v1_pool_proto_rawDesc = "" +
 	"\rjoin_token_id\x18\xaf\x03 \x01(\tR\vjoinTokenId\x12\x1f\n" +
 	"\n" +
 	"undersized\x18\xb0\x03 \x01(\bR\n" +
-	"undersized\"\x8d\x02\n" +
+	"undersized\x12\x18\n" +
+	"\amachine\x18\v \x01(\tR\amachine\x12=\n" +
+	"\fmachine_time\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\vmachineTime\x12\x19\n" +
+	"\bwas_lost\x18\r \x01(\bR\awasLost\"\xbc\x02\n" +
 	"\n" +
 	"PoolStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
@@ -1032,14 +1158,22 @@ const file_muster_api_v1_pool_proto_rawDesc = "" +
 	"retry_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tretryTime\x12'\n" +
 	"\x0ffailure_message\x18\x04 \x01(\tR\x0efailureMessage\x12G\n" +
 	"\x11replacement_times\x18\x05 \x03(\v2\x1a.google.protobuf.TimestampR\x10replacementTimes\x12\"\n" +
-	"\flast_request\x18\xaf\x03 \x01(\x04R\vlastRequest*\x87\x01\n" +
+	"\flast_request\x18\xaf\x03 \x01(\x04R\vlastRequest\x12-\n" +
+	"\x12limitation_message\x18\x06 \x01(\tR\x11limitationMessage\"\xa1\x01\n" +
+	"\x0eDrainedMachine\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12\x1d\n" +
+	"\n" +
+	"drained_by\x18\x04 \x01(\tR\tdrainedBy\x12.\n" +
+	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time*\x87\x01\n" +
 	"\n" +
 	"PowerState\x12\x1b\n" +
 	"\x17POWER_STATE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10POWER_STATE_DOWN\x10\x01\x12\x18\n" +
 	"\x14POWER_STATE_STARTING\x10\x02\x12\x12\n" +
 	"\x0ePOWER_STATE_UP\x10\x03\x12\x18\n" +
-	"\x14POWER_STATE_STOPPING\x10\x04*\xfa\x01\n" +
+	"\x14POWER_STATE_STOPPING\x10\x04*\x9a\x02\n" +
 	"\n" +
 	"PowerCause\x12\x1b\n" +
 	"\x17POWER_CAUSE_UNSPECIFIED\x10\x00\x12\x13\n" +
@@ -1050,7 +1184,8 @@ const file_muster_api_v1_pool_proto_rawDesc = "" +
 	"\x10POWER_CAUSE_IDLE\x10\x05\x12\x1e\n" +
 	"\x1aPOWER_CAUSE_REQUEST_FAILED\x10\x06\x12\x1b\n" +
 	"\x17POWER_CAUSE_REPLACEMENT\x10\a\x12\x17\n" +
-	"\x13POWER_CAUSE_EVICTED\x10\bB8Z6github.com/muster-hpc/muster/proto/muster/api/v1;apiv1b\x06proto3"
+	"\x13POWER_CAUSE_EVICTED\x10\b\x12\x1e\n" +
+	"\x1aPOWER_CAUSE_MACHINE_CLOSED\x10\tB8Z6github.com/muster-hpc/muster/proto/muster/api/v1;apiv1b\x06proto3"
 
 var (
 	file_muster_api_v1_pool_proto_rawDescOnce sync.Once
@@ -1065,7 +1200,7 @@ func file_muster_api_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_muster_api_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_muster_api_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_muster_api_v1_pool_proto_goTypes = []any{
 	(PowerState)(0),               // 0: muster.api.v1.PowerState
 	(PowerCause)(0),               // 1: muster.api.v1.PowerCause
@@ -1077,7 +1212,8 @@ var file_muster_api_v1_pool_proto_goTypes = []any{
 	(*LocalProvider)(nil),         // 7: muster.api.v1.LocalProvider
 	(*NodePower)(nil),             // 8: muster.api.v1.NodePower
 	(*PoolStatus)(nil),            // 9: muster.api.v1.PoolStatus
-	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
+	(*DrainedMachine)(nil),        // 10: muster.api.v1.DrainedMachine
+	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
 }
 var file_muster_api_v1_pool_proto_depIdxs = []int32{
 	3,  // 0: muster.api.v1.NodePool.shape:type_name -> muster.api.v1.NodeShape
@@ -1086,17 +1222,19 @@ var file_muster_api_v1_pool_proto_depIdxs = []int32{
 	7,  // 3: muster.api.v1.NodePool.local:type_name -> muster.api.v1.LocalProvider
 	4,  // 4: muster.api.v1.NodeShape.gres:type_name -> muster.api.v1.ShapeGres
 	0,  // 5: muster.api.v1.NodePower.state:type_name -> muster.api.v1.PowerState
-	10, // 6: muster.api.v1.NodePower.since:type_name -> google.protobuf.Timestamp
+	11, // 6: muster.api.v1.NodePower.since:type_name -> google.protobuf.Timestamp
 	1,  // 7: muster.api.v1.NodePower.cause:type_name -> muster.api.v1.PowerCause
-	10, // 8: muster.api.v1.NodePower.issue_time:type_name -> google.protobuf.Timestamp
-	10, // 9: muster.api.v1.NodePower.accept_time:type_name -> google.protobuf.Timestamp
-	10, // 10: muster.api.v1.PoolStatus.retry_time:type_name -> google.protobuf.Timestamp
-	10, // 11: muster.api.v1.PoolStatus.replacement_times:type_name -> google.protobuf.Timestamp
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	11, // 8: muster.api.v1.NodePower.issue_time:type_name -> google.protobuf.Timestamp
+	11, // 9: muster.api.v1.NodePower.accept_time:type_name -> google.protobuf.Timestamp
+	11, // 10: muster.api.v1.NodePower.machine_time:type_name -> google.protobuf.Timestamp
+	11, // 11: muster.api.v1.PoolStatus.retry_time:type_name -> google.protobuf.Timestamp
+	11, // 12: muster.api.v1.PoolStatus.replacement_times:type_name -> google.protobuf.Timestamp
+	11, // 13: muster.api.v1.DrainedMachine.time:type_name -> google.protobuf.Timestamp
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_pool_proto_init) }
@@ -1115,7 +1253,7 @@ func file_muster_api_v1_pool_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_pool_proto_rawDesc), len(file_muster_api_v1_pool_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -34,6 +34,8 @@ const (
 	PowerAction_POWER_ACTION_DOWN PowerAction = 2
 	// Release each node as soon as it is idle.
 	PowerAction_POWER_ACTION_DOWN_WHEN_IDLE PowerAction = 3
+	// Let drained machines have pods again. The names are those of Kubernetes Nodes (feature level 12).
+	PowerAction_POWER_ACTION_RESUME_MACHINES PowerAction = 4
 )
 
 // Enum value maps for PowerAction.
@@ -43,12 +45,14 @@ var (
 		1: "POWER_ACTION_UP",
 		2: "POWER_ACTION_DOWN",
 		3: "POWER_ACTION_DOWN_WHEN_IDLE",
+		4: "POWER_ACTION_RESUME_MACHINES",
 	}
 	PowerAction_value = map[string]int32{
-		"POWER_ACTION_UNSPECIFIED":    0,
-		"POWER_ACTION_UP":             1,
-		"POWER_ACTION_DOWN":           2,
-		"POWER_ACTION_DOWN_WHEN_IDLE": 3,
+		"POWER_ACTION_UNSPECIFIED":     0,
+		"POWER_ACTION_UP":              1,
+		"POWER_ACTION_DOWN":            2,
+		"POWER_ACTION_DOWN_WHEN_IDLE":  3,
+		"POWER_ACTION_RESUME_MACHINES": 4,
 	}
 )
 
@@ -244,9 +248,11 @@ type ListPoolsResponse struct {
 	// Pools.
 	Pools []*PoolSummary `protobuf:"bytes,1,rep,name=pools,proto3" json:"pools,omitempty"`
 	// Revision and age of the answer.
-	Info          *ReadInfo `protobuf:"bytes,2,opt,name=info,proto3" json:"info,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Info *ReadInfo `protobuf:"bytes,2,opt,name=info,proto3" json:"info,omitempty"`
+	// The machines that get no pods, by name.
+	DrainedMachines []*DrainedMachine `protobuf:"bytes,3,rep,name=drained_machines,json=drainedMachines,proto3" json:"drained_machines,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ListPoolsResponse) Reset() {
@@ -290,6 +296,13 @@ func (x *ListPoolsResponse) GetPools() []*PoolSummary {
 func (x *ListPoolsResponse) GetInfo() *ReadInfo {
 	if x != nil {
 		return x.Info
+	}
+	return nil
+}
+
+func (x *ListPoolsResponse) GetDrainedMachines() []*DrainedMachine {
+	if x != nil {
+		return x.DrainedMachines
 	}
 	return nil
 }
@@ -431,10 +444,11 @@ const file_muster_api_v1_pool_service_proto_rawDesc = "" +
 	"\bstopping\x18\x06 \x01(\rR\bstopping\x12\x12\n" +
 	"\x04down\x18\a \x01(\rR\x04down\x12\x1f\n" +
 	"\vbacking_off\x18\b \x01(\bR\n" +
-	"backingOff\"r\n" +
+	"backingOff\"\xbc\x01\n" +
 	"\x11ListPoolsResponse\x120\n" +
 	"\x05pools\x18\x01 \x03(\v2\x1a.muster.api.v1.PoolSummaryR\x05pools\x12+\n" +
-	"\x04info\x18\x02 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\"|\n" +
+	"\x04info\x18\x02 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\x12H\n" +
+	"\x10drained_machines\x18\x03 \x03(\v2\x1d.muster.api.v1.DrainedMachineR\x0fdrainedMachines\"|\n" +
 	"\x11PowerNodesRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x14\n" +
@@ -442,12 +456,13 @@ const file_muster_api_v1_pool_service_proto_rawDesc = "" +
 	"\x06action\x18\x03 \x01(\x0e2\x1a.muster.api.v1.PowerActionR\x06action\"\x81\x01\n" +
 	"\x12PowerNodesResponse\x126\n" +
 	"\brefusals\x18\x01 \x03(\v2\x1a.muster.api.v1.ErrorDetailR\brefusals\x123\n" +
-	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision*x\n" +
+	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision*\x9a\x01\n" +
 	"\vPowerAction\x12\x1c\n" +
 	"\x18POWER_ACTION_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fPOWER_ACTION_UP\x10\x01\x12\x15\n" +
 	"\x11POWER_ACTION_DOWN\x10\x02\x12\x1f\n" +
-	"\x1bPOWER_ACTION_DOWN_WHEN_IDLE\x10\x032\xb5\x01\n" +
+	"\x1bPOWER_ACTION_DOWN_WHEN_IDLE\x10\x03\x12 \n" +
+	"\x1cPOWER_ACTION_RESUME_MACHINES\x10\x042\xb5\x01\n" +
 	"\vPoolService\x12S\n" +
 	"\tListPools\x12\x1f.muster.api.v1.ListPoolsRequest\x1a .muster.api.v1.ListPoolsResponse\"\x03\x90\x02\x01\x12Q\n" +
 	"\n" +
@@ -478,8 +493,9 @@ var file_muster_api_v1_pool_service_proto_goTypes = []any{
 	(*NodePool)(nil),           // 7: muster.api.v1.NodePool
 	(*PoolStatus)(nil),         // 8: muster.api.v1.PoolStatus
 	(*ReadInfo)(nil),           // 9: muster.api.v1.ReadInfo
-	(*ErrorDetail)(nil),        // 10: muster.api.v1.ErrorDetail
-	(*Revision)(nil),           // 11: muster.api.v1.Revision
+	(*DrainedMachine)(nil),     // 10: muster.api.v1.DrainedMachine
+	(*ErrorDetail)(nil),        // 11: muster.api.v1.ErrorDetail
+	(*Revision)(nil),           // 12: muster.api.v1.Revision
 }
 var file_muster_api_v1_pool_service_proto_depIdxs = []int32{
 	6,  // 0: muster.api.v1.ListPoolsRequest.read:type_name -> muster.api.v1.ReadOptions
@@ -487,18 +503,19 @@ var file_muster_api_v1_pool_service_proto_depIdxs = []int32{
 	8,  // 2: muster.api.v1.PoolSummary.status:type_name -> muster.api.v1.PoolStatus
 	2,  // 3: muster.api.v1.ListPoolsResponse.pools:type_name -> muster.api.v1.PoolSummary
 	9,  // 4: muster.api.v1.ListPoolsResponse.info:type_name -> muster.api.v1.ReadInfo
-	0,  // 5: muster.api.v1.PowerNodesRequest.action:type_name -> muster.api.v1.PowerAction
-	10, // 6: muster.api.v1.PowerNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	11, // 7: muster.api.v1.PowerNodesResponse.revision:type_name -> muster.api.v1.Revision
-	1,  // 8: muster.api.v1.PoolService.ListPools:input_type -> muster.api.v1.ListPoolsRequest
-	4,  // 9: muster.api.v1.PoolService.PowerNodes:input_type -> muster.api.v1.PowerNodesRequest
-	3,  // 10: muster.api.v1.PoolService.ListPools:output_type -> muster.api.v1.ListPoolsResponse
-	5,  // 11: muster.api.v1.PoolService.PowerNodes:output_type -> muster.api.v1.PowerNodesResponse
-	10, // [10:12] is the sub-list for method output_type
-	8,  // [8:10] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	10, // 5: muster.api.v1.ListPoolsResponse.drained_machines:type_name -> muster.api.v1.DrainedMachine
+	0,  // 6: muster.api.v1.PowerNodesRequest.action:type_name -> muster.api.v1.PowerAction
+	11, // 7: muster.api.v1.PowerNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	12, // 8: muster.api.v1.PowerNodesResponse.revision:type_name -> muster.api.v1.Revision
+	1,  // 9: muster.api.v1.PoolService.ListPools:input_type -> muster.api.v1.ListPoolsRequest
+	4,  // 10: muster.api.v1.PoolService.PowerNodes:input_type -> muster.api.v1.PowerNodesRequest
+	3,  // 11: muster.api.v1.PoolService.ListPools:output_type -> muster.api.v1.ListPoolsResponse
+	5,  // 12: muster.api.v1.PoolService.PowerNodes:output_type -> muster.api.v1.PowerNodesResponse
+	11, // [11:13] is the sub-list for method output_type
+	9,  // [9:11] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_pool_service_proto_init) }

@@ -37,6 +37,9 @@ type ChangePower struct {
 	//	*ChangePower_Fail
 	//	*ChangePower_Release
 	//	*ChangePower_Finish
+	//	*ChangePower_Locate
+	//	*ChangePower_ResumeMachines
+	//	*ChangePower_Limit
 	Step          isChangePower_Step `protobuf_oneof:"step"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -140,6 +143,33 @@ func (x *ChangePower) GetFinish() *FinishPower {
 	return nil
 }
 
+func (x *ChangePower) GetLocate() *LocatePods {
+	if x != nil {
+		if x, ok := x.Step.(*ChangePower_Locate); ok {
+			return x.Locate
+		}
+	}
+	return nil
+}
+
+func (x *ChangePower) GetResumeMachines() *ResumeMachines {
+	if x != nil {
+		if x, ok := x.Step.(*ChangePower_ResumeMachines); ok {
+			return x.ResumeMachines
+		}
+	}
+	return nil
+}
+
+func (x *ChangePower) GetLimit() *LimitPool {
+	if x != nil {
+		if x, ok := x.Step.(*ChangePower_Limit); ok {
+			return x.Limit
+		}
+	}
+	return nil
+}
+
 type isChangePower_Step interface {
 	isChangePower_Step()
 }
@@ -174,6 +204,21 @@ type ChangePower_Finish struct {
 	Finish *FinishPower `protobuf:"bytes,7,opt,name=finish,proto3,oneof"`
 }
 
+type ChangePower_Locate struct {
+	// Where the nodes' pods are (feature level 12).
+	Locate *LocatePods `protobuf:"bytes,8,opt,name=locate,proto3,oneof"`
+}
+
+type ChangePower_ResumeMachines struct {
+	// An operator lets machines have pods again. It names no nodes (feature level 12).
+	ResumeMachines *ResumeMachines `protobuf:"bytes,9,opt,name=resume_machines,json=resumeMachines,proto3,oneof"`
+}
+
+type ChangePower_Limit struct {
+	// What a pool's provider cannot do. It names no nodes (feature level 12).
+	Limit *LimitPool `protobuf:"bytes,10,opt,name=limit,proto3,oneof"`
+}
+
 func (*ChangePower_Request) isChangePower_Step() {}
 
 func (*ChangePower_Issue) isChangePower_Step() {}
@@ -185,6 +230,305 @@ func (*ChangePower_Fail) isChangePower_Step() {}
 func (*ChangePower_Release) isChangePower_Step() {}
 
 func (*ChangePower_Finish) isChangePower_Step() {}
+
+func (*ChangePower_Locate) isChangePower_Step() {}
+
+func (*ChangePower_ResumeMachines) isChangePower_Step() {}
+
+func (*ChangePower_Limit) isChangePower_Step() {}
+
+// LocatePods records the machine of each node.
+type LocatePods struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One for each node.
+	Locations     []*PodLocation `protobuf:"bytes,1,rep,name=locations,proto3" json:"locations,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LocatePods) Reset() {
+	*x = LocatePods{}
+	mi := &file_muster_log_v1_pool_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LocatePods) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LocatePods) ProtoMessage() {}
+
+func (x *LocatePods) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_pool_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LocatePods.ProtoReflect.Descriptor instead.
+func (*LocatePods) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_pool_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *LocatePods) GetLocations() []*PodLocation {
+	if x != nil {
+		return x.Locations
+	}
+	return nil
+}
+
+// PodLocation is the machine of one node.
+type PodLocation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// NodePower.request of the node; a node with another number is skipped.
+	Request uint64 `protobuf:"varint,1,opt,name=request,proto3" json:"request,omitempty"`
+	// Name of the Kubernetes Node.
+	Machine string `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
+	// The machine is cordoned, drained or dead, so the node is released once it is idle. Unset withdraws that release.
+	IsClosed bool `protobuf:"varint,3,opt,name=is_closed,json=isClosed,proto3" json:"is_closed,omitempty"`
+	// With is_closed: the reason of the node's drain.
+	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PodLocation) Reset() {
+	*x = PodLocation{}
+	mi := &file_muster_log_v1_pool_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PodLocation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PodLocation) ProtoMessage() {}
+
+func (x *PodLocation) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_pool_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PodLocation.ProtoReflect.Descriptor instead.
+func (*PodLocation) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_pool_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PodLocation) GetRequest() uint64 {
+	if x != nil {
+		return x.Request
+	}
+	return 0
+}
+
+func (x *PodLocation) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
+}
+
+func (x *PodLocation) GetIsClosed() bool {
+	if x != nil {
+		return x.IsClosed
+	}
+	return false
+}
+
+func (x *PodLocation) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+// ResumeMachines ends the drains of machines. Each is resumed or refused by itself.
+type ResumeMachines struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Names of Kubernetes Nodes.
+	Names         []string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeMachines) Reset() {
+	*x = ResumeMachines{}
+	mi := &file_muster_log_v1_pool_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeMachines) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeMachines) ProtoMessage() {}
+
+func (x *ResumeMachines) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_pool_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeMachines.ProtoReflect.Descriptor instead.
+func (*ResumeMachines) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_pool_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ResumeMachines) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+// LimitPool sets PoolStatus.limitation_message.
+type LimitPool struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the pool.
+	Pool string `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	// The text; empty if the provider lacks nothing.
+	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LimitPool) Reset() {
+	*x = LimitPool{}
+	mi := &file_muster_log_v1_pool_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LimitPool) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LimitPool) ProtoMessage() {}
+
+func (x *LimitPool) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_pool_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LimitPool.ProtoReflect.Descriptor instead.
+func (*LimitPool) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_pool_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *LimitPool) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *LimitPool) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+// MachineRecord is what the pods that have left a Kubernetes Node found out about it.
+type MachineRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the Kubernetes Node.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Set while it gets no pods.
+	Drain *v1.DrainedMachine `protobuf:"bytes,2,opt,name=drain,proto3" json:"drain,omitempty"`
+	// Node.faults of those pods. The next pod there takes them over.
+	Faults []*v1.NodeFault `protobuf:"bytes,3,rep,name=faults,proto3" json:"faults,omitempty"`
+	// Node.launch_failures, likewise.
+	LaunchFailures uint32 `protobuf:"varint,4,opt,name=launch_failures,json=launchFailures,proto3" json:"launch_failures,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *MachineRecord) Reset() {
+	*x = MachineRecord{}
+	mi := &file_muster_log_v1_pool_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MachineRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MachineRecord) ProtoMessage() {}
+
+func (x *MachineRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_pool_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MachineRecord.ProtoReflect.Descriptor instead.
+func (*MachineRecord) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_pool_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *MachineRecord) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *MachineRecord) GetDrain() *v1.DrainedMachine {
+	if x != nil {
+		return x.Drain
+	}
+	return nil
+}
+
+func (x *MachineRecord) GetFaults() []*v1.NodeFault {
+	if x != nil {
+		return x.Faults
+	}
+	return nil
+}
+
+func (x *MachineRecord) GetLaunchFailures() uint32 {
+	if x != nil {
+		return x.LaunchFailures
+	}
+	return 0
+}
 
 // RequestPower asks for machines.
 type RequestPower struct {
@@ -199,7 +543,7 @@ type RequestPower struct {
 
 func (x *RequestPower) Reset() {
 	*x = RequestPower{}
-	mi := &file_muster_log_v1_pool_proto_msgTypes[1]
+	mi := &file_muster_log_v1_pool_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -211,7 +555,7 @@ func (x *RequestPower) String() string {
 func (*RequestPower) ProtoMessage() {}
 
 func (x *RequestPower) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_pool_proto_msgTypes[1]
+	mi := &file_muster_log_v1_pool_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -224,7 +568,7 @@ func (x *RequestPower) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestPower.ProtoReflect.Descriptor instead.
 func (*RequestPower) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_pool_proto_rawDescGZIP(), []int{1}
+	return file_muster_log_v1_pool_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RequestPower) GetCause() v1.PowerCause {
@@ -256,7 +600,7 @@ type IssuePower struct {
 
 func (x *IssuePower) Reset() {
 	*x = IssuePower{}
-	mi := &file_muster_log_v1_pool_proto_msgTypes[2]
+	mi := &file_muster_log_v1_pool_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -268,7 +612,7 @@ func (x *IssuePower) String() string {
 func (*IssuePower) ProtoMessage() {}
 
 func (x *IssuePower) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_pool_proto_msgTypes[2]
+	mi := &file_muster_log_v1_pool_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -281,7 +625,7 @@ func (x *IssuePower) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuePower.ProtoReflect.Descriptor instead.
 func (*IssuePower) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_pool_proto_rawDescGZIP(), []int{2}
+	return file_muster_log_v1_pool_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *IssuePower) GetRequests() []uint64 {
@@ -318,7 +662,7 @@ type AcceptPower struct {
 
 func (x *AcceptPower) Reset() {
 	*x = AcceptPower{}
-	mi := &file_muster_log_v1_pool_proto_msgTypes[3]
+	mi := &file_muster_log_v1_pool_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -330,7 +674,7 @@ func (x *AcceptPower) String() string {
 func (*AcceptPower) ProtoMessage() {}
 
 func (x *AcceptPower) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_pool_proto_msgTypes[3]
+	mi := &file_muster_log_v1_pool_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -343,7 +687,7 @@ func (x *AcceptPower) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptPower.ProtoReflect.Descriptor instead.
 func (*AcceptPower) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_pool_proto_rawDescGZIP(), []int{3}
+	return file_muster_log_v1_pool_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AcceptPower) GetRequests() []uint64 {
@@ -375,7 +719,7 @@ type FailPower struct {
 
 func (x *FailPower) Reset() {
 	*x = FailPower{}
-	mi := &file_muster_log_v1_pool_proto_msgTypes[4]
+	mi := &file_muster_log_v1_pool_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -387,7 +731,7 @@ func (x *FailPower) String() string {
 func (*FailPower) ProtoMessage() {}
 
 func (x *FailPower) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_pool_proto_msgTypes[4]
+	mi := &file_muster_log_v1_pool_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -400,7 +744,7 @@ func (x *FailPower) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailPower.ProtoReflect.Descriptor instead.
 func (*FailPower) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_pool_proto_rawDescGZIP(), []int{4}
+	return file_muster_log_v1_pool_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FailPower) GetRequests() []uint64 {
@@ -437,7 +781,7 @@ type ReleasePower struct {
 
 func (x *ReleasePower) Reset() {
 	*x = ReleasePower{}
-	mi := &file_muster_log_v1_pool_proto_msgTypes[5]
+	mi := &file_muster_log_v1_pool_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -449,7 +793,7 @@ func (x *ReleasePower) String() string {
 func (*ReleasePower) ProtoMessage() {}
 
 func (x *ReleasePower) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_pool_proto_msgTypes[5]
+	mi := &file_muster_log_v1_pool_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -462,7 +806,7 @@ func (x *ReleasePower) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasePower.ProtoReflect.Descriptor instead.
 func (*ReleasePower) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_pool_proto_rawDescGZIP(), []int{5}
+	return file_muster_log_v1_pool_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReleasePower) GetCause() v1.PowerCause {
@@ -492,7 +836,7 @@ type FinishPower struct {
 
 func (x *FinishPower) Reset() {
 	*x = FinishPower{}
-	mi := &file_muster_log_v1_pool_proto_msgTypes[6]
+	mi := &file_muster_log_v1_pool_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -504,7 +848,7 @@ func (x *FinishPower) String() string {
 func (*FinishPower) ProtoMessage() {}
 
 func (x *FinishPower) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_pool_proto_msgTypes[6]
+	mi := &file_muster_log_v1_pool_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -517,7 +861,7 @@ func (x *FinishPower) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishPower.ProtoReflect.Descriptor instead.
 func (*FinishPower) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_pool_proto_rawDescGZIP(), []int{6}
+	return file_muster_log_v1_pool_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *FinishPower) GetRequests() []uint64 {
@@ -538,7 +882,7 @@ var File_muster_log_v1_pool_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_pool_proto_rawDesc = "" +
 	"\n" +
-	"\x18muster/log/v1/pool.proto\x12\rmuster.log.v1\x1a\x18muster/api/v1/pool.proto\"\xec\x02\n" +
+	"\x18muster/log/v1/pool.proto\x12\rmuster.log.v1\x1a\x1bmuster/api/v1/cluster.proto\x1a\x18muster/api/v1/pool.proto\"\x9d\x04\n" +
 	"\vChangePower\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\rR\x05nodes\x127\n" +
 	"\arequest\x18\x02 \x01(\v2\x1b.muster.log.v1.RequestPowerH\x00R\arequest\x121\n" +
@@ -546,8 +890,30 @@ const file_muster_log_v1_pool_proto_rawDesc = "" +
 	"\x06accept\x18\x04 \x01(\v2\x1a.muster.log.v1.AcceptPowerH\x00R\x06accept\x12.\n" +
 	"\x04fail\x18\x05 \x01(\v2\x18.muster.log.v1.FailPowerH\x00R\x04fail\x127\n" +
 	"\arelease\x18\x06 \x01(\v2\x1b.muster.log.v1.ReleasePowerH\x00R\arelease\x124\n" +
-	"\x06finish\x18\a \x01(\v2\x1a.muster.log.v1.FinishPowerH\x00R\x06finishB\x06\n" +
-	"\x04step\"V\n" +
+	"\x06finish\x18\a \x01(\v2\x1a.muster.log.v1.FinishPowerH\x00R\x06finish\x123\n" +
+	"\x06locate\x18\b \x01(\v2\x19.muster.log.v1.LocatePodsH\x00R\x06locate\x12H\n" +
+	"\x0fresume_machines\x18\t \x01(\v2\x1d.muster.log.v1.ResumeMachinesH\x00R\x0eresumeMachines\x120\n" +
+	"\x05limit\x18\n" +
+	" \x01(\v2\x18.muster.log.v1.LimitPoolH\x00R\x05limitB\x06\n" +
+	"\x04step\"F\n" +
+	"\n" +
+	"LocatePods\x128\n" +
+	"\tlocations\x18\x01 \x03(\v2\x1a.muster.log.v1.PodLocationR\tlocations\"x\n" +
+	"\vPodLocation\x12\x18\n" +
+	"\arequest\x18\x01 \x01(\x04R\arequest\x12\x18\n" +
+	"\amachine\x18\x02 \x01(\tR\amachine\x12\x1b\n" +
+	"\tis_closed\x18\x03 \x01(\bR\bisClosed\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"&\n" +
+	"\x0eResumeMachines\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"9\n" +
+	"\tLimitPool\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xb3\x01\n" +
+	"\rMachineRecord\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x123\n" +
+	"\x05drain\x18\x02 \x01(\v2\x1d.muster.api.v1.DrainedMachineR\x05drain\x120\n" +
+	"\x06faults\x18\x03 \x03(\v2\x18.muster.api.v1.NodeFaultR\x06faults\x12'\n" +
+	"\x0flaunch_failures\x18\x04 \x01(\rR\x0elaunchFailures\"V\n" +
 	"\fRequestPower\x12/\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x19.muster.api.v1.PowerCauseR\x05cause\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\rR\x05jobId\"|\n" +
@@ -582,34 +948,47 @@ func file_muster_log_v1_pool_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_pool_proto_rawDescData
 }
 
-var file_muster_log_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_muster_log_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_muster_log_v1_pool_proto_goTypes = []any{
-	(*ChangePower)(nil),  // 0: muster.log.v1.ChangePower
-	(*RequestPower)(nil), // 1: muster.log.v1.RequestPower
-	(*IssuePower)(nil),   // 2: muster.log.v1.IssuePower
-	(*AcceptPower)(nil),  // 3: muster.log.v1.AcceptPower
-	(*FailPower)(nil),    // 4: muster.log.v1.FailPower
-	(*ReleasePower)(nil), // 5: muster.log.v1.ReleasePower
-	(*FinishPower)(nil),  // 6: muster.log.v1.FinishPower
-	(v1.PowerCause)(0),   // 7: muster.api.v1.PowerCause
-	(v1.PowerState)(0),   // 8: muster.api.v1.PowerState
+	(*ChangePower)(nil),       // 0: muster.log.v1.ChangePower
+	(*LocatePods)(nil),        // 1: muster.log.v1.LocatePods
+	(*PodLocation)(nil),       // 2: muster.log.v1.PodLocation
+	(*ResumeMachines)(nil),    // 3: muster.log.v1.ResumeMachines
+	(*LimitPool)(nil),         // 4: muster.log.v1.LimitPool
+	(*MachineRecord)(nil),     // 5: muster.log.v1.MachineRecord
+	(*RequestPower)(nil),      // 6: muster.log.v1.RequestPower
+	(*IssuePower)(nil),        // 7: muster.log.v1.IssuePower
+	(*AcceptPower)(nil),       // 8: muster.log.v1.AcceptPower
+	(*FailPower)(nil),         // 9: muster.log.v1.FailPower
+	(*ReleasePower)(nil),      // 10: muster.log.v1.ReleasePower
+	(*FinishPower)(nil),       // 11: muster.log.v1.FinishPower
+	(*v1.DrainedMachine)(nil), // 12: muster.api.v1.DrainedMachine
+	(*v1.NodeFault)(nil),      // 13: muster.api.v1.NodeFault
+	(v1.PowerCause)(0),        // 14: muster.api.v1.PowerCause
+	(v1.PowerState)(0),        // 15: muster.api.v1.PowerState
 }
 var file_muster_log_v1_pool_proto_depIdxs = []int32{
-	1,  // 0: muster.log.v1.ChangePower.request:type_name -> muster.log.v1.RequestPower
-	2,  // 1: muster.log.v1.ChangePower.issue:type_name -> muster.log.v1.IssuePower
-	3,  // 2: muster.log.v1.ChangePower.accept:type_name -> muster.log.v1.AcceptPower
-	4,  // 3: muster.log.v1.ChangePower.fail:type_name -> muster.log.v1.FailPower
-	5,  // 4: muster.log.v1.ChangePower.release:type_name -> muster.log.v1.ReleasePower
-	6,  // 5: muster.log.v1.ChangePower.finish:type_name -> muster.log.v1.FinishPower
-	7,  // 6: muster.log.v1.RequestPower.cause:type_name -> muster.api.v1.PowerCause
-	8,  // 7: muster.log.v1.IssuePower.state:type_name -> muster.api.v1.PowerState
-	8,  // 8: muster.log.v1.AcceptPower.state:type_name -> muster.api.v1.PowerState
-	7,  // 9: muster.log.v1.ReleasePower.cause:type_name -> muster.api.v1.PowerCause
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	6,  // 0: muster.log.v1.ChangePower.request:type_name -> muster.log.v1.RequestPower
+	7,  // 1: muster.log.v1.ChangePower.issue:type_name -> muster.log.v1.IssuePower
+	8,  // 2: muster.log.v1.ChangePower.accept:type_name -> muster.log.v1.AcceptPower
+	9,  // 3: muster.log.v1.ChangePower.fail:type_name -> muster.log.v1.FailPower
+	10, // 4: muster.log.v1.ChangePower.release:type_name -> muster.log.v1.ReleasePower
+	11, // 5: muster.log.v1.ChangePower.finish:type_name -> muster.log.v1.FinishPower
+	1,  // 6: muster.log.v1.ChangePower.locate:type_name -> muster.log.v1.LocatePods
+	3,  // 7: muster.log.v1.ChangePower.resume_machines:type_name -> muster.log.v1.ResumeMachines
+	4,  // 8: muster.log.v1.ChangePower.limit:type_name -> muster.log.v1.LimitPool
+	2,  // 9: muster.log.v1.LocatePods.locations:type_name -> muster.log.v1.PodLocation
+	12, // 10: muster.log.v1.MachineRecord.drain:type_name -> muster.api.v1.DrainedMachine
+	13, // 11: muster.log.v1.MachineRecord.faults:type_name -> muster.api.v1.NodeFault
+	14, // 12: muster.log.v1.RequestPower.cause:type_name -> muster.api.v1.PowerCause
+	15, // 13: muster.log.v1.IssuePower.state:type_name -> muster.api.v1.PowerState
+	15, // 14: muster.log.v1.AcceptPower.state:type_name -> muster.api.v1.PowerState
+	14, // 15: muster.log.v1.ReleasePower.cause:type_name -> muster.api.v1.PowerCause
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_pool_proto_init() }
@@ -624,6 +1003,9 @@ func file_muster_log_v1_pool_proto_init() {
 		(*ChangePower_Fail)(nil),
 		(*ChangePower_Release)(nil),
 		(*ChangePower_Finish)(nil),
+		(*ChangePower_Locate)(nil),
+		(*ChangePower_ResumeMachines)(nil),
+		(*ChangePower_Limit)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -631,7 +1013,7 @@ func file_muster_log_v1_pool_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_pool_proto_rawDesc), len(file_muster_log_v1_pool_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -6,6 +6,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/shape"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/sched"
@@ -75,9 +76,10 @@ func hasOverdueVacancy(v *fsm.View, a *apiv1.Attempt) bool {
 func avoidSuspects(v *fsm.View, j *apiv1.Job, job *sched.Job, needed int) {
 	var names []string
 	for _, avoided := range j.Status.AvoidedNodes {
-		n := v.NodeByName(avoided.Node)
-		if isInService(n) && n.Resumes == avoided.Resumes && !isLastResort(v, j, job.Keep, n) {
-			names = append(names, avoided.Node)
+		for _, n := range pools.NodesOfSuspect(v, avoided) {
+			if isInService(n) && !isLastResort(v, j, job.Keep, n) && !slices.Contains(names, n.Spec.Name) {
+				names = append(names, n.Spec.Name)
+			}
 		}
 	}
 	if len(names) == 0 {

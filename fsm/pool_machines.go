@@ -1,0 +1,194 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/notify"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/pools"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+// This file passes what is known of a Kubernetes Node from one pod to the next. A pod takes its machine's failures over
+// when it is located, and leaves them and its drain in the machine's record when it is gone.
+//
+// Invariant: no node has a machine below level.PodMachines, because only LocatePods gives it one.
+
+const (
+	// maxMachineRecords bounds the records, which outlive the machines of an autoscaler. Every new pod names them all.
+	maxMachineRecords = 1000
+	// sameFailureS is the time within which the failures of two pods of a machine are one failure of that machine.
+	sameFailureS = 60
+)
+
+// locatePods records the machines of nodes, and has the nodes on closed machines released once they are idle.
+func (m *Machine) locatePods(numbers []uint32, locations []*logv1.PodLocation) *apiv1.ErrorDetail {
+	isInvalid := func(l *logv1.PodLocation) bool { return l.Machine == "" || len(l.Machine) > bounds.MaxNameBytes }
+	if len(locations) != len(numbers) || slices.ContainsFunc(locations, isInvalid) {
+		return txn.Refuse("COMMAND_MALFORMED", "locations", "each of the %d nodes needs the name of its machine", len(numbers))
+	}
+	for i, location := range locations {
+		n := m.s.Node(numbers[i])
+		isActive := n.GetPower().GetState() == pools.Starting || n.GetPower().GetState() == pools.Up
+		if !isActive || n.Power.Request != location.Request {
+			continue
+		}
+		if n.Power.Machine == "" { // A pod never moves.
+			n = m.enterMachine(n, location.Machine)
+		}
+		switch {
+		case location.IsClosed && !n.Power.ReleaseWhenIdle && pools.DrainOfMachine(n) == nil:
+			m.changeNode(n, func(n *apiv1.Node) {
+				releaseWhenIdle(n, pools.MachineClosed, m.now())
+				if pools.IsDrainedForRelease(n) {
+					n.Reason = notify.ShortenText(location.Message)
+				}
+			})
+		case !location.IsClosed && pools.IsLeavingMachine(n.Power):
+			m.changeNode(n, stayOnMachine)
+		}
+	}
+	return nil
+}
+
+// stayOnMachine withdraws the release of a copy of a node whose machine is open again.
+func stayOnMachine(n *apiv1.Node) {
+	n.Power = proto.CloneOf(n.Power)
+	n.Power.ReleaseWhenIdle, n.Power.Cause = false, apiv1.PowerCause_POWER_CAUSE_UNSPECIFIED
+	if pools.IsDrainedForRelease(n) {
+		undrain(n)
+	}
+}
+
+// enterMachine moves a machine's failures from its record to a node, where they are counted like any node's.
+func (m *Machine) enterMachine(n *apiv1.Node, machine string) *apiv1.Node {
+	m.changeMachine(machine, func(record *logv1.MachineRecord) {
+		n = m.changeNode(n, func(n *apiv1.Node) {
+			n.Power = proto.CloneOf(n.Power)
+			n.Power.Machine, n.Power.MachineTime = machine, m.now()
+			n.Faults = mergeFaults(record.Faults, n.Faults)
+			n.LaunchFailures += record.LaunchFailures
+		})
+		record.Faults, record.LaunchFailures = nil, 0
+	})
+	return n
+}
+
+// leaveMachine moves the failures and the drain of a node whose pod is gone to its machine. The name is then free for
+// a pod on another machine.
+func (m *Machine) leaveMachine(n *apiv1.Node) *apiv1.Node {
+	if n.Power.Machine == "" {
+		return n
+	}
+	faults, drain := n.Faults, pools.DrainOfMachine(n)
+	if drain != nil {
+		n = m.changeNode(n, undrain)
+	}
+	// A pod that was deleted, or killed for its memory, fails its job as a dead machine does. If that counted, one
+	// job could drain every machine in turn.
+	hasEndedByItself := n.Untested && n.Power.Cause == causeEvicted
+	if last := len(faults) - 1; hasEndedByItself && last >= 0 {
+		if drain.GetDrainedBy() == "muster" && proto.Equal(drain.Time, faults[last].Time) {
+			drain = nil
+		}
+		faults = faults[:last]
+	}
+	m.changeMachine(n.Power.Machine, func(record *logv1.MachineRecord) {
+		record.Drain = cmp.Or(record.Drain, drain)
+		record.Faults = mergeFaults(record.Faults, faults)
+		record.LaunchFailures = max(record.LaunchFailures, n.LaunchFailures)
+	})
+	return n
+}
+
+// mergeFaults returns the history of a machine with that of one more pod, oldest first.
+func mergeFaults(known, others []*apiv1.NodeFault) []*apiv1.NodeFault {
+	all := slices.Clone(known)
+	for _, fault := range others {
+		isSame := func(f *apiv1.NodeFault) bool {
+			apartS := max(f.Time.Seconds-fault.Time.Seconds, fault.Time.Seconds-f.Time.Seconds)
+			return !f.Reported && !fault.Reported && apartS < sameFailureS
+		}
+		if !slices.ContainsFunc(known, isSame) {
+			all = append(all, fault)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b *apiv1.NodeFault) int { return a.Time.AsTime().Compare(b.Time.AsTime()) })
+	var merged []*apiv1.NodeFault
+	for _, fault := range all {
+		merged = withFault(merged, fault)
+	}
+	return merged
+}
+
+// resumeMachines ends the drains of machines, and of the nodes through which they are drained.
+func (m *Machine) resumeMachines(names []string) *logv1.Result {
+	drained := pools.DrainedMachines(&m.s.View)
+	var refusals []*apiv1.ErrorDetail
+	for _, name := range names {
+		if drained[name] == nil {
+			refusals = append(refusals, txn.Refuse("MACHINE_NOT_DRAINED", "machine "+name, "Muster has not drained a machine %.100q; "+
+				"`muster pools` lists the drained machines, and `kubectl uncordon` ends a cordon", name))
+			continue
+		}
+		m.undrainMachine(name)
+		for _, n := range pools.NodesOn(&m.s.View, name) {
+			if pools.DrainOfMachine(n) == nil {
+				continue
+			}
+			if refusal := m.resumeByOperator(n); refusal != nil {
+				refusals = append(refusals, refusal)
+			}
+		}
+	}
+	return &logv1.Result{Refusals: boundNodeRefusals(refusals)}
+}
+
+func (m *Machine) undrainMachine(name string) {
+	m.changeMachine(name, func(record *logv1.MachineRecord) { record.Drain, record.LaunchFailures = nil, 0 })
+}
+
+// changeMachine changes a machine's record. A machine of which nothing bad is known has none.
+func (m *Machine) changeMachine(name string, change func(*logv1.MachineRecord)) {
+	key := state.EntryMachine.Key(name)
+	old := m.s.Entry(key).GetMachine()
+	record := cmp.Or(proto.CloneOf(old), &logv1.MachineRecord{Name: name})
+	change(record)
+	if record.Drain == nil && len(record.Faults) == 0 && record.LaunchFailures == 0 {
+		if old != nil {
+			m.s.RemoveEntry(key)
+		}
+		return
+	}
+	if old == nil {
+		m.makeRoomForMachine()
+	}
+	m.s.PutEntry(&logv1.Entry{Key: key, Revision: m.rev, Item: &logv1.Entry_Machine{Machine: record}})
+}
+
+// makeRoomForMachine forgets the record that has been unchanged longest, and a drained machine only if all are drained.
+func (m *Machine) makeRoomForMachine() {
+	entries := slices.Collect(m.s.Entries(state.EntryMachine))
+	if len(entries) < maxMachineRecords {
+		return
+	}
+	undrained := slices.DeleteFunc(slices.Clone(entries), func(e *logv1.Entry) bool { return e.GetMachine().Drain != nil })
+	if len(undrained) > 0 {
+		entries = undrained
+	}
+	oldest := slices.MinFunc(entries, func(a, b *logv1.Entry) int { return cmp.Compare(a.Revision.Index, b.Revision.Index) })
+	m.s.RemoveEntry(oldest.Key)
+}
+
+// limitPool records what a pool's provider cannot do, for `muster doctor`.
+func (m *Machine) limitPool(limit *logv1.LimitPool) {
+	if pools.Configured(&m.s.View, limit.Pool) != nil {
+		m.changePoolStatus(limit.Pool, func(status *apiv1.PoolStatus) { status.LimitationMessage = notify.ShortenText(limit.Message) })
+	}
+}
