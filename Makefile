@@ -186,9 +186,9 @@ test-hosts: ## run the debs in QEMU guests with systemd, cgroup v2, NFS, LDAP an
 test-systemd: test-hosts
 
 .PHONY: test-kubernetes
-test-kubernetes: ## install, use and upgrade the chart under a real kubelet (needs root, cgroup v1 and .ci/install-kubelet)
+test-kubernetes: ## install, use and upgrade the chart under real kubelets; RUN=/STEP selects (needs root, cgroup v1 and .ci/install-kubelet)
 	$(MAKE) --no-print-directory image IMAGE=localhost/muster:old PGO=off
-	$(TEST) -tags integration -count 1 -timeout 30m -v -exec $(CURDIR)/e2e/kubernetes/live/sandbox.sh ./e2e/kubernetes/live
+	$(TEST) -tags integration -count 1 -timeout 45m -v -run '$(RUN)' -exec $(CURDIR)/e2e/kubernetes/live/sandbox.sh ./e2e/kubernetes/live
 
 .PHONY: test-slurm
 test-slurm: build ## e2e/differential and e2e/inslurm against Slurm 24.11; RUN=NAME selects (needs root, mmdebstrap and .ci/install-slurm)

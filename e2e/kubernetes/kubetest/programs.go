@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -80,8 +81,14 @@ func (c *Cluster) mustRun(t testing.TB, input, program string, args ...string) s
 // is printed if the program exits by itself.
 func (c *Cluster) StartDaemon(t testing.TB, program string, args ...string) {
 	t.Helper()
+	c.StartNamedDaemon(t, program, program, args...)
+}
+
+// StartNamedDaemon is StartDaemon with the log NAME.log, for a program that runs several times. kill ends it early.
+func (c *Cluster) StartNamedDaemon(t testing.TB, name, program string, args ...string) (kill func()) {
+	t.Helper()
 	cmd := c.Command(t, program, args...)
-	log, err := os.Create(filepath.Join(c.Dir, program+".log"))
+	log, err := os.Create(filepath.Join(c.Dir, name+".log"))
 	fatal.On(t, err)
 	defer log.Close()
 	cmd.Stdout, cmd.Stderr = log, log
@@ -93,14 +100,16 @@ func (c *Cluster) StartDaemon(t testing.TB, program string, args ...string) {
 		select {
 		case <-stopping:
 		default:
-			t.Errorf("%s exited: %v\n%s", program, err, readTail(log.Name()))
+			t.Errorf("%s exited: %v\n%s", name, err, readTail(log.Name()))
 		}
 	}()
-	t.Cleanup(func() {
+	kill = sync.OnceFunc(func() {
 		close(stopping)
 		_ = cmd.Process.Kill() // fails only if it has exited
 		<-exited
 	})
+	t.Cleanup(kill)
+	return kill
 }
 
 // readTail returns the end of a log, which is where a daemon says why it gave up.

@@ -16,8 +16,9 @@ import (
 )
 
 // The steps follow one release from install to uninstall. The job of testdata/train.sh runs from the eviction to its own step.
+// The steps after that one do not depend on earlier ones, so -run can select them; the reasons need the upgrade.
 func TestReleaseOnALiveCluster(t *testing.T) {
-	r := installRelease(t, startKubernetes(t))
+	r := installRelease(t)
 	for _, step := range []struct {
 		name string
 		run  func(*testing.T)
@@ -30,6 +31,7 @@ func TestReleaseOnALiveCluster(t *testing.T) {
 		{"the job outlives new addresses of all controllers", r.testNewAddresses},
 		{"a job whose pod vanishes restarts and completes", r.testVanishedPod},
 		{"pods that cannot run become the reason of their job", r.testReasons},
+		{"machines fail beside a silent evaluation", r.testMachines},
 		{"an uninstall under a running job leaves no pod", r.testUninstall},
 	} {
 		if !t.Run(step.name, step.run) {
@@ -42,8 +44,6 @@ func TestReleaseOnALiveCluster(t *testing.T) {
 const findWritable = "find /etc/muster /run/muster /var/lib/muster -maxdepth 0 -writable"
 
 func (r release) testInstall(t *testing.T) {
-	r.waitUntilReady(t, "controller", 3)
-	r.waitUntilReady(t, "login", 1)
 	for _, pod := range r.pods(t, "controller") {
 		if restarts := pod.Status.ContainerStatuses[0].RestartCount; restarts > 0 {
 			t.Errorf("%s needed %d restarts", pod.Name, restarts)

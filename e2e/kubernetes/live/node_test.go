@@ -6,7 +6,6 @@ import (
 	"archive/tar"
 	"bytes"
 	"errors"
-	"fmt"
 	"io"
 	"net/netip"
 	"os"
@@ -33,10 +32,17 @@ const (
 	pauseImage = "localhost/pause:test"
 	busybox    = "/bin/busybox"
 	cniPlugins = "/usr/lib/cni"
+
+	firstKubeletPort = 10250
+	// controlMachine has the controllers and the login pod, and no CPU to offer.
+	controlMachine = "control"
 )
 
-// startKubernetes runs a control plane and one node, and waits until the node accepts pods.
-func startKubernetes(t *testing.T) *kubetest.Cluster {
+// computeMachines each have room for one pod with one CPU.
+var computeMachines = []string{"m1", "m2", "m3", "m4"}
+
+// startKubernetes runs a control plane and the machines, and waits until they accept pods.
+func startKubernetes(t *testing.T) (*kubetest.Cluster, map[string]*machine) {
 	t.Helper()
 	if os.Getenv("MUSTER_TEST_SANDBOX") == "" {
 		t.Skip("a kubelet runs only inside sandbox.sh: use make test-kubernetes")
@@ -45,6 +51,9 @@ func startKubernetes(t *testing.T) *kubetest.Cluster {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Fatalf("%v: run .ci/install-kubelet", err)
 		}
+	}
+	if _, err := os.Stat(musterArchive); err != nil {
+		t.Fatalf("%v: run make image", err)
 	}
 	c := kubetest.Start(t, kubetest.Options{
 		Address: netip.MustParseAddrPort(apiServerAddress),
@@ -55,64 +64,30 @@ func startKubernetes(t *testing.T) *kubetest.Cluster {
 	serveDNS(t, c)
 	c.StartDaemon(t, "kube-scheduler", "--kubeconfig="+c.Kubeconfig, "--secure-port=0", "--leader-elect=false")
 	c.WriteFile(t, "cni/pods.conflist", cniConfiguration)
-	c.StartDaemon(t, "containerd", "--config="+c.WriteFile(t, "containerd.toml",
-		fmt.Sprintf(containerdFormat, pauseImage, cniPlugins, filepath.Join(c.Dir, "cni"))))
-	importImage(t, c, buildPauseImage(t))
-	c.StartDaemon(t, "kubelet", "--kubeconfig="+c.Kubeconfig, "--node-ip="+nodeIP,
-		"--config="+c.WriteFile(t, "kubelet.yaml", fmt.Sprintf(kubeletFormat, nodeIP)))
-	kubetest.Eventually(t, "the node is ready", func() error {
-		node, err := c.Get("/api/v1/nodes/sandbox")
+	pause := buildPauseImage(t)
+	machines := map[string]*machine{}
+	for i, name := range append([]string{controlMachine}, computeMachines...) {
+		machines[name] = startMachine(t, c, name, firstKubeletPort+i, pause)
+	}
+	for name := range machines {
+		waitUntilUntainted(t, c, name)
+	}
+	return c, machines
+}
+
+func waitUntilUntainted(t *testing.T, c *kubetest.Cluster, machine string) {
+	t.Helper()
+	kubetest.Eventually(t, machine+" is ready", func() error {
+		node, err := c.Get("/api/v1/nodes/" + machine)
 		if err == nil && bytes.Contains(node, []byte(`"taints"`)) {
 			return errors.New("it has taints")
 		}
 		return err
 	})
-	return c
 }
 
 const cniConfiguration = `{"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "bridge", "bridge": "pods", "isDefaultGateway": true,
 	"ipam": {"type": "host-local", "subnet": "10.244.0.0/24"}}]}`
-
-const containerdFormat = `version = 2
-disabled_plugins = ["io.containerd.internal.v1.opt", "io.containerd.snapshotter.v1.aufs"] # they write to /opt and load a module
-[plugins."io.containerd.grpc.v1.cri"]
-sandbox_image = %q
-disable_apparmor = true
-restrict_oom_score_adj = true
-[plugins."io.containerd.grpc.v1.cri".cni]
-bin_dir = %q
-conf_dir = %q
-`
-
-// With protectKernelDefaults the kubelet exits instead of setting a tunable.
-const kubeletFormat = `apiVersion: kubelet.config.k8s.io/v1beta1
-kind: KubeletConfiguration
-protectKernelDefaults: true
-makeIPTablesUtilChains: false
-oomScoreAdj: 0
-syncFrequency: 10s
-failSwapOn: false
-failCgroupV1: false
-cgroupDriver: cgroupfs
-containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
-volumePluginDir: /var/lib/kubelet/volume-plugins
-authentication: {anonymous: {enabled: true}, webhook: {enabled: false}}
-authorization: {mode: AlwaysAllow}
-clusterDomain: cluster.local
-clusterDNS: [%s]
-resolvConf: ""
-evictionHard: {memory.available: 100Mi}
-imageGCHighThresholdPercent: 100
-`
-
-// importImage gives containerd the images of an archive.
-func importImage(t *testing.T, c *kubetest.Cluster, archive string) {
-	t.Helper()
-	kubetest.Eventually(t, "containerd has imported "+archive, func() error {
-		_, err := c.Try(t, "", "ctr", "--namespace=k8s.io", "images", "import", archive)
-		return err
-	})
-}
 
 // buildPauseImage returns the archive of an image that holds a pod's namespaces by sleeping.
 func buildPauseImage(t *testing.T) string {

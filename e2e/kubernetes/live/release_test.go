@@ -24,30 +24,28 @@ const (
 )
 
 // release is the chart, installed as "lab".
-type release struct{ *kubetest.Cluster }
+type release struct {
+	*kubetest.Cluster
+	machines map[string]*machine
+}
 
-// installRelease installs the image of `make image` under the names that testdata uses.
-func installRelease(t *testing.T, c *kubetest.Cluster) release {
+// installRelease installs the image of `make image` on a new cluster, and waits until it is ready.
+func installRelease(t *testing.T) release {
 	t.Helper()
-	r := release{c}
+	c, machines := startKubernetes(t)
+	r := release{c, machines}
 	t.Cleanup(func() {
 		if t.Failed() {
 			r.keepEvidence(t)
 		}
 	})
-	archive := "../../../bin/muster-image.tar"
-	if _, err := os.Stat(archive); err != nil {
-		t.Fatalf("%v: run make image", err)
-	}
-	importImage(t, c, archive)
-	if _, err := c.Try(t, "", "ctr", "--namespace=k8s.io", "images", "tag", "localhost/muster:old", "localhost/muster:new"); err != nil {
-		t.Fatal(err)
-	}
 	for name, access := range map[string]string{"a": "ReadWriteOnce", "b": "ReadWriteOnce", "c": "ReadWriteOnce", "shared": "ReadWriteMany"} {
 		c.Apply(t, namespace, fmt.Sprintf(`{apiVersion: v1, kind: PersistentVolume, metadata: {name: %s},
   spec: {capacity: {storage: 1Gi}, accessModes: [%s], hostPath: {path: %s/%[1]s, type: DirectoryOrCreate}}}`, name, access, volumes))
 	}
 	c.Helm(t, "install", "lab", chart, "--namespace", namespace, "--values", "testdata/values.yaml")
+	r.waitUntilReady(t, "controller", 3)
+	r.waitUntilReady(t, "login", 1)
 	return r
 }
 
@@ -123,6 +121,22 @@ func (r release) evict(t *testing.T, pod string) error {
 func (r release) tryAsAlice(t *testing.T, input, command string) (string, error) {
 	t.Helper()
 	return r.Try(t, input, "kubectl", "exec", "--stdin", "--namespace", namespace, "lab-login-0", "--", "runuser", "-l", "alice", "-c", command)
+}
+
+// asAlice returns the output of a shell command of alice's, which must succeed.
+func (r release) asAlice(t *testing.T, command string) string {
+	t.Helper()
+	output, err := r.tryAsAlice(t, "", command)
+	if err != nil {
+		t.Fatalf("%v\n%s", err, output)
+	}
+	return output
+}
+
+// asOperator runs a shell command in a controller, which must succeed.
+func (r release) asOperator(t *testing.T, command string) string {
+	t.Helper()
+	return r.Kubectl(t, "exec", "--namespace", namespace, "lab-controller-0", "--", "sh", "-c", command)
 }
 
 // submit returns the id of a new batch job.
