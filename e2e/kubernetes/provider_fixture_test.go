@@ -31,6 +31,7 @@ func installProviderFixture(t *testing.T, c *kubetest.Cluster, namespace string)
 	t.Helper()
 	c.CreateNamespace(t, namespace)
 	c.Helm(t, "install", "m", "../../ops/deploy/helm/muster", "--namespace", namespace, "--set", "image=localhost/muster:test",
+		"--set", "followCordons=true",
 		"--set", "pools.cpu.maxNodes=8,pools.cpu.cpus=1,pools.cpu.memory=1Gi")
 	f := &providerFixture{Cluster: c, namespace: namespace, accountDir: c.ServiceAccountDir(t, namespace, "m-controller")}
 	f.provider = f.newProvider(t, chartPool)

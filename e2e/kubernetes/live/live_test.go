@@ -31,6 +31,7 @@ func TestReleaseOnALiveCluster(t *testing.T) {
 		{"the job outlives new addresses of all controllers", r.testNewAddresses},
 		{"a job whose pod vanishes restarts and completes", r.testVanishedPod},
 		{"pods that cannot run become the reason of their job", r.testReasons},
+		{"the recovery cases pass in default pods", r.testRecoveryCases},
 		{"machines fail beside a silent evaluation", r.testMachines},
 		{"an uninstall under a running job leaves no pod", r.testUninstall},
 	} {

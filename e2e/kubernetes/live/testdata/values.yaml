@@ -1,6 +1,7 @@
 # For the machines of node_test.go. The pools "full" and "aside" have the chart's defaults.
 image: localhost/muster:old
 imagePullPolicy: Never
+followCordons: true
 controller:
   antiAffinity: preferred
   nodeSelector: {kubernetes.io/hostname: control}

@@ -87,8 +87,8 @@ login:
 sssdSecret: ""
 
 # Drains the compute pods of a machine after `kubectl cordon`. This adds a ClusterRole that may list nodes.
-# Set it to false if you may create nothing outside your namespace.
-followCordons: true
+# It is off by default, because some administrators may create nothing outside their namespace.
+followCordons: false
 
 # Takes each node's block and switches from the labels of its pod's machine. This adds a ClusterRole that may get nodes.
 topology:
