@@ -258,14 +258,14 @@ func bounded(w *walk) {
 		c.Accounts[0].Limits = &apiv1.Limits{Gpus: n32(5), Cpus: n32(14), CpuMinutes: &minutes}
 		c.Accounts[1].Users[0].Limits = &apiv1.Limits{Jobs: n32(2)}
 		c.Accounts[1].DefaultQos = "high"
-		c.Qos[0].AccountLimits = &apiv1.Limits{Nodes: n32(4)}
+		c.Qos[0].AccountLimits = &apiv1.Limits{Nodes: n32(3)}
 	})
 }
 
 // exceeded looks at every attempt for what is in use beyond the limits that bounded sets: it counts without fsm/tally.
 func exceeded(v *View) error {
-	var gpus, cpus, nodes uint64
-	jobs := 0
+	var gpus, cpus uint64
+	jobs, distinct := 0, map[uint32]bool{}
 	for j := range v.Jobs(0) {
 		a := v.Attempt(j.Id, j.Status.Attempt)
 		if a == nil || j.Status.State != jobConfiguring && j.Status.State != jobRunning {
@@ -276,10 +276,13 @@ func exceeded(v *View) error {
 		}
 		for _, g := range a.Placement.Groups {
 			n := uint64(len(g.Nodes))
-			nodes, cpus, gpus = nodes+n, cpus+n*shape.Count(g.CpuMask), gpus+n*shape.Count(g.GpuMask)
+			cpus, gpus = cpus+n*shape.Count(g.CpuMask), gpus+n*shape.Count(g.GpuMask)
+			for _, node := range g.Nodes {
+				distinct[node] = true
+			}
 		}
 	}
-	if gpus > 5 || cpus > 14 || nodes > 4 || jobs > 2 {
+	if nodes := len(distinct); gpus > 5 || cpus > 14 || nodes > 3 || jobs > 2 {
 		return fmt.Errorf("%d GPUs, %d CPUs, %d nodes, %d jobs of alice are in use", gpus, cpus, nodes, jobs)
 	}
 	return nil

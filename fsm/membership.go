@@ -6,8 +6,10 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/priority"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/fsm/tally"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
@@ -114,6 +116,11 @@ func (m *Machine) showPlacement(s *apiv1.JobStatus, p *apiv1.Placement) {
 	s.NodeList, s.NumTasks = m.foldNames(records.NodesOf(p)), uint32(shape.Tasks(p))
 	total := totalsOf(p)
 	s.NumNodes, s.NumCpus, s.NumGpus, s.MemoryMb, s.NodeChange = total.Nodes, total.Cpus, total.Gpus, total.MemoryMb, nil
+	s.Price = nil
+	settings, partition := m.s.Settings(), m.s.Partition(s.Partition)
+	if m.s.Level() >= level.SiteRules && priority.SitePrices(settings, partition) != nil {
+		s.Price = new(priority.PriceIn(settings, partition, tally.UseOf(&apiv1.Attempt{Placement: p})))
+	}
 }
 
 func totalsOf(p *apiv1.Placement) *apiv1.ReleasedResources {

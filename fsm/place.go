@@ -546,6 +546,17 @@ func (m *Machine) exclusiveOn(job *apiv1.Job, node uint32) bool {
 	return isExclusive(nil)
 }
 
+// findExcess says what a quota would exceed if a job's attempt were replaced by another; empty if nothing.
+func (m *Machine) findExcess(q *quota.Quota, job *apiv1.Job, next *apiv1.Attempt) string {
+	own, need := m.s.Held(job.Id), tally.UseOf(next)
+	ofOthers := m.s.Sums().Of(q.Key).Less(own)
+	if m.s.Level() >= level.SharedNodes && q.Limits.Nodes != nil {
+		nodes := m.s.CountNodes(q.Key, job.Id, next)
+		ofOthers.Nodes, own.Nodes, need.Nodes = nodes.OfOthers, nodes.Own, nodes.Next
+	}
+	return q.Excess(ofOthers, own, need)
+}
+
 // checkQuotas says which limit a placement would exceed.
 func (m *Machine) checkQuotas(p *logv1.Place, job *apiv1.Job) *apiv1.ErrorDetail {
 	if m.s.Level() < level.Accounts {
@@ -556,8 +567,8 @@ func (m *Machine) checkQuotas(p *logv1.Place, job *apiv1.Job) *apiv1.ErrorDetail
 		next.TimeLimitS = runs.LeewayOf(&m.s.View, job).LeastS(m.reservations.TimeLimitOf(&m.s.View, p, job, nil))
 	}
 	for _, g := range p.Spares.GetGroups() {
-		for range g.Nodes {
-			next.Kept = append(next.Kept, &apiv1.Leftover{CpuMask: g.CpuMask, GpuMask: g.GpuMask, MemoryMb: g.MemoryMb})
+		for _, node := range g.Nodes {
+			next.Kept = append(next.Kept, &apiv1.Leftover{Node: node, CpuMask: g.CpuMask, GpuMask: g.GpuMask, MemoryMb: g.MemoryMb})
 		}
 	}
 	need, own := tally.UseOf(next), m.s.Held(job.Id)
@@ -571,7 +582,7 @@ func (m *Machine) checkQuotas(p *logv1.Place, job *apiv1.Job) *apiv1.ErrorDetail
 		if why := cmp.Or(q.Beyond(need, 0), q.BeyondNode(need), q.Exhausted(m.s.Sums().Of(q.Key))); anew && why != "" {
 			return txn.Refuse("QUOTA_REACHED", txn.JobSubject(job.Id), "%s", why)
 		}
-		if why := q.Excess(m.s.Sums().Of(q.Key).Less(own), own, need); why != "" {
+		if why := m.findExcess(&q, job, next); why != "" {
 			return txn.Refuse("QUOTA_REACHED", txn.JobSubject(job.Id), "%s", why)
 		}
 	}

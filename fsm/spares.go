@@ -128,7 +128,7 @@ func (m *Machine) checkUse(a, next *apiv1.Attempt) *apiv1.ErrorDetail {
 	}
 	need, own := tally.UseOf(next), m.s.Held(job.Id)
 	for _, q := range quota.Of(&m.s.View, m.s.Sums().SubjectIn(job, job.Status.Partition)) {
-		why := q.Excess(m.s.Sums().Of(q.Key).Less(own), own, need)
+		why := m.findExcess(&q, job, next)
 		if need.Nodes > own.Nodes {
 			why = cmp.Or(q.Beyond(need, 0), why)
 		}

@@ -148,7 +148,12 @@ func (m *Machine) admitJob(spec *apiv1.JobSpec, owner *apiv1.JobOwner) (job *api
 		spec.Recovery.IsPartitionDefault = true
 	}
 	chooseHangDetection(&m.s.View, spec, hasOwnTimeout)
+	admission.FillRequeue(&m.s.View, spec)
 	refusal, warnings = admission.ValidateSpec(&m.s.View, spec, m.cmd.Principal)
+	if refusal == nil && firstPartitionOf(&m.s.View, spec).GetMaxMemoryPerCpuMb() > 0 {
+		spec.Resources = admission.WithCPUsForMemory(spec.Resources, firstPartitionOf(&m.s.View, spec))
+		refusal, warnings = admission.ValidateSpec(&m.s.View, spec, m.cmd.Principal)
+	}
 	if refusal == nil {
 		refusal = cmp.Or(checkOutcomesKnown(&m.s.View, spec.Dependencies), admission.CheckSiteOptions(&m.s.View, spec.TaskOptions))
 	}
@@ -259,6 +264,7 @@ func Draft(v *View, spec *apiv1.JobSpec, p *apiv1.Principal) *apiv1.Job {
 	first := partitions[0]
 	spec = state.CopyJobSpec(spec)
 	spec.Account, spec.Qos = quota.Named(v, spec, p)
+	spec.Resources = admission.WithCPUsForMemory(spec.Resources, first)
 	job := &apiv1.Job{
 		Id: v.NextJobID(), Spec: spec, Owner: &apiv1.JobOwner{Uid: p.GetUid(), Gid: p.GetGid(), User: p.GetName()},
 		Status: &apiv1.JobStatus{

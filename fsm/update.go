@@ -431,6 +431,7 @@ func (m *Machine) setResources(job *apiv1.Job, r *apiv1.ResourceRequest) *apiv1.
 	if refusal := stillWaits(job, "it has its nodes"); refusal != nil {
 		return refusal
 	}
+	r = admission.WithCPUsForMemory(r, firstPartitionOf(&m.s.View, job.Spec))
 	changed := state.CopyJobSpec(job.Spec)
 	changed.Resources = r
 	// The owner's right to what does not change was checked when it was set.

@@ -86,8 +86,12 @@ func (f *fitter) fitPreferred(q *query, s *classShape) []pick {
 	if picks == nil {
 		return nil
 	}
-	preferred := f.calendar.preferredSlots(q)
-	if preferred == nil {
+	return f.prefer(q, s, picks, f.calendar.preferredSlots(q))
+}
+
+// prefer replaces as many of the picks as possible by preferred slots. Both may be nil.
+func (f *fitter) prefer(q *query, s *classShape, picks []pick, preferred bitset) []pick {
+	if picks == nil || preferred == nil {
 		return picks
 	}
 	picks = slices.Clone(picks)

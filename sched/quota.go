@@ -29,6 +29,9 @@ type quota struct {
 	peak  Use
 	// waiters are the first jobs that wait for this quota.
 	waiters []waiter
+	// nodes and slots are nil until countedNodes and slotsOf are asked.
+	nodes map[NodeID]countedNode
+	slots bitset
 }
 
 // usage is what one job uses of a quota at a time, until its end.
@@ -38,6 +41,8 @@ type usage struct {
 	use Use
 	// window is the advance reservation in which the job runs.
 	window string
+	// groups are the nodes of a running job.
+	groups []Group
 }
 
 func (u *usage) lastsBeyond(at Time) bool { return u.end == Never || u.end > at }
@@ -137,7 +142,7 @@ func (t *quotaTable) addClaim(c *Claim) {
 		if t.running[d.Quota] == nil {
 			t.running[d.Quota] = &usageList{}
 		}
-		t.running[d.Quota].insert(usage{c.Job, c.End, c.Use.concurrent(d.Units), c.Window})
+		t.running[d.Quota].insert(usage{c.Job, c.End, c.Use.concurrent(d.Units), c.Window, c.Groups})
 	}
 }
 

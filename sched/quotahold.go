@@ -35,6 +35,8 @@ type quotaReason struct {
 	Reason
 	// stem is the beginning of the message that does not change with the usage; empty if it names no usage.
 	stem string
+	// lacksNodes is set if the job may do without further nodes of the quota, by sharing those that it has.
+	lacksNodes bool
 }
 
 // quotaHold is usage that has not begun. Its start is Never if jobs without a time limit are in the way: it then
@@ -62,6 +64,8 @@ type shortfall struct {
 	need   Use
 	// draws are all quotas of the job in that partition.
 	draws []quotaDraw
+	// lacksNodes is as in quotaReason.
+	lacksNodes bool
 }
 
 // waitFor makes the job wait for the need of another shortfall, which may be nil. The reason shown stays.
@@ -88,18 +92,23 @@ func (h *quotaHolds) checkLeast(q *query, s *classShape) *shortfall {
 
 // check returns the first of a job's quotas that has no capacity for a use that starts now; nil if all have.
 func (h *quotaHolds) check(q *query, partition string, use Use) *shortfall {
+	return h.checkOn(q, partition, use, nil)
+}
+
+// checkOn is check for a job whose nodes are known.
+func (h *quotaHolds) checkOn(q *query, partition string, use Use, nodes []NodeID) *shortfall {
 	draws := h.table.drawsOf(q.class, partition)
 	for _, d := range draws {
 		use.Units = d.units
-		if why := h.checkOne(q, d.quota, &use); why.Code != None {
-			return &shortfall{reason: why.Reason, stem: why.stem, quota: d.quota, need: use, draws: draws}
+		if why := h.checkOne(q, d.quota, &use, nodes); why.Code != None {
+			return &shortfall{reason: why.Reason, stem: why.stem, quota: d.quota, need: use, draws: draws, lacksNodes: why.lacksNodes}
 		}
 	}
 	return nil
 }
 
 // checkOne checks one quota. Holds do not stop a job whose victims are being preempted.
-func (h *quotaHolds) checkOne(q *query, of *quota, need *Use) quotaReason {
+func (h *quotaHolds) checkOne(q *query, of *quota, need *Use, nodes []NodeID) quotaReason {
 	if of.Exhausted != "" {
 		return quotaReason{Reason: Reason{of.Code, of.Exhausted}}
 	}
@@ -108,9 +117,12 @@ func (h *quotaHolds) checkOne(q *query, of *quota, need *Use) quotaReason {
 		return quotaReason{Reason: why}
 	}
 	taken := of.unavailableNow(q.own)
-	s := shortage{quota: of, measure: of.exceeded(&taken, need)}
+	added := need.withoutNodes(h.table.sharedNodes(of, q.place.id, nodes, 0))
+	s := shortage{quota: of, measure: of.exceeded(&taken, &added)}
 	if s.measure == nil && !q.firm {
 		u := usage{end: q.endAt(h.now), use: need.concurrent(need.Units)}
+		// A job that outlasts the others on a shared node keeps that node from the jobs that wait.
+		u.use = u.use.withoutNodes(h.table.sharedNodes(of, q.place.id, nodes, u.end))
 		s.heldFor, s.measure = of.firstDelayedHold(&u, h.now)
 	}
 	if s.measure == nil {
@@ -124,15 +136,20 @@ func (h *quotaHolds) checkOne(q *query, of *quota, need *Use) quotaReason {
 }
 
 // charge counts a job that starts now against its quotas. The caller has checked them.
-func (h *quotaHolds) charge(q *query, partition string, use Use) {
+func (h *quotaHolds) charge(q *query, partition string, use Use, nodes []NodeID) {
 	for _, d := range h.table.drawsOf(q.class, partition) {
+		shared := h.table.sharedNodes(d.quota, q.place.id, nodes, 0)
 		h.chargeOne(q, d.quota, use.withUnits(d.units))
+		if d.limitsDistinctNodes() {
+			d.charged = d.charged.withoutNodes(shared)
+			d.countNodes(0, nodes, q.endAt(h.now)) // The elements of an array have one id in this pass.
+		}
 	}
 }
 
 func (h *quotaHolds) chargeOne(q *query, to *quota, use Use) {
 	to.charged.add(&use)
-	u := usage{q.place.id, q.endAt(h.now), use.concurrent(use.Units), q.tenant("").window}
+	u := usage{job: q.place.id, end: q.endAt(h.now), use: use.concurrent(use.Units), window: q.tenant("").window}
 	to.started = append(to.started, u)
 	to.addToHolds(&u, h.now)
 }
@@ -352,7 +369,7 @@ func (h *quotaHolds) explain(s shortage) quotaReason {
 	why, known := h.reasons[s]
 	if !known {
 		stem, usage := s.describe()
-		why = quotaReason{Reason{s.quota.Code, stem + usage}, stem}
+		why = quotaReason{Reason{s.quota.Code, stem + usage}, stem, s.measure == nodesMeasure && s.quota.CountsNodesOnce}
 		h.reasons[s] = why
 		h.obstacles[why.Sentence] = obstacle.Obstacle{Quota: s.quota.Name, Measure: s.measure.index}
 	}

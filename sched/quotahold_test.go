@@ -224,7 +224,7 @@ func TestAQuotaHoldAdmitsOnlyWhatEndsBeforeItOrFitsBesideIt(t *testing.T) {
 	check(4, 100, true)
 	check(3, 101, false)
 	check(2, 101, true)
-	holds.charge(queryOf(2, 101), "gpu", Use{GPUs: 2})
+	holds.charge(queryOf(2, 101), "gpu", Use{GPUs: 2}, nil)
 	check(1, 101, false)
 	check(2, 100, true)
 	check(3, 100, false)

@@ -35,8 +35,15 @@ func (r *restartQuotas) secure(q *query, groups, spares []Group) *shortfall {
 	}
 	need := useOfPlacement(groups, spares).forTimeLimit(q.budgetS())
 	draws := r.holds.table.drawsOf(q.class, keep.Partition)
+	// A node that a quota has through another job costs it nothing.
+	unshared := func(d quotaDraw, use Use, groups ...[]Group) Use {
+		if !d.limitsDistinctNodes() {
+			return use
+		}
+		return use.withoutNodes(r.holds.table.sharedNodes(d.quota, q.job.ID, nodesOfGroups(groups...), 0))
+	}
 	for _, d := range draws {
-		why := r.checkOne(d, need, secured)
+		why := r.checkOne(d, unshared(d, need, groups, spares), unshared(d, secured, keep.Groups, keep.Spares))
 		if why.Code == None && len(spares) > 0 {
 			why, _ = d.checkPerJobLimit(&need)
 		}
@@ -45,7 +52,8 @@ func (r *restartQuotas) secure(q *query, groups, spares []Group) *shortfall {
 		}
 	}
 	for _, d := range draws {
-		r.holds.chargeOne(q, d.quota, d.shareOf(need).minus(d.shareOf(secured)))
+		needs, has := unshared(d, need, groups, spares), unshared(d, secured, keep.Groups, keep.Spares)
+		r.holds.chargeOne(q, d.quota, d.shareOf(needs).minus(d.shareOf(has)))
 	}
 	secured.add(new(need.minus(secured)))
 	if r.secured == nil {

@@ -16,6 +16,15 @@ type starter struct {
 // tryToStart starts a job in the partition of a shape, if it fits there now. If a quota is what stops the job, it
 // returns the shortfall.
 func (st *starter) tryToStart(q *query, s *classShape) (started bool, short *shortfall) {
+	started, short = st.startOnBestNodes(q, s)
+	if short != nil && st.startOnCountedNodes(q, s, short) {
+		return true, nil
+	}
+	return started, short
+}
+
+// startOnBestNodes is tryToStart without regard to the nodes that the job's quotas have already.
+func (st *starter) startOnBestNodes(q *query, s *classShape) (started bool, short *shortfall) {
 	short = st.quotas.checkLeast(q, s)
 	if short != nil || s.part.closed {
 		return false, short
@@ -61,10 +70,11 @@ func (st *starter) startOn(q *query, s *classShape, picks []pick) (started bool,
 	}
 	if st.quotas.applyTo(q.class, s.part.Name) {
 		use := st.ledger.idx.useOf(s, own, spares, q.budgetS())
-		if short := st.quotas.check(q, s.part.Name, use); short != nil {
+		nodes := st.nodesToShare(q, s, own, spares)
+		if short := st.quotas.checkOn(q, s.part.Name, use, nodes); short != nil {
 			return st.startOnFewerNodes(q, s, own, spares, short)
 		}
-		st.quotas.charge(q, s.part.Name, use)
+		st.quotas.charge(q, s.part.Name, use, nodes)
 	}
 	if x := st.ledger.idx; q.open != nil && (x.anyCold(own) || x.anyCold(spares)) {
 		st.hold(q, s, own, spares)

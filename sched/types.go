@@ -215,6 +215,8 @@ type Quota struct {
 	Code Code
 	// Most is the bound, Used what claims have now.
 	Most, Used Use
+	// CountsNodesOnce says that a node which several of its jobs share is in Used only once, and costs a further job nothing.
+	CountsNodesOnce bool
 	// Each is the bound for one job, if BoundsEach.
 	Each       Use
 	BoundsEach bool

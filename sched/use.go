@@ -94,6 +94,8 @@ var measures = [...]measure{
 	{7, "CPU-hour", "CPU-hours", 3600},
 }
 
+var nodesMeasure = &measures[1]
+
 func (m *measure) of(u *Use) uint64 { return u.numbers()[m.index] }
 
 func (m *measure) isTime() bool { return m.divisor > 1 }

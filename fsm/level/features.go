@@ -353,6 +353,10 @@ const (
 	FollowedFiles = 12
 	// PodMachines ties the drains, failures and suspicions of a pod to its Kubernetes Node.
 	PodMachines = 12
+	// SiteRules keeps rules of a site that came from Slurm: prices by partition, memory per CPU, and defaults of jobs.
+	SiteRules = 12
+	// SharedNodes counts a node once against a limit on nodes, however many of the limit's jobs share it.
+	SharedNodes = 12
 	// RelapsedStarts gives a start no longer limit for hangs after a hang that a former suspect explains.
 	RelapsedStarts = 12
 	// OutlastingSuspects lets a wide job replace one more suspect, if that has failed first before and after another was replaced.

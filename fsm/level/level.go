@@ -657,7 +657,14 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Settings.one_fabric":  NetworkRules,
 	"muster.api.v1.Settings.block_sizes": NetworkRules,
 
-	"muster.log.v1.Configure.followed_file": FollowedFiles,
+	"muster.log.v1.Configure.followed_file":         FollowedFiles,
+	"muster.api.v1.Partition.max_memory_per_cpu_mb": SiteRules,
+	"muster.api.v1.Partition.billing":               SiteRules,
+	"muster.api.v1.Billing.node":                    SiteRules,
+	"muster.api.v1.PrioritySettings.bill_largest":   SiteRules,
+	"muster.api.v1.Settings.requeue_on_request":     SiteRules,
+	"muster.api.v1.Settings.kill_on_bad_exit":       SiteRules,
+	"muster.api.v1.JobStatus.price":                 SiteRules,
 
 	"muster.api.v1.CHECK_TIME_IN_PAIRS":               PairSearches,
 	"muster.api.v1.Attempt.pair_search":               PairSearches,

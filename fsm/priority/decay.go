@@ -1,10 +1,12 @@
 package priority
 
 import (
+	"cmp"
 	"math/bits"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/tally"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -77,15 +79,29 @@ func Grid(seconds int64, halfLife uint64) *timestamppb.Timestamp {
 	return &timestamppb.Timestamp{Seconds: seconds - seconds%step}
 }
 
-// Price returns what a second costs, in thousandths, of CPUs, GPUs and MiB of memory.
+// Price returns what a second costs, in thousandths, of CPUs, GPUs and MiB of memory, at the cluster's prices.
 func Price(s *apiv1.Settings, cpus, gpus, memoryMB uint64) uint64 {
-	b := s.GetPriority().GetBilling()
+	return PriceIn(s, nil, tally.Use{CPUs: cpus, GPUs: gpus, MemoryMB: memoryMB})
+}
+
+// SitePrices returns the prices that a site has set for a partition, which may be nil. Without any it returns nil.
+func SitePrices(s *apiv1.Settings, p *apiv1.Partition) *apiv1.Billing {
+	return cmp.Or(p.GetBilling(), s.GetPriority().GetBilling())
+}
+
+// PriceIn returns what a second of a use costs in a partition, in thousandths.
+func PriceIn(s *apiv1.Settings, p *apiv1.Partition, use tally.Use) uint64 {
+	b := SitePrices(s, p)
 	switch {
-	case b != nil:
-		return uint64(b.Cpu)*cpus + uint64(b.Gpu)*gpus + uint64(b.MemoryGb)*memoryMB/1024
-	case gpus > 0:
-		return gpuPrice * gpus
-	default:
-		return cpuPrice * cpus
+	case b == nil && use.GPUs > 0:
+		return gpuPrice * use.GPUs
+	case b == nil:
+		return cpuPrice * use.CPUs
 	}
+	cpus, gpus, nodes := uint64(b.Cpu)*use.CPUs, uint64(b.Gpu)*use.GPUs, uint64(b.Node)*use.Nodes
+	memory := uint64(b.MemoryGb) * use.MemoryMB / 1024
+	if s.GetPriority().GetBillLargest() {
+		return max(cpus, gpus, nodes, memory)
+	}
+	return cpus + gpus + nodes + memory
 }

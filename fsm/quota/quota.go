@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/fsm/tally"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -77,6 +78,15 @@ func Of(v *state.View, who tally.Subject) []Quota {
 		}
 	}
 	return all
+}
+
+// InUse returns a sum as limits count it: from level.SharedNodes on, a node that several of its jobs share counts once.
+func InUse(v *state.View, key tally.Key) tally.Use {
+	sum := v.Sums().Of(key)
+	if v.Level() >= level.SharedNodes {
+		sum.Nodes = v.Sums().DistinctNodes(key)
+	}
+	return sum
 }
 
 // Licence returns the quota of a licence; false if the cluster does not count one of that name.

@@ -51,6 +51,7 @@ func copyJobStatusInto(to, from *apiv1.JobStatus) {
 		NodeList:              from.NodeList,
 		NumNodes:              from.NumNodes,
 		NumCpus:               from.NumCpus,
+		Price:                 from.Price,
 		NumGpus:               from.NumGpus,
 		LaunchFailures:        from.LaunchFailures,
 		NotBefore:             from.NotBefore,

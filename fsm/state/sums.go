@@ -5,6 +5,7 @@ import (
 	"maps"
 
 	"github.com/muster-hpc/muster/fsm/tally"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // RootAccount is the account above all others. It is there without being made.
@@ -15,6 +16,11 @@ func (v *View) Sums() *tally.Sums { return v.sums }
 
 // Held returns what a job counts for in the sums that it is in.
 func (s *State) Held(job uint32) tally.Use { return s.tally.Held(job) }
+
+// CountNodes says how many distinct nodes a sum would have if a job's attempt were replaced by another.
+func (s *State) CountNodes(key tally.Key, job uint32, next *apiv1.Attempt) tally.NodeCounts {
+	return s.tally.CountNodes(key, job, next)
+}
 
 // CountAccounts makes the sums of accounts follow the tree of accounts in the catalogue. It must be called when accounts were put or removed.
 func (s *State) CountAccounts() {

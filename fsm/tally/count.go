@@ -1,6 +1,9 @@
 package tally
 
 import (
+	"maps"
+	"slices"
+
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
 	"github.com/muster-hpc/muster/fsm/shape"
@@ -12,24 +15,34 @@ type Tally struct {
 	Sums
 	// held is what the jobs with nodes count for.
 	held map[uint32]hold
+	// tenants has the jobs on each node that are in some sum.
+	tenants map[uint32][]tenant
 }
 
 type hold struct {
 	Subject
 	licenses []*apiv1.LicenseRequest
 	Use
+	nodes nodeSet
 }
 
 // New returns a tally of nothing.
-func New() *Tally { return &Tally{Sums: NewSums(), held: make(map[uint32]hold)} }
+func New() *Tally {
+	return &Tally{Sums: NewSums(), held: make(map[uint32]hold), tenants: make(map[uint32][]tenant)}
+}
 
 func (t *Tally) add(key Key, u Use) {
-	total := t.Of(key).with(u)
-	if total == (Use{}) {
-		t.sums.Delete(sum{Key: key})
+	total := t.get(key)
+	total.Use = total.with(u)
+	t.put(total)
+}
+
+func (t *Tally) put(s sum) {
+	if s == (sum{Key: s.Key}) {
+		t.sums.Delete(s)
 		return
 	}
-	t.sums.Put(sum{key, total})
+	t.sums.Put(s)
 }
 
 func (t *Tally) addAll(sub Subject, u Use) {
@@ -79,10 +92,15 @@ func (t *Tally) Hold(j *apiv1.Job, attempt *apiv1.Attempt) {
 	}
 	now := hold{}
 	if has {
-		now = hold{t.SubjectOf(j), j.Spec.Resources.GetLicenses(), UseOf(attempt)}
+		now = hold{t.SubjectOf(j), j.Spec.Resources.GetLicenses(), UseOf(attempt), nodeSetOf(attempt)}
 	}
-	if had && has && old.Subject == now.Subject && old.Use == now.Use {
+	stays := had && has && old.Subject == now.Subject && old.nodes.isSame(now.nodes)
+	if stays && old.Use == now.Use {
 		return
+	}
+	if !stays {
+		t.moveOut(old)
+		t.moveIn(now)
 	}
 	if had {
 		t.hold(old, Use.negative)
@@ -123,6 +141,10 @@ func (t *Tally) charged(u *apiv1.Usage, signed func(Use) Use) {
 
 // SetParents takes in the tree of accounts. The sums of accounts are made anew from those of their members.
 func (t *Tally) SetParents(parents map[string]string) {
+	jobs := slices.Sorted(maps.Keys(t.held))
+	for _, job := range jobs { // Repeats of nodes do not add up along the tree.
+		t.moveOut(t.held[job])
+	}
 	var accounts []Key
 	var members []sum
 	for s := range t.sums.All() {
@@ -142,6 +164,9 @@ func (t *Tally) SetParents(parents map[string]string) {
 		for account := range t.Above(s.Name) {
 			t.add(Key{Account, account, ""}, s.Use)
 		}
+	}
+	for _, job := range jobs {
+		t.moveIn(t.held[job])
 	}
 }
 

@@ -77,6 +77,8 @@ func (u Use) Less(part Use) Use { return u.with(part.negative()) }
 type sum struct {
 	Key
 	Use
+	// repeats is by how much Use.Nodes exceeds the number of distinct nodes.
+	repeats int64
 }
 
 // Sums is the readable part. A published one never changes.
@@ -99,9 +101,12 @@ func (s *Sums) Parents() map[string]string    { return s.parents }
 func (s *Sums) Partitions() map[string]string { return s.partitions }
 
 // Of returns a sum.
-func (s *Sums) Of(key Key) Use {
+func (s *Sums) Of(key Key) Use { return s.get(key).Use }
+
+func (s *Sums) get(key Key) sum {
 	found, _ := s.sums.Get(sum{Key: key})
-	return found.Use
+	found.Key = key
+	return found
 }
 
 // Above yields an account and those above it, up to the root. Accounts that do not exist have nothing above them.
@@ -167,7 +172,7 @@ func (s *Sums) Keys(sub Subject) func(func(Key) bool) {
 func (s *Sums) Equal(o *Sums) (Key, bool) {
 	for _, pair := range [][2]*Sums{{s, o}, {o, s}} {
 		for x := range pair[0].sums.All() {
-			if pair[1].Of(x.Key) != x.Use {
+			if pair[1].get(x.Key) != x {
 				return x.Key, false
 			}
 		}

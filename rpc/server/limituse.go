@@ -12,7 +12,7 @@ import (
 // limitUses returns the limits of the associations in shares and of all QOS, each with what counts against it.
 func limitUses(view *state.View, shares []*apiv1.Share) (all []*apiv1.LimitUse) {
 	add := func(entry *apiv1.LimitUse, key tally.Key) {
-		entry.Used = asLimits(view.Sums().Of(key))
+		entry.Used = asLimits(quota.InUse(view, key))
 		isIdlePart := (key.Kind == tally.QosUser || key.Kind == tally.QosAccount) && entry.Used.GetSubmitted() == 0
 		if !isIdlePart {
 			all = append(all, entry)

@@ -77,7 +77,7 @@ func OverLimit(v *state.View, job *apiv1.Job) string {
 		}
 	}
 	for _, q := range quotas {
-		if q.Excess(tally.Use{}, tally.Use{}, v.Sums().Of(q.Key)) != "" {
+		if q.Excess(tally.Use{}, tally.Use{}, quota.InUse(v, q.Key)) != "" {
 			return q.Name + " is over its limit"
 		}
 	}

@@ -62,7 +62,7 @@ func AddUsage(tx txn.Tx, job *apiv1.Job, use tally.Use, seconds int64) bool {
 	who := tx.State.Sums().SubjectOf(job)
 	known := quota.AccountOf(tx.View(), who.Account) != nil
 	if known {
-		price := priority.Price(tx.State.Settings(), use.CPUs, use.GPUs, use.MemoryMB)
+		price := priority.PriceIn(tx.State.Settings(), tx.State.Partition(job.Status.Partition), use)
 		if q := quota.QosOf(tx.View(), who.Qos); q != nil && q.UsageFactor != nil {
 			price = price * uint64(*q.UsageFactor) / 1000
 		}

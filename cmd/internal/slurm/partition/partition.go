@@ -15,6 +15,7 @@ var Keys = []string{
 	"Nodes", "Default", "State", "MaxTime", "DefaultTime", "MinNodes", "MaxNodes", "Shared", "OverSubscribe", "DefMemPerCPU",
 	"Priority", "PriorityTier", "PriorityJobFactor", "PreemptMode", "GraceTime", "QOS", "AllowAccounts", "DenyAccounts", "AllowQos",
 	"AllowGroups", "DenyQos", "Hidden", "MaxCPUsPerNode", "MaxCPUsPerSocket", "ContainerImage", "ContainerMounts", "AutoResume",
+	"MaxMemPerCPU", "TRESBillingWeights",
 }
 
 // ErrUnknownKey is returned for a key that is not among Keys.
@@ -59,6 +60,10 @@ func Set(p *apiv1.Partition, key, text string) error {
 		return assign(&p.Exclusive, text, parseExclusive)
 	case "defmempercpu":
 		return assign(&p.DefaultMemoryPerCpuMb, text, parseMemory)
+	case "maxmempercpu":
+		return assign(&p.MaxMemoryPerCpuMb, text, parseMemory)
+	case "tresbillingweights":
+		return assign(&p.Billing, text, parseBilling)
 	case "priority":
 		err := assign(&p.PriorityTier, text, ParseNumber)
 		if err == nil {

@@ -427,12 +427,15 @@ func (r *Row) TresPerTask() string {
 }
 
 // tres writes resources in Slurm's order.
-func tres(cpus uint32, memoryMB uint64, nodes, gpus uint32, kind string) string {
+func tres(cpus uint32, memoryMB uint64, nodes, gpus uint32, billing uint64, kind string) string {
 	text := "cpu=" + strconv.FormatUint(uint64(cpus), 10)
 	if memoryMB > 0 {
 		text += ",mem=" + value.Size(memoryMB)
 	}
-	text += ",node=" + strconv.FormatUint(uint64(nodes), 10) + ",billing=" + strconv.FormatUint(uint64(cpus), 10)
+	text += ",node=" + strconv.FormatUint(uint64(nodes), 10)
+	if billing > 0 {
+		text += ",billing=" + strconv.FormatUint(billing, 10)
+	}
 	if gpus > 0 {
 		text += ",gres/gpu=" + strconv.FormatUint(uint64(gpus), 10)
 		if kind != "" {
@@ -482,7 +485,7 @@ func (r *Row) Memory() uint64 {
 
 // ReqTres is what it asks for.
 func (r *Row) ReqTres() string {
-	return tres(r.CPUs(), r.Memory(), r.Nodes(), r.GPUs(), r.Job.GetSpec().GetResources().GetGpuType())
+	return tres(r.CPUs(), r.Memory(), r.Nodes(), r.GPUs(), uint64(r.CPUs()), r.Job.GetSpec().GetResources().GetGpuType())
 }
 
 // AllocTres is what it has or had; empty before its first placement.
@@ -491,7 +494,16 @@ func (r *Row) AllocTres() string {
 	if r.Pending() || status.GetNumNodes() == 0 {
 		return ""
 	}
-	return tres(status.GetNumCpus(), status.GetMemoryMb(), status.GetNumNodes(), status.GetNumGpus(), r.Job.GetSpec().GetResources().GetGpuType())
+	return tres(status.GetNumCpus(), status.GetMemoryMb(), status.GetNumNodes(), status.GetNumGpus(), r.Billing(),
+		r.Job.GetSpec().GetResources().GetGpuType())
+}
+
+// Billing is the price of its placement in Slurm's whole units; without prices of the site, its CPUs.
+func (r *Row) Billing() uint64 {
+	if status := r.Job.GetStatus(); status != nil && status.Price != nil {
+		return status.GetPrice() / 1000
+	}
+	return uint64(r.Job.GetStatus().GetNumCpus())
 }
 
 // OverSubscribe tells whether its nodes may be shared.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/document"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/partition"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/proto/jobmail"
@@ -388,6 +389,10 @@ func partitionLines(p *apiv1.Partition, members []*apiv1.Node, settings *apiv1.S
 	if mb := p.GetDefaultMemoryPerCpuMb(); mb > 0 {
 		memoryDefault = fmt.Sprintf("DefMemPerCPU=%d", mb)
 	}
+	memoryLimit := "MaxMemPerNode=UNLIMITED"
+	if mb := p.GetMaxMemoryPerCpuMb(); mb > 0 {
+		memoryLimit = fmt.Sprintf("MaxMemPerCPU=%d", mb)
+	}
 	accounts := "AllowAccounts=" + cmp.Or(strings.Join(p.GetAllowAccounts(), ","), "ALL")
 	if denied := p.GetDenyAccounts(); len(denied) > 0 {
 		accounts += " DenyAccounts=" + strings.Join(denied, ",")
@@ -408,8 +413,11 @@ func partitionLines(p *apiv1.Partition, members []*apiv1.Node, settings *apiv1.S
 		"   OverTimeLimit=NONE PreemptMode=" + mode,
 		fmt.Sprintf("   State=%s TotalCPUs=%d TotalNodes=%d SelectTypeParameters=NONE", state, cpus, len(members)),
 		"   JobDefaults=(null)",
-		"   " + memoryDefault + " MaxMemPerNode=UNLIMITED",
+		"   " + memoryDefault + " " + memoryLimit,
 		fmt.Sprintf("   TRES=cpu=%d,mem=%s,node=%d,billing=%d%s", cpus, value.Size(memory), len(members), cpus, record.GPUTres(uint32(gpus))),
+	}
+	if p.GetBilling() != nil {
+		lines = append(lines, "   TRESBillingWeights="+partition.FormatWeights(p.Billing))
 	}
 	if p.GetAutoResume() {
 		lines = append(lines, "   AutoResume=YES")

@@ -47,8 +47,11 @@ func showConfig(ctx context.Context, c *call, _ string) error {
 	line("JobAcctGatherFrequency", "0")
 	line("JobAcctGatherType", plugins.gathering)
 	line("JobCompType", "(null)")
-	line("JobRequeue", "1")
+	line("JobRequeue", fmt.Sprint(bit(!settings.GetRequeueOnRequest())))
 	line("JobSubmitPlugins", value.Null(settings.GetSubmitHook()))
+	if settings.GetKillOnBadExit() {
+		line("KillOnBadExit", "1")
+	}
 	line("KillWait", fmt.Sprintf("%d sec", cmp.Or(settings.GetKillGraceS(), 30)))
 	line("Licenses", licenseList(settings.GetLicenses()))
 	line("MailDomain", value.Null(settings.GetMailDomain()))

@@ -130,6 +130,7 @@ func (u *usage) measureJob(ctx context.Context, cluster session.Cluster, row *re
 	isRequeued := status.GetAttempt() > 0 && row.Pending()
 	if status.GetAttempt() <= 1 && status.GetRestarts() == 0 && !isRequeued && status.GetNodeChange() == nil {
 		held := newAmounts(float64(status.GetNumCpus()), float64(status.GetMemoryMb()), float64(status.GetNumNodes()), float64(status.GetNumGpus()))
+		held[billing] = float64(row.Billing())
 		used.add(held, u.overlap(status.GetStartTime(), status.GetEndTime()))
 		return used, nil
 	}
@@ -149,6 +150,9 @@ func (u *usage) measureJob(ctx context.Context, cluster session.Cluster, row *re
 			released := newAmounts(float64(r.GetCpus()), float64(r.GetMemoryMb()), float64(r.GetNodes()), float64(r.GetGpus()))
 			used.add(released, u.overlap(attempt.GetStartTime(), change.GetTime()))
 		}
+	}
+	if status.GetNumCpus() > 0 { // Only the last placement has a price. Earlier ones pay the same for each CPU.
+		used[billing] *= float64(row.Billing()) / float64(status.GetNumCpus())
 	}
 	return used, nil
 }

@@ -2197,6 +2197,11 @@ type Partition struct {
 	Exclusive bool `protobuf:"varint,9,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
 	// Memory per CPU in MiB for jobs that request none; 0 means that no memory is allocated to such jobs.
 	DefaultMemoryPerCpuMb uint64 `protobuf:"varint,10,opt,name=default_memory_per_cpu_mb,json=defaultMemoryPerCpuMb,proto3" json:"default_memory_per_cpu_mb,omitempty"`
+	// Most memory per CPU in MiB, as Slurm's MaxMemPerCPU: a job that asks for more gets more CPUs. 0 means no limit. A job with several
+	// partitions follows the first (feature level 12).
+	MaxMemoryPerCpuMb uint64 `protobuf:"varint,640,opt,name=max_memory_per_cpu_mb,json=maxMemoryPerCpuMb,proto3" json:"max_memory_per_cpu_mb,omitempty"`
+	// Prices of its jobs; unset means PrioritySettings.billing (feature level 12).
+	Billing *Billing `protobuf:"bytes,641,opt,name=billing,proto3" json:"billing,omitempty"`
 	// Partition factor of its jobs' priority, relative to the highest value among all partitions.
 	PriorityFactor uint32 `protobuf:"varint,11,opt,name=priority_factor,json=priorityFactor,proto3" json:"priority_factor,omitempty"`
 	// What happens to its jobs when a partition of a higher tier needs their nodes; unspecified means Settings.preempt_mode.
@@ -2338,6 +2343,20 @@ func (x *Partition) GetDefaultMemoryPerCpuMb() uint64 {
 		return x.DefaultMemoryPerCpuMb
 	}
 	return 0
+}
+
+func (x *Partition) GetMaxMemoryPerCpuMb() uint64 {
+	if x != nil {
+		return x.MaxMemoryPerCpuMb
+	}
+	return 0
+}
+
+func (x *Partition) GetBilling() *Billing {
+	if x != nil {
+		return x.Billing
+	}
+	return nil
 }
 
 func (x *Partition) GetPriorityFactor() uint32 {
@@ -2504,7 +2523,8 @@ type Settings struct {
 	// Maximum number of pending and running jobs; default 1,000,000.
 	MaxActiveJobs uint32 `protobuf:"varint,12,opt,name=max_active_jobs,json=maxActiveJobs,proto3" json:"max_active_jobs,omitempty"`
 	// Absolute path of a program that runs as root on each node before a job's first task there. A non-zero exit code fails the
-	// preparation and counts against the node. Empty means none.
+	// preparation and counts against the node. Empty means none. The files that a pattern matches run in reverse alphabetical order,
+	// until one fails.
 	Prolog string `protobuf:"bytes,13,opt,name=prolog,proto3" json:"prolog,omitempty"`
 	// As prolog, but after a job's last task. A failure becomes a node condition.
 	Epilog string `protobuf:"bytes,14,opt,name=epilog,proto3" json:"epilog,omitempty"`
@@ -2620,6 +2640,10 @@ type Settings struct {
 	RequeueExit []uint32 `protobuf:"varint,64,rep,packed,name=requeue_exit,json=requeueExit,proto3" json:"requeue_exit,omitempty"`
 	// Exit codes of a batch script that requeue and hold its job, as Slurm's RequeueExitHold (feature level 11).
 	RequeueExitHold []uint32 `protobuf:"varint,65,rep,packed,name=requeue_exit_hold,json=requeueExitHold,proto3" json:"requeue_exit_hold,omitempty"`
+	// Batch jobs may be requeued only if they ask for it, as with Slurm's JobRequeue=0 (feature level 12).
+	RequeueOnRequest bool `protobuf:"varint,640,opt,name=requeue_on_request,json=requeueOnRequest,proto3" json:"requeue_on_request,omitempty"`
+	// Jobs get SLURM_KILL_BAD_EXIT=1 unless they set it, so that the first failed task ends a step of srun (feature level 12).
+	KillOnBadExit bool `protobuf:"varint,641,opt,name=kill_on_bad_exit,json=killOnBadExit,proto3" json:"kill_on_bad_exit,omitempty"`
 	// Seconds without progress after which a job with auto_resume and fast steps is ended if it shows no work either. The warning comes
 	// after a third of them. 0 means 210 (feature level 11).
 	HangStillS uint32 `protobuf:"varint,66,opt,name=hang_still_s,json=hangStillS,proto3" json:"hang_still_s,omitempty"`
@@ -3115,6 +3139,20 @@ func (x *Settings) GetRequeueExitHold() []uint32 {
 	return nil
 }
 
+func (x *Settings) GetRequeueOnRequest() bool {
+	if x != nil {
+		return x.RequeueOnRequest
+	}
+	return false
+}
+
+func (x *Settings) GetKillOnBadExit() bool {
+	if x != nil {
+		return x.KillOnBadExit
+	}
+	return false
+}
+
 func (x *Settings) GetHangStillS() uint32 {
 	if x != nil {
 		return x.HangStillS
@@ -3310,7 +3348,9 @@ type PrioritySettings struct {
 	// Half-life of past usage in seconds; 0 means 7 days.
 	HalfLifeS uint32 `protobuf:"varint,8,opt,name=half_life_s,json=halfLifeS,proto3" json:"half_life_s,omitempty"`
 	// Prices by which usage is counted. Unset means 1000 per GPU, or 50 per CPU for a job without GPUs.
-	Billing       *Billing `protobuf:"bytes,9,opt,name=billing,proto3" json:"billing,omitempty"`
+	Billing *Billing `protobuf:"bytes,9,opt,name=billing,proto3" json:"billing,omitempty"`
+	// A job pays only for its most expensive resource instead of the sum, as with Slurm's MAX_TRES (feature level 12).
+	BillLargest   bool `protobuf:"varint,640,opt,name=bill_largest,json=billLargest,proto3" json:"bill_largest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3409,6 +3449,13 @@ func (x *PrioritySettings) GetBilling() *Billing {
 	return nil
 }
 
+func (x *PrioritySettings) GetBillLargest() bool {
+	if x != nil {
+		return x.BillLargest
+	}
+	return false
+}
+
 // Billing prices resources, in thousandths per unit and second.
 type Billing struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3417,7 +3464,9 @@ type Billing struct {
 	// Price of a GPU.
 	Gpu uint32 `protobuf:"varint,2,opt,name=gpu,proto3" json:"gpu,omitempty"`
 	// Price of a GiB of memory.
-	MemoryGb      uint32 `protobuf:"varint,3,opt,name=memory_gb,json=memoryGb,proto3" json:"memory_gb,omitempty"`
+	MemoryGb uint32 `protobuf:"varint,3,opt,name=memory_gb,json=memoryGb,proto3" json:"memory_gb,omitempty"`
+	// Price of a node, whether or not the job has all of it (feature level 12).
+	Node          uint32 `protobuf:"varint,640,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3470,6 +3519,13 @@ func (x *Billing) GetGpu() uint32 {
 func (x *Billing) GetMemoryGb() uint32 {
 	if x != nil {
 		return x.MemoryGb
+	}
+	return 0
+}
+
+func (x *Billing) GetNode() uint32 {
+	if x != nil {
+		return x.Node
 	}
 	return 0
 }
@@ -6133,7 +6189,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x06quorum\x18\x04 \x01(\rR\x06quorum\x12!\n" +
 	"\fextension_ms\x18\x05 \x01(\rR\vextensionMs\x12\x1f\n" +
 	"\vpolls_peers\x18\x06 \x01(\bR\n" +
-	"pollsPeers\"\x8a\b\n" +
+	"pollsPeers\"\xf0\b\n" +
 	"\tPartition\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05nodes\x18\x02 \x01(\tR\x05nodes\x12\x1d\n" +
@@ -6147,7 +6203,9 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x04down\x18\b \x01(\bR\x04down\x12\x1c\n" +
 	"\texclusive\x18\t \x01(\bR\texclusive\x128\n" +
 	"\x19default_memory_per_cpu_mb\x18\n" +
-	" \x01(\x04R\x15defaultMemoryPerCpuMb\x12'\n" +
+	" \x01(\x04R\x15defaultMemoryPerCpuMb\x121\n" +
+	"\x15max_memory_per_cpu_mb\x18\x80\x05 \x01(\x04R\x11maxMemoryPerCpuMb\x121\n" +
+	"\abilling\x18\x81\x05 \x01(\v2\x16.muster.api.v1.BillingR\abilling\x12'\n" +
 	"\x0fpriority_factor\x18\v \x01(\rR\x0epriorityFactor\x12=\n" +
 	"\fpreempt_mode\x18\f \x01(\x0e2\x1a.muster.api.v1.PreemptModeR\vpreemptMode\x12&\n" +
 	"\x0fpreempt_grace_s\x18\r \x01(\rR\rpreemptGraceS\x12\x10\n" +
@@ -6167,7 +6225,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"autoResume\x12'\n" +
 	"\x0fenvironment_dir\x18\x19 \x01(\tR\x0eenvironmentDir\x12/\n" +
 	"\x13environment_version\x18\x1a \x01(\rR\x12environmentVersion\x12\x19\n" +
-	"\aobserve\x18\xf4\x03 \x01(\bR\aobserve\"\xc7\x18\n" +
+	"\aobserve\x18\xf4\x03 \x01(\bR\aobserve\"\xa0\x19\n" +
 	"\bSettings\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12&\n" +
 	"\x0ffence_window_ms\x18\x02 \x01(\rR\rfenceWindowMs\x12\"\n" +
@@ -6245,7 +6303,9 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\verror_rules\x18? \x03(\v2\x18.muster.api.v1.ErrorRuleR\n" +
 	"errorRules\x12!\n" +
 	"\frequeue_exit\x18@ \x03(\rR\vrequeueExit\x12*\n" +
-	"\x11requeue_exit_hold\x18A \x03(\rR\x0frequeueExitHold\x12 \n" +
+	"\x11requeue_exit_hold\x18A \x03(\rR\x0frequeueExitHold\x12-\n" +
+	"\x12requeue_on_request\x18\x80\x05 \x01(\bR\x10requeueOnRequest\x12(\n" +
+	"\x10kill_on_bad_exit\x18\x81\x05 \x01(\bR\rkillOnBadExit\x12 \n" +
 	"\fhang_still_s\x18B \x01(\rR\n" +
 	"hangStillS\x12$\n" +
 	"\x0ehang_working_s\x18C \x01(\rR\fhangWorkingS\x12*\n" +
@@ -6264,7 +6324,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"flagAfterS\x12$\n" +
 	"\x0ecancel_after_s\x18\x02 \x01(\rR\fcancelAfterS\x126\n" +
 	"\x17max_utilization_percent\x18\x03 \x01(\rR\x15maxUtilizationPercent\x12+\n" +
-	"\x11exempt_partitions\x18\x04 \x03(\tR\x10exemptPartitions\"\xde\x02\n" +
+	"\x11exempt_partitions\x18\x04 \x03(\tR\x10exemptPartitions\"\x82\x03\n" +
 	"\x10PrioritySettings\x12\x1d\n" +
 	"\n" +
 	"age_weight\x18\x01 \x01(\rR\tageWeight\x12\x1a\n" +
@@ -6277,11 +6337,13 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"qos_weight\x18\a \x01(\rR\tqosWeight\x12\x1e\n" +
 	"\vhalf_life_s\x18\b \x01(\rR\thalfLifeS\x120\n" +
-	"\abilling\x18\t \x01(\v2\x16.muster.api.v1.BillingR\abilling\"J\n" +
+	"\abilling\x18\t \x01(\v2\x16.muster.api.v1.BillingR\abilling\x12\"\n" +
+	"\fbill_largest\x18\x80\x05 \x01(\bR\vbillLargest\"_\n" +
 	"\aBilling\x12\x10\n" +
 	"\x03cpu\x18\x01 \x01(\rR\x03cpu\x12\x10\n" +
 	"\x03gpu\x18\x02 \x01(\rR\x03gpu\x12\x1b\n" +
-	"\tmemory_gb\x18\x03 \x01(\rR\bmemoryGb\"3\n" +
+	"\tmemory_gb\x18\x03 \x01(\rR\bmemoryGb\x12\x13\n" +
+	"\x04node\x18\x80\x05 \x01(\rR\x04node\"3\n" +
 	"\aLicense\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\"d\n" +
@@ -6676,83 +6738,84 @@ var file_muster_api_v1_cluster_proto_depIdxs = []int32{
 	61,  // 33: muster.api.v1.Node.repairs:type_name -> muster.api.v1.RepairRecord
 	56,  // 34: muster.api.v1.Node.delays_fencing_since:type_name -> google.protobuf.Timestamp
 	57,  // 35: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
-	6,   // 36: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	29,  // 37: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
-	62,  // 38: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
-	25,  // 39: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
-	6,   // 40: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	27,  // 41: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
-	28,  // 42: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
-	7,   // 43: muster.api.v1.Settings.one_fabric:type_name -> muster.api.v1.FabricRule
-	63,  // 44: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
-	24,  // 45: muster.api.v1.Settings.idle_gpus:type_name -> muster.api.v1.IdleGpuPolicy
-	64,  // 46: muster.api.v1.Settings.repairs:type_name -> muster.api.v1.RepairRule
-	54,  // 47: muster.api.v1.Settings.job_options:type_name -> muster.api.v1.SiteOption
-	23,  // 48: muster.api.v1.Settings.error_rules:type_name -> muster.api.v1.ErrorRule
-	65,  // 49: muster.api.v1.Settings.responses:type_name -> muster.api.v1.FindingRule
-	66,  // 50: muster.api.v1.ErrorRule.kind:type_name -> muster.api.v1.ErrorKind
-	26,  // 51: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
-	5,   // 52: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
-	1,   // 53: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
-	21,  // 54: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
-	22,  // 55: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
-	67,  // 56: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
-	68,  // 57: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
-	56,  // 58: muster.api.v1.ListNodesRequest.events_start_time:type_name -> google.protobuf.Timestamp
-	56,  // 59: muster.api.v1.ListNodesRequest.events_end_time:type_name -> google.protobuf.Timestamp
-	56,  // 60: muster.api.v1.NodeEvent.start_time:type_name -> google.protobuf.Timestamp
-	56,  // 61: muster.api.v1.NodeEvent.end_time:type_name -> google.protobuf.Timestamp
-	35,  // 62: muster.api.v1.NodeEvents.events:type_name -> muster.api.v1.NodeEvent
-	56,  // 63: muster.api.v1.NodeEvents.complete_time:type_name -> google.protobuf.Timestamp
-	18,  // 64: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
-	21,  // 65: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
-	69,  // 66: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
-	32,  // 67: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
-	33,  // 68: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
-	36,  // 69: muster.api.v1.ListNodesResponse.events:type_name -> muster.api.v1.NodeEvents
-	19,  // 70: muster.api.v1.UpdateNodesRequest.features:type_name -> muster.api.v1.NodeFeatures
-	70,  // 71: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	57,  // 72: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
-	68,  // 73: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
-	30,  // 74: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
-	31,  // 75: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
-	69,  // 76: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
-	45,  // 77: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
-	55,  // 78: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
-	41,  // 79: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
-	43,  // 80: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
-	56,  // 81: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
-	22,  // 82: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
-	71,  // 83: muster.api.v1.GetClusterResponse.attention:type_name -> muster.api.v1.Attention
-	44,  // 84: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
-	44,  // 85: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
-	56,  // 86: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
-	56,  // 87: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
-	30,  // 88: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
-	57,  // 89: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
-	57,  // 90: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
-	31,  // 91: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
-	31,  // 92: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
-	8,   // 93: muster.api.v1.SiteOption.type:type_name -> muster.api.v1.SiteOption.Type
-	34,  // 94: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
-	38,  // 95: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
-	40,  // 96: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
-	46,  // 97: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
-	48,  // 98: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
-	50,  // 99: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
-	52,  // 100: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
-	37,  // 101: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
-	39,  // 102: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
-	42,  // 103: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
-	47,  // 104: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
-	49,  // 105: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
-	51,  // 106: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
-	53,  // 107: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
-	101, // [101:108] is the sub-list for method output_type
-	94,  // [94:101] is the sub-list for method input_type
-	94,  // [94:94] is the sub-list for extension type_name
-	94,  // [94:94] is the sub-list for extension extendee
-	0,   // [0:94] is the sub-list for field type_name
+	26,  // 36: muster.api.v1.Partition.billing:type_name -> muster.api.v1.Billing
+	6,   // 37: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	29,  // 38: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
+	62,  // 39: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
+	25,  // 40: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
+	6,   // 41: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	27,  // 42: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
+	28,  // 43: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
+	7,   // 44: muster.api.v1.Settings.one_fabric:type_name -> muster.api.v1.FabricRule
+	63,  // 45: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
+	24,  // 46: muster.api.v1.Settings.idle_gpus:type_name -> muster.api.v1.IdleGpuPolicy
+	64,  // 47: muster.api.v1.Settings.repairs:type_name -> muster.api.v1.RepairRule
+	54,  // 48: muster.api.v1.Settings.job_options:type_name -> muster.api.v1.SiteOption
+	23,  // 49: muster.api.v1.Settings.error_rules:type_name -> muster.api.v1.ErrorRule
+	65,  // 50: muster.api.v1.Settings.responses:type_name -> muster.api.v1.FindingRule
+	66,  // 51: muster.api.v1.ErrorRule.kind:type_name -> muster.api.v1.ErrorKind
+	26,  // 52: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
+	5,   // 53: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
+	1,   // 54: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
+	21,  // 55: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
+	22,  // 56: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
+	67,  // 57: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
+	68,  // 58: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
+	56,  // 59: muster.api.v1.ListNodesRequest.events_start_time:type_name -> google.protobuf.Timestamp
+	56,  // 60: muster.api.v1.ListNodesRequest.events_end_time:type_name -> google.protobuf.Timestamp
+	56,  // 61: muster.api.v1.NodeEvent.start_time:type_name -> google.protobuf.Timestamp
+	56,  // 62: muster.api.v1.NodeEvent.end_time:type_name -> google.protobuf.Timestamp
+	35,  // 63: muster.api.v1.NodeEvents.events:type_name -> muster.api.v1.NodeEvent
+	56,  // 64: muster.api.v1.NodeEvents.complete_time:type_name -> google.protobuf.Timestamp
+	18,  // 65: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
+	21,  // 66: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
+	69,  // 67: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
+	32,  // 68: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
+	33,  // 69: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
+	36,  // 70: muster.api.v1.ListNodesResponse.events:type_name -> muster.api.v1.NodeEvents
+	19,  // 71: muster.api.v1.UpdateNodesRequest.features:type_name -> muster.api.v1.NodeFeatures
+	70,  // 72: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	57,  // 73: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
+	68,  // 74: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
+	30,  // 75: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
+	31,  // 76: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
+	69,  // 77: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
+	45,  // 78: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
+	55,  // 79: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
+	41,  // 80: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
+	43,  // 81: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
+	56,  // 82: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
+	22,  // 83: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
+	71,  // 84: muster.api.v1.GetClusterResponse.attention:type_name -> muster.api.v1.Attention
+	44,  // 85: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
+	44,  // 86: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
+	56,  // 87: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
+	56,  // 88: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
+	30,  // 89: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
+	57,  // 90: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
+	57,  // 91: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
+	31,  // 92: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
+	31,  // 93: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
+	8,   // 94: muster.api.v1.SiteOption.type:type_name -> muster.api.v1.SiteOption.Type
+	34,  // 95: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
+	38,  // 96: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
+	40,  // 97: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
+	46,  // 98: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
+	48,  // 99: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
+	50,  // 100: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
+	52,  // 101: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
+	37,  // 102: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
+	39,  // 103: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
+	42,  // 104: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
+	47,  // 105: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
+	49,  // 106: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
+	51,  // 107: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
+	53,  // 108: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
+	102, // [102:109] is the sub-list for method output_type
+	95,  // [95:102] is the sub-list for method input_type
+	95,  // [95:95] is the sub-list for extension type_name
+	95,  // [95:95] is the sub-list for extension extendee
+	0,   // [0:95] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_cluster_proto_init) }

@@ -5696,6 +5696,9 @@ type JobStatus struct {
 	NumNodes uint32 `protobuf:"varint,19,opt,name=num_nodes,json=numNodes,proto3" json:"num_nodes,omitempty"`
 	// Number of CPUs of the current or last placement.
 	NumCpus uint32 `protobuf:"varint,20,opt,name=num_cpus,json=numCpus,proto3" json:"num_cpus,omitempty"`
+	// Price of a second of the current or last placement, in thousandths, before the usage factor of its QOS. Unset unless the site
+	// has set prices (feature level 12).
+	Price *uint64 `protobuf:"varint,640,opt,name=price,proto3,oneof" json:"price,omitempty"`
 	// Number of GPUs of the current or last placement.
 	NumGpus uint32 `protobuf:"varint,21,opt,name=num_gpus,json=numGpus,proto3" json:"num_gpus,omitempty"`
 	// Consecutive launch failures; reset by a start.
@@ -5967,6 +5970,13 @@ func (x *JobStatus) GetNumNodes() uint32 {
 func (x *JobStatus) GetNumCpus() uint32 {
 	if x != nil {
 		return x.NumCpus
+	}
+	return 0
+}
+
+func (x *JobStatus) GetPrice() uint64 {
+	if x != nil && x.Price != nil {
+		return *x.Price
 	}
 	return 0
 }
@@ -15162,7 +15172,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\xd3\x18\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xf9\x18\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -15187,7 +15197,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\fcancelled_by\x18\x11 \x01(\rR\vcancelledBy\x12\x1b\n" +
 	"\tnode_list\x18\x12 \x01(\tR\bnodeList\x12\x1b\n" +
 	"\tnum_nodes\x18\x13 \x01(\rR\bnumNodes\x12\x19\n" +
-	"\bnum_cpus\x18\x14 \x01(\rR\anumCpus\x12\x19\n" +
+	"\bnum_cpus\x18\x14 \x01(\rR\anumCpus\x12\x1a\n" +
+	"\x05price\x18\x80\x05 \x01(\x04H\x00R\x05price\x88\x01\x01\x12\x19\n" +
 	"\bnum_gpus\x18\x15 \x01(\rR\anumGpus\x12'\n" +
 	"\x0flaunch_failures\x18\x16 \x01(\rR\x0elaunchFailures\x129\n" +
 	"\n" +
@@ -15250,7 +15261,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x14verified_checkpoints\x18\xfc\x02 \x01(\v2\".muster.api.v1.VerifiedCheckpointsR\x13verifiedCheckpoints\x12)\n" +
 	"\x10evaluated_job_id\x18\xfd\x02 \x01(\rR\x0eevaluatedJobId\x12 \n" +
 	"\vfailed_node\x18\xb0\x04 \x01(\tR\n" +
-	"failedNode\"\xef\x03\n" +
+	"failedNodeB\b\n" +
+	"\x06_price\"\xef\x03\n" +
 	"\bObstacle\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.muster.api.v1.Obstacle.KindR\x04kind\x12<\n" +
 	"\bresource\x18\x02 \x01(\x0e2 .muster.api.v1.Obstacle.ResourceR\bresource\"\xa4\x01\n" +
@@ -16817,6 +16829,7 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_job_proto_msgTypes[15].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[19].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[28].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[30].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[32].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[39].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[40].OneofWrappers = []any{}

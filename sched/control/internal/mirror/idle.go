@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/fsm/tally"
@@ -32,13 +33,14 @@ func (m *Mirror) TrialRestart(v *fsm.View, running *apiv1.Job, limitS uint32) sc
 	job.Request.Spares, job.Request.SparePercent = 0, 0 // No restart waits for spares.
 	ownKeys, ownUse := heldBy(v, j.Id)
 	for q, draw := range quotasOf(v, j, job.Partitions) {
-		sum := v.Sums().Of(q.Key)
+		sum := quota.InUse(v, q.Key)
 		if q.Key.Kind == tally.License { // Like nodes, licences become free when other jobs end.
 			sum = tally.Use{}
 		} else if slices.Contains(ownKeys, q.Key) {
+			sum.Nodes = max(sum.Nodes, ownUse.Nodes) // Components of the job may share a node.
 			sum = sum.Less(ownUse)
 		}
-		m.view.SetQuota(quotaWith(&q, sum))
+		m.view.SetQuota(quotaWith(v, &q, sum))
 		job.Draws = append(job.Draws, draw)
 	}
 	return job

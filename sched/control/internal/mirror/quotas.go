@@ -123,13 +123,14 @@ func (m *Mirror) removeDraws(id sched.JobID) {
 // followQuotaUse tells the planner how much of each quota is in use.
 func (m *Mirror) followQuotaUse(v *fsm.View) {
 	for _, q := range m.quotas.known {
-		m.view.SetQuota(quotaWith(&q.Quota, v.Sums().Of(q.Key)))
+		m.view.SetQuota(quotaWith(v, &q.Quota, quota.InUse(v, q.Key)))
 	}
 }
 
 // quotaWith translates a quota of which the given sum is in use.
-func quotaWith(q *quota.Quota, sum tally.Use) sched.Quota {
+func quotaWith(v *fsm.View, q *quota.Quota, sum tally.Use) sched.Quota {
 	limits := perJobLimits(q)
+	limits.CountsNodesOnce = v.Level() >= level.SharedNodes
 	limits.Most, limits.Used, limits.Exhausted = useOf(q.Most()), useOf(q.Used(sum)), q.Exhausted(sum)
 	return limits
 }
