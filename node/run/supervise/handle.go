@@ -210,7 +210,7 @@ func (s *supervisor) signal(q *supervisorv1.Signal) (refusal string) {
 	case q.VictimRank != nil:
 		s.killProgram(q.GetVictimRank())
 	case number != 0 && q.GetSparesNone():
-		s.tree.signal(s.groups(), unix.Signal(number))
+		s.signalWholeScript(unix.Signal(number))
 	case number != 0:
 		s.deliverOrdered(q.GetSignal(), q.GetScriptSignal(), q.GetTree())
 	case s.tasks[0].plan.GetRank() == 0:

@@ -16,6 +16,8 @@ type leftovers struct {
 	letSave bool
 	// terminated is set once they got SIGTERM because their task left during a grace period.
 	terminated bool
+	// signalled is set once a signal went to the script and to the job's steps alike, as with scancel --full.
+	signalled bool
 	// draining is set once everything but srun was killed.
 	draining bool
 }
@@ -33,6 +35,9 @@ func (s *supervisor) awaitLeftovers() {
 	case s.maySave():
 		l.killAt = 0
 		s.terminateLeftovers()
+	case l.signalled && slices.ContainsFunc(s.tree.members(), isSrun):
+		// The script's trap may be quicker than the handlers of the steps, whose output still has to pass through srun.
+		l.killAt = l.since.add(s.times.Drain)
 	default:
 		l.killAt = l.since.add(s.times.Leftover)
 	}

@@ -115,6 +115,18 @@ func (s *supervisor) deliver(sig unix.Signal, r reach, trees taskTrees) {
 	}
 }
 
+// signalWholeScript signals the processes of a batch script whose steps get the same signal from their own supervisors, as with
+// scancel --full. An srun would only forward SIGUSR1 and SIGUSR2, so that its tasks got them twice.
+func (s *supervisor) signalWholeScript(sig unix.Signal) {
+	s.leftovers.signalled = true
+	members := s.tree.members()
+	if isForwarded := sig == unix.SIGUSR1 || sig == unix.SIGUSR2; isForwarded && slices.ContainsFunc(members, isSrun) {
+		signalProcesses(slices.DeleteFunc(members, isSrun), nil, sig, nil)
+	} else {
+		signalProcesses(members, s.groups(), sig, nil)
+	}
+}
+
 func pidsOf(processes []*recipients.Process) []int {
 	pids := make([]int, len(processes))
 	for i, p := range processes {

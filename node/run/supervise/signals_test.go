@@ -5,9 +5,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/muster-hpc/muster/node/run/supervise"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
@@ -124,4 +126,31 @@ func TestAPausedTorchrunIsKilledWithItsStep(t *testing.T) {
 	s.send(&supervisorv1.Grace{Signal: always})
 	s.send(&supervisorv1.Terminate{})
 	wantExit(t, s.ended(), 0, "0:15")
+}
+
+func TestAnSrunOutlastsAScriptThatASignalForTheWholeJobHasEnded(t *testing.T) {
+	for name, isForWholeJob := range map[string]bool{"scancel --full": true, "scancel --batch": false} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			s := launch(t, normal, shell(`cd `+dir+`; ln -s /bin/sh srun; trap exit USR1
+				./srun -c 'trap "echo forwarded" USR1; echo ready; until [ -e finish ]; do sleep 0.01; done; echo late' & wait`))
+			s.start()
+			s.ready()
+			s.send(&supervisorv1.Signal{Signal: usr1, SparesNone: isForWholeJob})
+			want := "ready\n"
+			if isForWholeJob {
+				s.await("the script has ended", func(state *supervisorv1.StepState) bool { return state.GetTasks()[0].GetEnded() })
+				outlasted := time.Now().Add(2 * supervise.DefaultTimes.Leftover)
+				eventually(t, "a daemon would have been killed", func() bool { return time.Now().After(outlasted) })
+				if err := os.WriteFile(filepath.Join(dir, "finish"), nil, 0o644); err != nil {
+					t.Fatal(err)
+				}
+				want += "late\n"
+			}
+			s.ended()
+			if got := s.file("out.0"); got != want {
+				t.Errorf("output %q, want %q", got, want)
+			}
+		})
+	}
 }
