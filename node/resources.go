@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/node/internal/binding"
+	"github.com/muster-hpc/muster/node/internal/confine"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -33,4 +34,15 @@ func Detect() (*apiv1.NodeSpec, error) {
 		spec.BootTime = timestamppb.New(time.Now().Add(-time.Duration(info.Uptime) * time.Second).Truncate(time.Second))
 	}
 	return spec, nil
+}
+
+// OfferCores makes each core one CPU of a detected specification.
+func OfferCores(spec *apiv1.NodeSpec) error {
+	cores, err := confine.CountCores()
+	if err != nil {
+		return err
+	}
+	spec.Cpus = uint32(cores)
+	spec.CoresPerSocket, spec.ThreadsPerCore, spec.ThreadStride = spec.Cpus/spec.Sockets, 1, 0
+	return nil
 }

@@ -67,7 +67,8 @@ func (s *step) newSignal(order *apiv1.SignalOrder) *supervisorv1.Signal {
 	}
 }
 
-// recoveryVariables are the variables that the actions of a job's policy need. The user's and the site's values win.
+// recoveryVariables are the variables that the actions of a job's policy and the site's settings need.
+// The user's and the site's values win.
 func recoveryVariables(order *nodev1.DesiredAttempt, settings *apiv1.Settings) (variables []string) {
 	spec := order.GetJob().GetSpec()
 	if policy.Acts(spec, policy.Crash) {
@@ -78,7 +79,7 @@ func recoveryVariables(order *nodev1.DesiredAttempt, settings *apiv1.Settings) (
 		saveS := max(settings.GetPreemptGraceS(), spec.GetWarnSignal().GetLeadS(), 30) + order.GetKillGraceS()
 		variables = append(variables, fmt.Sprint("TORCH_ELASTIC_SHUTDOWN_TIMEOUT=", saveS))
 	}
-	if crashEndsStep(spec, settings) {
+	if crashEndsStep(spec, settings) || settings.GetKillOnBadExit() {
 		variables = append(variables, "SLURM_KILL_BAD_EXIT=1")
 	}
 	return variables

@@ -46,6 +46,8 @@ type declared struct {
 	Gres         []string `json:"gres"`
 	Cgroups      string   `json:"cgroups"`
 	PrivateTmp   bool     `json:"private_tmp"`
+	// CoresAsCPUs counts the machine's cores instead of its hardware threads.
+	CoresAsCPUs bool `json:"cores_as_cpus"`
 	// RealMemory is how much of the machine's own memory jobs may use. Unlike Memory it does not make the node a declared one.
 	RealMemory string `json:"real_memory"`
 	// TmpFS is a directory whose file system is the node's temporary disk; empty means /tmp.
@@ -154,6 +156,9 @@ func (d *declared) check(prefix string) error {
 	if d.Threads < 0 || d.Threads > 0 && (d.CPUs == 0 || d.CPUs%d.Threads != 0) {
 		return fmt.Errorf("%d threads per core are declared: %scpus must be a multiple of that", d.Threads, prefix)
 	}
+	if d.CoresAsCPUs && d.CPUs > 0 {
+		return fmt.Errorf("%scpus declares CPUs and %scores-as-cpus counts the detected ones: give one of them", prefix, prefix)
+	}
 	if _, err := parseMB(d.Memory); err != nil {
 		return fmt.Errorf("%smemory: %w", prefix, err)
 	}
@@ -184,6 +189,11 @@ func (d *declared) spec(bound string) (spec *apiv1.NodeSpec, bind bool, err erro
 	}
 	if ip := net.ParseIP(spec.TaskAddress); spec.TaskAddress == "" || ip != nil && ip.IsUnspecified() {
 		return nil, false, fmt.Errorf("%q is not reachable from other hosts: set --advertise and --task-address", spec.AgentAddress)
+	}
+	if d.CoresAsCPUs {
+		if err := node.OfferCores(spec); err != nil {
+			return nil, false, fmt.Errorf("%w; remove --cores-as-cpus", err)
+		}
 	}
 	if d.CPUs > 0 {
 		spec.Cpus, spec.Declared = uint32(d.CPUs), true

@@ -181,12 +181,13 @@ func parse(args []string, help io.Writer) (_ *options, err error) {
 	fs.StringVar(&one.TaskAddress, "task-address", "", "`host` at which tasks on other nodes reach this node's tasks (default: the host of --advertise)")
 	fs.Var((*daemonconfig.CommaList)(&one.Controllers), "controllers", "comma-separated API `addresses` of the controllers")
 	fs.IntVar(&one.Threads, "threads-per-core", 0, "`number` of hardware threads per core, for CPUs declared with --cpus")
+	fs.BoolVar(&one.CoresAsCPUs, "cores-as-cpus", false, "offer one CPU for each detected core; a job gets all hardware threads of its cores")
 	fs.IntVar(&one.CPUs, "cpus", 0, "declare this `number` of CPUs instead of detecting them")
 	fs.StringVar(&one.Memory, "memory", "", "declare this `size` of memory (512G) instead of detecting it; disables cgroups and GPU detection\n"+
 		"unless --cgroups and --gpu-probe enable them (on a real node use --real-memory)")
 	fs.StringVar(&one.RealMemory, "real-memory", "", "`size` of the memory that jobs can allocate (default: the memory of NUMA nodes with CPUs, minus a reserve)")
 	fs.IntVar(&one.GPUs, "gpus", 0, "declare this `number` of GPUs instead of detecting them")
-	fs.StringVar(&one.GPUType, "gpu-type", "", "`type` of the declared GPUs, for example h100")
+	fs.StringVar(&one.GPUType, "gpu-type", "", "`type` by which jobs ask for the node's GPUs, for example h100 (default: detected)")
 	var probe string
 	fs.StringVar(&probe, "gpu-probe", "", "`program` and arguments for GPU detection, or none (default: $"+probeVariable+", then muster-gpu\n"+
 		"next to this program unless resources are declared)")

@@ -50,6 +50,8 @@ type Config struct {
 	BootID string
 	// Only has the indexes or UUIDs of the GPUs and MIG instances to watch, on a machine that is shared; nil means all.
 	Only []string
+	// Type replaces the detected type of whole GPUs; empty keeps it. MIG instances keep their profiles.
+	Type string
 	// Log is where it says what happens.
 	Log *slog.Logger
 }
@@ -200,6 +202,11 @@ func (m *Monitor) take(e *nodev1.GpuEvent, now time.Time) {
 	}
 	switch what := e.What.(type) {
 	case *nodev1.GpuEvent_Inventory:
+		for _, device := range what.Inventory.GetDevices() {
+			if m.cfg.Type != "" && device.Mig == nil {
+				device.Type = m.cfg.Type
+			}
+		}
 		m.takeInventory(what.Inventory, now)
 	case *nodev1.GpuEvent_Health:
 		if what.Health.Unknown != nil {

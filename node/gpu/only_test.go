@@ -34,3 +34,16 @@ func TestAMonitorOfSomeGPUsKnowsNothingOfTheOthers(t *testing.T) {
 		}
 	}
 }
+
+func TestTheSitesTypeReplacesThatOfWholeGPUsOnly(t *testing.T) {
+	m := Open(Config{Type: "hopper", BootID: "boot", Log: slog.New(slog.DiscardHandler)})
+	inventory := &nodev1.GpuInventory{Devices: []*nodev1.GpuDevice{
+		{Index: 0, Uuid: "GPU-a", Type: "h100"},
+		{Index: 1, Uuid: "MIG-b", Type: "1g.10gb", Mig: &nodev1.GpuMig{ParentUuid: "GPU-b"}},
+	}}
+	m.take(&nodev1.GpuEvent{What: &nodev1.GpuEvent_Inventory{Inventory: inventory}}, time.Now())
+	known, _ := m.Inventory()
+	if devices := known.GetDevices(); len(devices) != 2 || devices[0].Type != "hopper" || devices[1].Type != "1g.10gb" {
+		t.Errorf("the devices are %v", devices)
+	}
+}

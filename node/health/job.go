@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -143,9 +145,30 @@ func (c *Checks) prologTimeout() time.Duration {
 	return cmp.Or(time.Duration(c.settings.PrologTimeoutS)*time.Second, defaultPrologTimeout)
 }
 
+// runInTurn is a script that runs its arguments until one fails.
+const runInTurn = `for program; do "$program" || exit; done`
+
+// commandFor returns the command for a prolog or an epilog. As in Slurm, the files that a pattern matches run in reverse alphabetical
+// order. A pattern without a match is left as it is and fails to start: the site's directory may be missing.
+func commandFor(program string) []string {
+	if _, err := os.Stat(program); err == nil {
+		return []string{program}
+	}
+	matches, _ := filepath.Glob(program) // A malformed pattern has no match.
+	isHidden := func(path string) bool { return strings.HasPrefix(filepath.Base(path), ".") }
+	if !isHidden(program) {
+		matches = slices.DeleteFunc(matches, isHidden)
+	}
+	if len(matches) == 0 {
+		return []string{program}
+	}
+	slices.Reverse(matches)
+	return append([]string{"/bin/sh", "-c", runInTurn, "sh"}, matches...)
+}
+
 // prolog runs the prolog. Its failure is the node's; what else it says in JSON are conditions.
 func (c *Checks) prolog(ctx context.Context, program string, env []string, timeout time.Duration) error {
-	r := c.run.run(ctx, ownerProlog, []string{program}, env, timeout)
+	r := c.run.run(ctx, ownerProlog, commandFor(program), env, timeout)
 	switch {
 	case r.cut:
 		return fmt.Errorf("the prolog %s timed out: %w", program, ctx.Err())
@@ -229,7 +252,7 @@ func (c *Checks) AfterFailure(ctx context.Context) bool {
 
 // epilog runs the epilog; false if the context ended it.
 func (c *Checks) epilog(ctx context.Context, program string, env []string, timeout time.Duration) bool {
-	r := c.run.run(ctx, ownerEpilog, []string{program}, env, timeout)
+	r := c.run.run(ctx, ownerEpilog, commandFor(program), env, timeout)
 	if r.cut {
 		return false
 	}

@@ -72,8 +72,12 @@ func (b Binder) LayOut(order *nodev1.DesiredAttempt, step *nodev1.DesiredStep, s
 
 // bindPart chooses the devices of the tasks of a part, of which the first has the given local id.
 func (b Binder) bindPart(l *Layout, p environ.Portion, first int) error {
+	perTask := max(1, int(p.Resources.GetCpusPerTask()))
+	if !p.Resources.GetOneThreadPerCore() {
+		perTask *= b.cpus.ThreadsPerCPU()
+	}
 	cpu, err := bind.CPUs(bind.CPURequest{
-		Topology: b.topology, CPUs: p.CPUs, Tasks: len(p.Ranks), PerTask: int(p.Resources.GetCpusPerTask()),
+		Topology: b.topology, CPUs: p.CPUs, Tasks: len(p.Ranks), PerTask: perTask,
 		Bind: p.Options.GetCpuBind(), Distribution: p.Options.GetDistribution(), OneThreadPerCore: p.Resources.GetOneThreadPerCore(),
 	})
 	if err != nil {

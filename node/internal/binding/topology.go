@@ -24,9 +24,11 @@ func TopologyOf(spec *apiv1.NodeSpec, detected bool) bind.Topology {
 
 // renumber indexes a node's topology by the machine's numbers, which users' masks and the kernel use.
 func renumber(t bind.Topology, cpus confine.CPUNumbers) (onMachine bind.Topology) {
-	for i, cpu := range cpus {
-		gap := make(bind.Topology, cpu-len(onMachine))
-		onMachine = append(append(onMachine, gap...), t[i])
+	for i, threads := range cpus {
+		for _, cpu := range threads {
+			onMachine = append(onMachine, make(bind.Topology, max(0, cpu+1-len(onMachine)))...)
+			onMachine[cpu] = t[i]
+		}
 	}
 	return onMachine
 }
@@ -35,7 +37,8 @@ func renumber(t bind.Topology, cpus confine.CPUNumbers) (onMachine bind.Topology
 func places(root string, cpus confine.CPUNumbers) (bind.Topology, error) {
 	t := make(bind.Topology, len(cpus))
 	coreNumbers := make(map[[2]int]int)
-	for i, cpu := range cpus {
+	for i, threads := range cpus {
+		cpu := threads[0]
 		var at [2]int
 		for k, name := range []string{"physical_package_id", "core_id"} {
 			b, err := os.ReadFile(filepath.Join(root, "cpu"+strconv.Itoa(cpu), "topology", name))

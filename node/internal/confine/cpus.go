@@ -2,6 +2,7 @@ package confine
 
 import (
 	"os"
+	"slices"
 	"sync"
 
 	"golang.org/x/sys/unix"
@@ -21,28 +22,44 @@ var allowedCPUs = sync.OnceValue(func() (cpus []int) {
 	return cpus
 })
 
-// CPUNumbers has the machine's number of each of a node's CPUs, which the controllers count from 0. They differ where the agent
-// has only a part of the machine, as inside a Slurm job.
-type CPUNumbers []int
+// CPUNumbers has the machine's numbers of each of a node's CPUs, which the controllers count from 0. They differ where the agent
+// has only a part of the machine, as inside a Slurm job. A CPU has several on a node that offers its cores as CPUs.
+type CPUNumbers [][]int
 
 // CPUNumbers returns those of the node.
 func (n Node) CPUNumbers() CPUNumbers {
 	numbers := make(CPUNumbers, n.Spec.GetCpus())
-	if n.BindCPUs && len(allowedCPUs()) == len(numbers) {
-		return allowedCPUs()
+	isEachThread := n.BindCPUs && len(allowedCPUs()) == len(numbers)
+	if n.BindCPUs && !isEachThread {
+		if cores, err := allowedCores(); err == nil && len(cores) == len(numbers) {
+			return cores
+		}
 	}
 	for i := range numbers {
-		numbers[i] = i
+		numbers[i] = []int{i}
+		if isEachThread {
+			numbers[i][0] = allowedCPUs()[i]
+		}
 	}
 	return numbers
 }
 
+// ThreadsPerCPU returns how many of the machine's CPUs one of the node's stands for, at least.
+func (numbers CPUNumbers) ThreadsPerCPU() int {
+	if len(numbers) == 0 {
+		return 1
+	}
+	return len(slices.MinFunc(numbers, func(a, b []int) int { return len(a) - len(b) }))
+}
+
 // OnMachine translates a mask of the controllers.
 func (numbers CPUNumbers) OnMachine(mask notation.Mask) notation.Mask {
-	cpus := mask.Devices()
-	for i, cpu := range cpus {
+	var cpus []int
+	for _, cpu := range mask.Devices() {
 		if cpu < len(numbers) {
-			cpus[i] = numbers[cpu]
+			cpus = append(cpus, numbers[cpu]...)
+		} else {
+			cpus = append(cpus, cpu)
 		}
 	}
 	return notation.MaskOf(cpus...)
