@@ -92,12 +92,12 @@ func TestUsageReservationsAndHistoryComeOverFromSlurm(t *testing.T) {
 	usage := s.await("sshare -nP -A physics -u nobody -o User,RawUsage", `^nobody\|([1-9]\d+)`)[1]
 	s.runAs(root, onPage(t, "the export"))
 
-	s.write("pool.yaml", "partitions: [{name: gpu, nodes: ALL, default: true}]\n"+
+	s.write("pool.yaml", "partitions: [{name: gpu, nodes: ALL, default: true}]\nsettings: {priority: {billing: {cpu: 1000}}}\n"+
 		"node_pools: [{name: p, nodes: 'n[1-3]', shape: {cpus: 8, memory: 16000M, gpus: 4}, programs: {resume: /bin/true, suspend: /bin/true}}]\n")
 	muster("muster apply -f pool.yaml --prune; " + accounts + onPage(t, "the import"))
 	var got, want float64
 	_, err := fmt.Sscan(muster("sshare -nP -a -A physics -o User,RawUsage | sed -n 's/nobody|//p'")+" "+usage, &got, &want)
-	if must(t, err); got < 49*want || got > 51*want {
+	if must(t, err); got < 0.98*want-1 || got > 1.02*want {
 		t.Errorf("Slurm's usage is %v, and Muster's %v", want, got)
 	}
 	const listing = "scontrol -o show reservation | grep -oE '(ReservationName|StartTime|EndTime|NodeCnt|Users|Accounts)=[^ ]*' | paste -s | sed 's/Reservation/\\n/g' | tr -d '\\t' | sort"

@@ -343,10 +343,7 @@ func (im *importer) completeQos() {
 	for _, p := range im.cluster.Partitions {
 		refer(slices.Concat(p.AllowQos, p.DenyQos), p.Qos)
 	}
-	// Jobs without a QOS are "normal" by themselves, but get the limits of a QOS of that name only as their default.
-	im.cluster.Qos = slices.DeleteFunc(im.cluster.Qos, func(qos *apiv1.Qos) bool {
-		return proto.Equal(qos, &apiv1.Qos{Name: quota.Normal, Description: qos.Description})
-	})
+	// Jobs without a QOS get the name and the limits of "normal" only if that is their default.
 	if len(im.cluster.Accounts) > 0 && im.findQos(quota.Normal) != nil {
 		root := im.cluster.Accounts[0]
 		if root.DefaultQos == "" && (root.Qos == nil || slices.Contains(root.Qos, quota.Normal)) {

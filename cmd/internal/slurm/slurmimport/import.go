@@ -34,7 +34,7 @@ type Sources struct {
 type Result struct {
 	Cluster *apiv1.ClusterFile
 	Agents  []AgentGroup
-	// Notes are ordered by kind, file and line.
+	// Notes are ordered by kind, file and line, after those with an effect.
 	Notes []Note
 }
 
@@ -105,6 +105,7 @@ func Import(sources Sources) (*Result, error) {
 	}
 	slices.SortStableFunc(im.notes, func(a, b Note) int {
 		return cmp.Or(
+			cmp.Compare(min(len(b.Effect), 1), min(len(a.Effect), 1)),
 			cmp.Compare(slices.Index(Kinds, a.Kind), slices.Index(Kinds, b.Kind)),
 			cmp.Compare(slices.Index(im.files, a.File), slices.Index(im.files, b.File)),
 			cmp.Compare(a.Line, b.Line))
@@ -132,10 +133,18 @@ func (im *importer) collectGlobals(statements []statement) {
 		}
 		for _, f := range s {
 			if earlier := im.globals.find(f.key); earlier != nil && !f.is("SlurmctldHost") {
-				im.note(NotNeeded, earlier, "a later line sets the key again")
+				im.noteRepeated(earlier)
 			}
 			im.globals = append(im.globals, f)
 		}
+	}
+}
+
+func (im *importer) noteRepeated(earlier *field) {
+	if earlier.matchesAny("Prolog Epilog") {
+		im.note(NotCarried, earlier, "recent releases of Slurm run every such line, and Muster only the last; name them all with one pattern")
+	} else {
+		im.note(NotNeeded, earlier, "a later line sets the key again")
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/cmd/internal/config/clusterfile"
+	"github.com/muster-hpc/muster/fsm/priority"
 )
 
 var update = flag.Bool("update", false, "rewrite the expected files in testdata")
@@ -71,7 +72,18 @@ func TestEachLineIsCarriedOrNamed(t *testing.T) {
 		{conf: "MpiDefault=pmix_v4", inFile: "mpi_default: pmix"},
 		{conf: "MpiDefault=none", inFile: "mpi_default: none"},
 		{conf: "PriorityWeightPartition=5\nPartitionName=p Nodes=ALL", inFile: "priority_factor: 1"},
-		{conf: `PartitionName=p Nodes=ALL TRESBillingWeights="CPU=1.0,Mem=0.25G,Node=2"`, inFile: "memory_gb: 250", inReport: "node=2 is not billed"},
+		{conf: `PartitionName=p Nodes=ALL TRESBillingWeights="CPU=1.0,Mem=0.25G,License/a=2"`, inFile: "memory_gb: 250", inReport: "license/a=2 is not billed"},
+		{conf: `PartitionName=p Nodes=ALL TRESBillingWeights="CPU=0.0004"`, inFile: "billing: {}", inReport: "cpu=0.0004 is rounded"},
+		{conf: "NodeName=n1 Gres=gpu:A100:4\nPartitionName=p Nodes=n1 TRESBillingWeights=GRES/gpu=1,GRES/gpu:a100=2,GRES/gpu:t4=9", inFile: "gpu: 3000"},
+		{conf: "NodeName=n1 Gres=gpu:a100:4,gpu:t4:1\nPartitionName=p Nodes=n1 TRESBillingWeights=GRES/gpu:t4=9", inReport: "its own partition"},
+		{conf: "PriorityFlags=MAX_TRES,NO_FAIR_TREE", inFile: "bill_largest: true", inReport: "NO_FAIR_TREE is not supported"},
+		{conf: "NodeName=n1 Gres=gpu:A100:4", inFile: "gpu-type: a100"},
+		{conf: "NodeName=n1 CPUs=4 CoresPerSocket=4 ThreadsPerCore=2", inFile: "cores-as-cpus: true"},
+		{conf: "NodeName=n1 CPUs=8 CoresPerSocket=4 ThreadsPerCore=2", inReport: "ThreadsPerCore=2: Slurm rounds"},
+		{conf: "MaxMemPerCPU=4096\nPartitionName=p Nodes=ALL", inFile: "max_memory_per_cpu: "},
+		{conf: "JobRequeue=0", inFile: "requeue_on_request: true"},
+		{conf: "KillOnBadExit=1", inFile: "kill_on_bad_exit: true", inReport: "login hosts"},
+		{conf: "Epilog=/a\nEpilog=/epilog.d/*", inFile: "/epilog.d/*", inReport: ":1: Epilog=/a: recent releases"},
 		{conf: "HealthCheckProgram=/usr/sbin/nhc\nHealthCheckInterval=60", inFile: "interval: 1m", inReport: "exit code"},
 		{conf: "HealthCheckProgram=/usr/sbin/nhc\nHealthCheckNodeState=START_ONLY", inFile: "muster-boot-check", inReport: "after each boot"},
 		{conf: "SchedulerParameters=" + strings.Repeat("bf_continue,", 9) + "default_queue_depth=5000", inReport: "depth=5000: the scheduler has no tuning"},
@@ -114,6 +126,9 @@ func TestEveryKeyOfSlurmIsKnownAndAccountedFor(t *testing.T) {
 		if strings.Contains(result.Report(), "misspelt") || !isNamed && result.YAML() == plain {
 			t.Errorf("%s is called misspelt, or is in neither the file nor the report", key)
 		}
+		if strings.Contains(result.Report(), unknownEffect) {
+			t.Errorf("%s has no effect in the table, nor is it listed as having none", key)
+		}
 	}
 }
 
@@ -123,9 +138,27 @@ func TestALineForEachNodeIsNotANoteForEachNode(t *testing.T) {
 		fmt.Fprintf(&conf, "NodeName=n%d NodeHostname=h%[1]d CPUs=8 Weight=%d\n", n, 2+n/99)
 	}
 	report := importText(t, conf.String()).Report()
-	for part, want := range map[string]int{"CPUs:": 1, "NodeHostname": 1, "99 more lines": 2, "Weight=2": 1, "Weight=3": 1} {
+	for part, want := range map[string]int{"CPUs=8:": 1, "NodeHostname": 1, "99 more lines": 2, "Weight=2": 1, "Weight=3": 1} {
 		if got := strings.Count(report, part); got != want {
 			t.Errorf("%q appears %d times, want %d, in\n%s", part, got, want, report)
 		}
+	}
+}
+
+func TestTheReportBeginsWithWhatChangesTheRules(t *testing.T) {
+	report := importText(t, "JobCompType=jobcomp/filetxt\nPartitionName=p Nodes=ALL RootOnly=YES").Report()
+	first, rest, _ := strings.Cut(report, "Not carried over:")
+	lines := strings.Split(first, "\n")
+	isFirst := strings.HasPrefix(lines[0], "Changes who runs") && strings.Contains(lines[1], "RootOnly") && strings.Contains(lines[2], accessIsOpen)
+	if !isFirst || strings.Contains(first, "JobCompType") || !strings.Contains(rest, "JobCompType") {
+		t.Error(report)
+	}
+}
+
+func TestImportedUsageWeighsAsMuchAsTheSameWorkAfterwards(t *testing.T) {
+	settings := importText(t, "PartitionName=p Nodes=ALL").Cluster.Settings
+	usage, err := ReadUsage("Account|User|RawUsage\nlab|ann|40\n", SlurmUnit)
+	if want := 10 * priority.Price(settings, 4, 0, 0); err != nil || usage[0].Billed != want {
+		t.Errorf("40 CPU-seconds are imported as %v, and billed as %d: %v", usage, want, err)
 	}
 }

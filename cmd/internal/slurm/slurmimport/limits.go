@@ -91,6 +91,9 @@ func (im *importer) setLimit(limits protoreflect.Message, f *field, entry string
 		im.note(NotCarried, f, "%s is not a valid limit", entry)
 		return
 	}
+	if isBudget := name == "cpu_minutes" || name == "gpu_minutes" || name == "wall_s"; isBudget {
+		im.note(Changed, f, "a budget counts from zero, and its use neither decays nor follows a UsageFactor; reset it with RawUsage=0")
+	}
 	if limits.Has(descriptor) {
 		number = min(number, limits.Get(descriptor).Uint())
 	}

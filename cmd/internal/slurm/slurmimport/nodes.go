@@ -18,7 +18,9 @@ const maxNodes = 100_000
 
 // AgentOptions are options of muster-agent. The JSON keys are the flags' names.
 type AgentOptions struct {
+	CoresAsCPUs   bool     `json:"cores-as-cpus,omitempty"`
 	Features      string   `json:"features,omitempty"`
+	GPUType       string   `json:"gpu-type,omitempty"`
 	Gres          []string `json:"gres,omitempty"`
 	RealMemory    string   `json:"real-memory,omitempty"`
 	RebootProgram string   `json:"reboot-program,omitempty"`
@@ -59,6 +61,7 @@ func (im *importer) convertNodes(statements, gresConf []statement) {
 			continue
 		}
 		options := AgentOptions{Features: s.take("Feature", "Features").text(), RealMemory: im.realMemory(s)}
+		options.CoresAsCPUs, options.GPUType = im.countsCores(s), im.gpuType(s.find("Gres"))
 		for _, name := range names {
 			if seen[name] {
 				im.note(NotCarried, s[0], "some of the nodes are defined already; the first definition is used")
@@ -74,6 +77,52 @@ func (im *importer) convertNodes(statements, gresConf []statement) {
 			im.noteAll(NotCarried, line.statement, "no node has this GRES in slurm.conf, or it cannot be converted")
 		}
 	}
+}
+
+// countsCores reports whether a node's CPUs are its cores, as they are in Slurm if CPUs leaves out the threads. It notes a number of
+// CPUs that the agent may not arrive at.
+func (im *importer) countsCores(s statement) bool {
+	factor := func(keys ...string) uint64 { return uint64(max(1, im.number(s.find(keys...)))) }
+	sockets := cmp.Or(uint64(im.number(s.find("Sockets"))), factor("Boards")*factor("SocketsPerBoard"))
+	cores, threads := sockets*factor("CoresPerSocket"), factor("ThreadsPerCore")
+	given := s.find("CPUs", "Procs")
+	cpus := cmp.Or(uint64(im.number(given)), cores*threads)
+	switch {
+	case threads > 1 && cpus == cores:
+		s.take("CPUs", "Procs")
+		return true
+	case threads > 1 && cpus == cores*threads:
+		if !strings.Contains(strings.ToLower(im.globals.find("SelectTypeParameters").text()), "cr_cpu") {
+			im.note(Changed, s.find("ThreadsPerCore"), "Slurm rounds a job's CPUs on a node up to whole cores; Muster allocates single threads")
+		}
+	default:
+		if origin := cmp.Or(given, s.find("CoresPerSocket", "Sockets", "SocketsPerBoard")); origin != nil {
+			im.note(Changed, origin, `the agent offers every hardware thread; if "nproc --all" prints more than the line has, see its cores-as-cpus`)
+		}
+	}
+	return false
+}
+
+// gpuTypesIn returns the types of the GPUs in a node's Gres. That of GPUs without one is empty.
+func gpuTypesIn(gres *field) (types []string) {
+	for entry := range strings.SplitSeq(strings.ToLower(gres.text()), ",") {
+		if name, kind, count := splitGres(entry); name == "gpu" && count != "0" && !slices.Contains(types, kind) {
+			types = append(types, kind)
+		}
+	}
+	return types
+}
+
+// gpuType returns the name by which jobs ask for a node's GPUs; empty leaves it to the agent.
+func (im *importer) gpuType(gres *field) string {
+	types := gpuTypesIn(gres)
+	if len(types) > 1 {
+		im.note(Changed, gres, `several types of GPU on a node are detected; check that "sinfo -o %%G" shows the names that job scripts use`)
+	}
+	if len(types) != 1 {
+		return ""
+	}
+	return types[0]
 }
 
 // realMemory returns the memory that jobs may have.
@@ -141,8 +190,7 @@ func (im *importer) nodeGres(node string, f *field, lines []gresLine) []string {
 		case name == "" || strings.HasSuffix(name, ")") || count == "0":
 		case strings.EqualFold(name, "gpu") && kind == "":
 			im.note(NotNeeded, f, "the agent detects GPUs with their types, files and cores")
-		case strings.EqualFold(name, "gpu"):
-			im.note(Changed, f, `GPU types are detected; check that "sinfo -o %%G" shows the names that job scripts use`)
+		case strings.EqualFold(name, "gpu"): // See gpuType.
 		case name == "mps" || name == "shard":
 			im.note(NotCarried, f, "GPUs are not shared by %s", name)
 		case strings.Contains(entry, ":no_consume"):
@@ -229,14 +277,14 @@ func (im *importer) agentGroups() []AgentGroup {
 	members := map[string][]string{}
 	for _, n := range im.nodes {
 		n.options.RebootProgram, n.options.TmpFS = reboot, tmpFS
-		key := fmt.Sprintf("%q", n.options)
-		if members[key] == nil && key != fmt.Sprintf("%q", AgentOptions{}) {
+		key := fmt.Sprintf("%#v", n.options)
+		if members[key] == nil && key != fmt.Sprintf("%#v", AgentOptions{}) {
 			groups = append(groups, AgentGroup{Options: n.options})
 		}
 		members[key] = append(members[key], n.name)
 	}
 	for i := range groups {
-		groups[i].Nodes = foldSet(members[fmt.Sprintf("%q", groups[i].Options)])
+		groups[i].Nodes = foldSet(members[fmt.Sprintf("%#v", groups[i].Options)])
 	}
 	return groups
 }

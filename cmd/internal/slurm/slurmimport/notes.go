@@ -38,12 +38,14 @@ type Note struct {
 	// Value is empty where it does not matter, and where it may be a secret.
 	Value  string `json:"value"`
 	Reason string `json:"reason"`
+	// Effect is what users will notice, if the note changes who runs, where, or at what price; otherwise it is empty.
+	Effect string `json:"effect"`
 }
 
 // note records a note once, although a DEFAULT line may be met many times.
 func (im *importer) note(kind Kind, f *field, format string, args ...any) {
 	f.taken = true
-	note := Note{Kind: kind, File: f.file, Line: f.line, Key: f.key, Value: f.value, Reason: fmt.Sprintf(format, args...)}
+	note := Note{Kind: kind, File: f.file, Line: f.line, Key: f.key, Value: f.value, Reason: fmt.Sprintf(format, args...), Effect: effectOf(kind, f)}
 	if kind == NotNeeded || strings.Contains(strings.ToLower(f.key), "pass") {
 		note.Value = ""
 	}
@@ -77,15 +79,20 @@ func (im *importer) noteUntaken() {
 }
 
 func ruleFor(f *field) rule {
-	key := strings.ToLower(f.key)
 	for _, r := range rules[f.scope] {
-		for pattern := range strings.FieldsSeq(strings.ToLower(r.keys)) {
-			if matches, _ := path.Match(pattern, key); matches {
-				return r
-			}
+		if f.matchesAny(r.keys) {
+			return r
 		}
 	}
 	return rule{kind: NotCarried, reason: "Muster has no equivalent, or the key is misspelt"}
+}
+
+// matchesAny reports whether the key matches one of some patterns for path.Match, in any case.
+func (f *field) matchesAny(patterns string) bool {
+	return slices.ContainsFunc(strings.Fields(strings.ToLower(patterns)), func(pattern string) bool {
+		matches, _ := path.Match(pattern, strings.ToLower(f.key))
+		return matches
+	})
 }
 
 // noteDefaults names the differences that no line shows.
@@ -114,6 +121,9 @@ func (im *importer) noteDefaults() {
 	}
 	if len(c.Qos) > 0 && len(c.Accounts) > 0 {
 		im.note(Default, &field{key: "order of limits"}, "in Slurm a QOS limit overrides an association's; in Muster all limits apply")
+	}
+	if c.Settings.EnforceAccounts {
+		im.note(Default, &field{key: "DenyOnLimit"}, "without this flag Slurm queues a job that exceeds a limit on one job, such as MaxWall or MaxTRES")
 	}
 	if len(c.Partitions) == 0 {
 		im.note(NotCarried, &field{key: "PartitionName", file: im.sources.SlurmConf}, "no partition was converted; applying the file keeps the cluster's")

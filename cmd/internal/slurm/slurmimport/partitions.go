@@ -1,6 +1,7 @@
 package slurmimport
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -13,7 +14,7 @@ import (
 func (im *importer) convertPartitions(statements []statement) {
 	im.sets = im.nodeSets(statements)
 	isLinear := strings.HasSuffix(im.globals.find("SelectType").text(), "linear")
-	memory := im.globals.take("DefMemPerCPU")
+	memory, mostMemory := im.globals.take("DefMemPerCPU"), im.globals.take("MaxMemPerCPU")
 	for _, s := range withDefaults(statements, "PartitionName", partitionScope) {
 		p := &apiv1.Partition{Name: s[0].value}
 		if im.partitionLines[p.Name] != nil {
@@ -24,10 +25,18 @@ func (im *importer) convertPartitions(statements []statement) {
 		if memory != nil && s.find("DefMemPerNode") == nil {
 			im.setPartitionField(p, memory)
 		}
+		if mostMemory != nil && s.find("MaxMemPerNode") == nil {
+			im.setPartitionField(p, mostMemory)
+		}
 		for _, key := range partition.Keys {
-			if f := s.find(key); f != nil && key != "PreemptMode" { // See convertPreemption.
+			isConvertedLater := key == "PreemptMode" || key == "TRESBillingWeights"
+			if f := s.find(key); f != nil && !isConvertedLater {
 				im.setPartitionField(p, f)
 			}
+		}
+		if p.MaxMemoryPerCpuMb > 0 {
+			im.note(Changed, cmp.Or(s.find("MaxMemPerCPU"), mostMemory), "it adds CPUs at submission, by the job's first partition, "+
+				"and only for --mem-per-cpu and a --mem above 0")
 		}
 		if isLinear {
 			im.globals.take("SelectType")
@@ -58,7 +67,7 @@ func (im *importer) setPartitionField(p *apiv1.Partition, f *field) {
 func (im *importer) resolveConflicts(p *apiv1.Partition, s statement) {
 	if p.MaxTimeS != 0 && p.DefaultTimeS > p.MaxTimeS {
 		p.DefaultTimeS = 0
-		im.note(Changed, s.find("DefaultTime"), "it exceeds the MaxTime of partition %s, which is the default there, as in Slurm", p.Name)
+		im.note(NotNeeded, s.find("DefaultTime"), "it exceeds the MaxTime of partition %s, which is the default there, as in Slurm", p.Name)
 	}
 	if len(p.AllowAccounts) > 0 && len(p.DenyAccounts) > 0 {
 		p.DenyAccounts = nil

@@ -109,7 +109,7 @@ func (im *importer) notePoolDifferences(resume, suspend *field) {
 		im.note(Changed, suspend, "nodes without State=CLOUD are in persistent pools; join those that are running before applying the file")
 	}
 	if slices.ContainsFunc(pools, func(pool *apiv1.NodePool) bool { return pool.Shape.GpuType != "" }) {
-		im.note(Changed, resume, "a machine that lacks its pool's shape is refused; set each gpu_type to the name that the agent detects")
+		im.note(Changed, resume, "a machine that lacks its pool's shape is refused; give new machines the agents' options of this file")
 	}
 }
 

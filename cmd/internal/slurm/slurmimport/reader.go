@@ -264,7 +264,7 @@ func withDefaults(statements []statement, key string, scope scope) []statement {
 
 // spellingsOf returns the keys that set the same thing.
 func spellingsOf(key string) []string {
-	for _, same := range [][]string{{"Feature", "Features"}, {"Shared", "OverSubscribe"}, {"DefMemPerCPU", "DefMemPerNode"}} {
+	for _, same := range [][]string{{"Feature", "Features"}, {"Shared", "OverSubscribe"}, {"DefMemPerCPU", "DefMemPerNode"}, {"MaxMemPerCPU", "MaxMemPerNode"}} {
 		if slices.ContainsFunc(same, func(other string) bool { return strings.EqualFold(key, other) }) {
 			return same
 		}

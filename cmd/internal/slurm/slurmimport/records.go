@@ -12,7 +12,8 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// ReadUsage reads the output of "sshare -a -P". It multiplies RawUsage by scale, and adds up a user's associations in several partitions.
+// ReadUsage reads the output of "sshare -a -P". scale is the price of one unit of RawUsage, in thousandths.
+// It adds up a user's associations in several partitions.
 func ReadUsage(text string, scale float64) ([]*apiv1.Usage, error) {
 	var all []*apiv1.Usage
 	places := map[[2]string]*apiv1.Usage{}
@@ -28,7 +29,7 @@ func ReadUsage(text string, scale float64) ([]*apiv1.Usage, error) {
 			continue
 		}
 		raw, err := strconv.ParseFloat(fields[usage], 64)
-		billed := raw * scale * 1000
+		billed := raw * scale
 		if err != nil || !(billed >= 0 && billed < math.MaxInt64) {
 			return nil, fmt.Errorf("line %d: the RawUsage %.40q is no number, or too large for --scale", i+1, fields[usage])
 		}

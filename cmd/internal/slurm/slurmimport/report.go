@@ -28,7 +28,11 @@ func (r *Result) YAML() string {
 				fmt.Fprintf(&b, "    %s: %s\n", key, yamlproto.Quote(value))
 			}
 		}
+		if group.Options.CoresAsCPUs {
+			b.WriteString("    cores-as-cpus: true\n")
+		}
 		writeOption("features", group.Options.Features)
+		writeOption("gpu-type", group.Options.GPUType)
 		writeOption("real-memory", group.Options.RealMemory)
 		writeOption("reboot-program", group.Options.RebootProgram)
 		writeOption("tmp-fs", group.Options.TmpFS)
@@ -49,10 +53,17 @@ var headings = map[Kind]string{
 	NotNeeded:  "Not needed",
 }
 
+func (n Note) heading() string {
+	if n.Effect != "" {
+		return "Changes who runs, where, or at what price"
+	}
+	return headings[n.Kind]
+}
+
 // maxRepeats is how many lines with the same note are listed. Some sites have a line for each node.
 const maxRepeats = 3
 
-// Report returns the notes for people, one on each line.
+// Report returns the notes for people, one on each line and its effect on the next.
 func (r *Result) Report() string {
 	counts := map[Note]int{}
 	for _, note := range r.Notes {
@@ -61,8 +72,8 @@ func (r *Result) Report() string {
 	var b strings.Builder
 	isSummarised := map[Note]bool{}
 	for i, note := range r.Notes {
-		if i == 0 || note.Kind != r.Notes[i-1].Kind {
-			fmt.Fprintf(&b, "%s:\n", headings[note.Kind])
+		if i == 0 || note.heading() != r.Notes[i-1].heading() {
+			fmt.Fprintf(&b, "%s:\n", note.heading())
 		}
 		switch topic := note.topic(); {
 		case counts[topic] <= maxRepeats:
@@ -70,6 +81,11 @@ func (r *Result) Report() string {
 		case !isSummarised[topic]:
 			isSummarised[topic] = true
 			fmt.Fprintf(&b, "  %s (and %d more lines; --json lists them)\n", note, counts[topic]-1)
+		default:
+			continue
+		}
+		if note.Effect != "" {
+			fmt.Fprintf(&b, "    Effect: %s.\n", note.Effect)
 		}
 	}
 	return b.String()

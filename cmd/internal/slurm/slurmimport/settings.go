@@ -33,19 +33,32 @@ func (im *importer) convertSettings() {
 	s.MaxActiveJobs = im.positive(im.takeSetting("MaxJobCount", "max_active_jobs"))
 	s.PrologTimeoutS = im.positive(im.takeSetting("PrologEpilogTimeout", "prolog_timeout_s"))
 	s.RebootTimeoutS = im.positive(im.takeSetting("ResumeTimeout", "reboot_timeout_s"))
-	s.Prolog = im.program(im.takeSetting("Prolog", "prolog"))
-	s.Epilog = im.program(im.takeSetting("Epilog", "epilog"))
+	s.Prolog = im.takeSetting("Prolog", "prolog").text()
+	s.Epilog = im.takeSetting("Epilog", "epilog").text()
 	s.TaskProlog = im.program(im.takeSetting("TaskProlog", "task_prolog"))
 	s.TaskEpilog = im.program(im.takeSetting("TaskEpilog", "task_epilog"))
 	s.MailProgram = im.takeSetting("MailProg", "mail_program").text()
 	s.MailDomain = im.takeSetting("MailDomain", "mail_domain").text()
 	s.RequeueExit = im.exitCodes(im.takeSetting("RequeueExit", "requeue_exit"))
 	s.RequeueExitHold = im.exitCodes(im.takeSetting("RequeueExitHold", "requeue_exit_hold"))
+	im.convertJobDefaults()
 	im.convertMPIDefault()
 	im.convertLicenses()
 	im.convertPrivateData()
 	im.convertHealthCheck()
 	im.convertSchedulerParameters()
+}
+
+// convertJobDefaults leaves the keys that have Slurm's default, or no valid value, to the rules.
+func (im *importer) convertJobDefaults() {
+	if im.globals.find("JobRequeue").text() == "0" {
+		im.takeSetting("JobRequeue", "requeue_on_request")
+		im.cluster.Settings.RequeueOnRequest = true
+	}
+	if f := im.globals.find("KillOnBadExit"); f.text() == "1" {
+		im.cluster.Settings.KillOnBadExit = true
+		im.note(Changed, f, "it holds for srun in batch scripts; for srun and salloc on login hosts, export SLURM_KILL_BAD_EXIT=1 in the profile")
+	}
 }
 
 // positive returns the value of a field whose setting reads 0 as "the default".
@@ -161,7 +174,12 @@ func (im *importer) convertPriority() {
 	kind := g.take("PriorityType")
 	if strings.HasSuffix(kind.text(), "basic") {
 		im.note(NotNeeded, kind, "without priority weights, jobs start in the order of their submission")
-		im.noteWithoutEffect("Priority", "it has no effect with priority/basic")
+		if p := new(apiv1.PrioritySettings); len(im.cluster.Partitions) > 0 { // Slurm's accounting still has each job's price.
+			p.BillLargest = im.hasPriorityFlag("max_tres")
+			im.convertBilling(p)
+			im.cluster.Settings.Priority = p
+		}
+		im.noteWithoutEffect("Priority", "it has no effect on priority with priority/basic")
 		return
 	}
 	p := &apiv1.PrioritySettings{
@@ -190,7 +208,8 @@ func (im *importer) convertPriority() {
 			im.note(NotCarried, f, "%v", err)
 		}
 	}
-	p.Billing = im.billing(p.FairShareWeight > 0)
+	im.convertPriorityFlags(p)
+	im.convertBilling(p)
 	for _, part := range im.cluster.Partitions {
 		if p.PartitionWeight > 0 && im.partitionLines[part.Name].find("Priority", "PriorityJobFactor") == nil {
 			part.PriorityFactor = 1 // Slurm's default
@@ -208,51 +227,6 @@ func (im *importer) noteWithoutEffect(prefix, reason string) {
 			im.note(NotNeeded, f, "%s", reason)
 		}
 	}
-}
-
-// billing returns one set of prices for all partitions: that of the first partition with weights. Without any, Slurm bills CPUs.
-func (im *importer) billing(matters bool) *apiv1.Billing {
-	var chosen *field
-	var unweighted []statement
-	for _, p := range im.cluster.Partitions {
-		line := im.partitionLines[p.Name]
-		f := line.take("TRESBillingWeights")
-		switch {
-		case f == nil:
-			unweighted = append(unweighted, line)
-		case chosen == nil:
-			chosen = f
-		case f.value != chosen.value:
-			im.note(NotCarried, f, "all partitions have the same billing weights: %s", chosen.value)
-		}
-	}
-	if chosen == nil && matters {
-		return &apiv1.Billing{Cpu: 1000}
-	}
-	if chosen == nil {
-		return nil
-	}
-	for _, line := range unweighted {
-		im.note(Changed, line[0], "all partitions have the same billing weights: %s", chosen.value)
-	}
-	billing := &apiv1.Billing{}
-	for entry := range strings.SplitSeq(strings.ToLower(chosen.value), ",") {
-		tres, text, _ := strings.Cut(strings.TrimSpace(entry), "=")
-		price := map[string]*uint32{"cpu": &billing.Cpu, "gres/gpu": &billing.Gpu, "mem": &billing.MemoryGb}[tres]
-		scale := 1000.0
-		if tres == "mem" { // The weight is per MiB, or per the unit after it.
-			number := strings.TrimRight(text, "kmgt")
-			scale *= map[string]float64{"k": 1 << 20, "": 1 << 10, "m": 1 << 10, "g": 1, "t": 1.0 / (1 << 10)}[text[len(number):]]
-			text = number
-		}
-		thousandths, ok := scaleNumber(text, scale)
-		if price == nil || !ok {
-			im.note(NotCarried, chosen, "%s is not billed; only CPU, Mem and GRES/gpu have weights", entry)
-			continue
-		}
-		*price = thousandths
-	}
-	return billing
 }
 
 func scaleNumber(text string, scale float64) (uint32, bool) {

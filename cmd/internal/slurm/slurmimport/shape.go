@@ -20,7 +20,7 @@ func (im *importer) readShape(n *node) *apiv1.NodeShape {
 		TmpDiskMb: uint64(im.number(n.line.take("TmpDisk"))),
 		Features:  strings.FieldsFunc(n.options.Features, func(r rune) bool { return r == ',' }),
 	}
-	if threads > 1 && shape.Cpus%threads == 0 {
+	if threads > 1 && !n.options.CoresAsCPUs && shape.Cpus%threads == 0 {
 		shape.ThreadsPerCore = threads
 	}
 	if mb, err := config.ParseMemory(n.options.RealMemory); err == nil {

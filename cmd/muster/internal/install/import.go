@@ -21,7 +21,8 @@ func importSlurmCommand(a *cli.App) *cobra.Command {
 		Use: "slurm SLURM_CONF", Short: "Convert Slurm's configuration into a file for \"muster apply\"", Args: cli.ExactlyOne("the path of slurm.conf"),
 		Long: `Convert slurm.conf with its includes, gres.conf, the topology and Slurm's accounts into a cluster file.
 The file goes to standard output. Every key that is not carried over exactly is listed on standard error,
-with its file, its line and the reason. The command needs no cluster and changes nothing.
+with its file, its line and the reason. Those that change who runs, where, or at what price come first,
+with that effect. The command needs no cluster and changes nothing.
 See docs/operator/migrate-from-slurm.md for the procedure.`,
 		Example: "  muster import slurm /etc/slurm/slurm.conf --sacctmgr-dump accounts.cfg --qos qos.txt > cluster.yaml",
 		RunE: func(_ *cobra.Command, args []string) error {

@@ -24,10 +24,16 @@ func importUsageCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "usage FILE", Short: "Set the users' fair-share usage to that in the output of \"sshare -a -P\"", Args: cli.ExactlyOne("a file"),
 		Long:    `Replace the fair-share usage of each user and account in FILE. The accounts must exist. The command is safe to repeat.`,
-		Example: "  muster import usage usage.txt --scale 50",
+		Example: "  muster import usage usage.txt",
 		RunE: a.Connected(func(ctx context.Context, api *client.Client, args []string) error {
+			if scale == 0 {
+				var err error
+				if scale, err = defaultScale(ctx, api); err != nil {
+					return err
+				}
+			}
 			if !(scale > 0) {
-				return cli.Usagef("give --scale, Muster's price of one unit of Slurm's RawUsage: by default 50 for a CPU-second and 1000 for a GPU-second")
+				return cli.Usagef("--scale must be above 0")
 			}
 			text, err := textfile.ReadFile(args[0])
 			if err != nil {
@@ -46,8 +52,21 @@ func importUsageCommand(a *cli.App) *cobra.Command {
 			return err
 		}),
 	}
-	c.Flags().Float64Var(&scale, "scale", 0, "`factor` from Slurm's RawUsage to Muster's: 50 if Slurm bills CPUs, 1000 if it bills 1 for a GPU (required)")
+	c.Flags().Float64Var(&scale, "scale", 0, "`price` of one unit of Slurm's RawUsage, in thousandths (default: 1000, on a cluster with prices of its own)")
 	return c
+}
+
+// defaultScale fits the prices that "muster import slurm" writes. With Muster's default prices, the scale depends on what Slurm billed.
+func defaultScale(ctx context.Context, api *client.Client) (float64, error) {
+	answer, err := api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
+	if err != nil {
+		return 0, err
+	}
+	if answer.GetConfiguration().GetSettings().GetPriority().GetBilling() == nil {
+		return 0, cli.Usagef(`the cluster has no prices of its own; apply the file of "muster import slurm" first, ` +
+			"or give --scale: 50 if Slurm bills 1 for a CPU-second, 1000 if for a GPU-second")
+	}
+	return slurmimport.SlurmUnit, nil
 }
 
 func importReservationsCommand(a *cli.App) *cobra.Command {

@@ -35,6 +35,7 @@ partitions:
 
 settings:
   kill_grace: 20s
+  prolog: "/etc/slurm/prolog.d/*"
   priority:
     fair_share_weight: 1000
     billing:
@@ -62,6 +63,7 @@ topology:
     block: true
 
 qos:
+  - name: normal
   - name: scav
     priority: 1
     preempt_mode: requeue
@@ -87,6 +89,7 @@ accounts:
     description: default root account
     organization: root
     qos: [normal]
+    default_qos: normal
     users:
       - user: root
   - name: bio
@@ -141,6 +144,7 @@ users:
 x-agents:
   n[1-3]:
     features: ib
+    gpu-type: h100
     real-memory: "3G"
     gres:
       - "nic=2:/dev/infiniband/uverbs[0-1]"
