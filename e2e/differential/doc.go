@@ -11,5 +11,10 @@
 // and one without lines says that the answers agree.
 // Slurm, which has races of its own, repeats a scenario with unexpected answers up to twice. Muster never does.
 //
+// Each directory in testdata/sites is a site: Slurm gets its slurm.conf and accounts.sh, Muster what "muster import slurm" makes of them, and
+// both the scenario in submissions.txt. A compared line that ends with "# differs: KEY" must differ, and the import's report must
+// name KEY with an effect. All other lines must agree, except with a release that "# not in RELEASE" names. MUSTER_TEST_SITE
+// selects a site.
+//
 // MUSTER_TEST_SCENARIOS, a regular expression, selects scenarios by name.
 package differential

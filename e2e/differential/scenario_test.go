@@ -38,6 +38,10 @@ func readScenarios(t *testing.T) []*scenario {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return parseScenarios(t, files...)
+}
+
+func parseScenarios(t *testing.T, files ...string) []*scenario {
 	var scenarios []*scenario
 	for _, file := range files {
 		var current *scenario

@@ -32,6 +32,8 @@ type Config struct {
 	Env []string
 	// Nodes are named n1, n2, and so on. Each declares CPUs, MemoryMB and GPUs of type h100.
 	Nodes, CPUs, MemoryMB, GPUs int
+	// NodeSettings are further keys of each node's line.
+	NodeSettings string
 	// Settings are further lines of slurm.conf. They must define the partitions.
 	Settings string
 	// Accounting adds slurmdbd and a MariaDB server. It needs OwnNetwork.

@@ -78,8 +78,8 @@ func writeFiles(config Config) (p ports, err error) {
 			return p, err
 		}
 		hosts += fmt.Sprintf("%s %s\n", address, nodeName(node))
-		conf += fmt.Sprintf("NodeName=%s NodeAddr=%s Port=%d CPUs=%d RealMemory=%d Gres=gpu:h100:%d\n",
-			nodeName(node), address, port, config.CPUs, config.MemoryMB, config.GPUs)
+		conf += fmt.Sprintf("NodeName=%s NodeAddr=%s Port=%d CPUs=%d RealMemory=%d Gres=gpu:h100:%d %s\n",
+			nodeName(node), address, port, config.CPUs, config.MemoryMB, config.GPUs, config.NodeSettings)
 	}
 	if config.Accounting {
 		if p.accounting, err = choosePort(); err != nil {
