@@ -9,7 +9,7 @@ import (
 )
 
 func (r release) testRecoveryCases(t *testing.T) {
-	if got, err := r.tryAsAlice(t, recoverycases.Script, "cat >cases.sh && bash cases.sh"); err != nil || got != recoverycases.Want {
+	if got, err := r.tryAsAlice(t, recoverycases.Script, "cat >cases.sh && bash cases.sh"); err != nil || got != recoverycases.Want+"\n" {
 		t.Errorf("%s\n%v", got, err)
 	}
 	r.waitUntilGone(t, "node")

@@ -2872,6 +2872,7 @@ type TaskReport struct {
 	//	*TaskReport_Warning
 	//	*TaskReport_Finding
 	//	*TaskReport_TrainingEnd
+	//	*TaskReport_LastLosses
 	Event         isTaskReport_Event `protobuf_oneof:"event"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3079,6 +3080,15 @@ func (x *TaskReport) GetTrainingEnd() *v1.TrainingEnd {
 	return nil
 }
 
+func (x *TaskReport) GetLastLosses() *v1.LossRange {
+	if x != nil {
+		if x, ok := x.Event.(*TaskReport_LastLosses); ok {
+			return x.LastLosses
+		}
+	}
+	return nil
+}
+
 type isTaskReport_Event interface {
 	isTaskReport_Event()
 }
@@ -3163,6 +3173,11 @@ type TaskReport_TrainingEnd struct {
 	TrainingEnd *v1.TrainingEnd `protobuf:"bytes,17,opt,name=training_end,json=trainingEnd,proto3,oneof"`
 }
 
+type TaskReport_LastLosses struct {
+	// The losses between the last Progressed and the end of the attempt (feature level 12).
+	LastLosses *v1.LossRange `protobuf:"bytes,30,opt,name=last_losses,json=lastLosses,proto3,oneof"`
+}
+
 func (*TaskReport_StepEnded) isTaskReport_Event() {}
 
 func (*TaskReport_AttemptReaped) isTaskReport_Event() {}
@@ -3194,6 +3209,8 @@ func (*TaskReport_Warning) isTaskReport_Event() {}
 func (*TaskReport_Finding) isTaskReport_Event() {}
 
 func (*TaskReport_TrainingEnd) isTaskReport_Event() {}
+
+func (*TaskReport_LastLosses) isTaskReport_Event() {}
 
 // CheckpointSeen reports a checkpoint that the agent found in a directory that the job declared. It is entered under the line's fence.
 type CheckpointSeen struct {
@@ -3344,7 +3361,9 @@ type Progressed struct {
 	// Usual seconds between its signs; 0 if unknown (feature level 11).
 	IntervalS uint32 `protobuf:"varint,7,opt,name=interval_s,json=intervalS,proto3" json:"interval_s,omitempty"`
 	// The last training step told, which a second training makes lower than step (feature level 11).
-	LastStep      uint64 `protobuf:"varint,8,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
+	LastStep uint64 `protobuf:"varint,8,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
+	// The losses since the last report; unset if there were none (feature level 12).
+	LossRange     *v1.LossRange `protobuf:"bytes,9,opt,name=loss_range,json=lossRange,proto3" json:"loss_range,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3433,6 +3452,13 @@ func (x *Progressed) GetLastStep() uint64 {
 		return x.LastStep
 	}
 	return 0
+}
+
+func (x *Progressed) GetLossRange() *v1.LossRange {
+	if x != nil {
+		return x.LossRange
+	}
+	return nil
 }
 
 // StepEnded reports all tasks of a step on one node.
@@ -4990,6 +5016,8 @@ type Configure struct {
 	Accounts *v1.ChangeAccountsRequest `protobuf:"bytes,3,opt,name=accounts,proto3" json:"accounts,omitempty"`
 	// The client may not know node pools, so the present ones stay in place of the configuration's (feature level 8).
 	KeepNodePools bool `protobuf:"varint,431,opt,name=keep_node_pools,json=keepNodePools,proto3" json:"keep_node_pools,omitempty"`
+	// The version of the controllers' cluster file that this change applies; unset keeps the recorded one (feature level 12).
+	FollowedFile  *v1.FollowedFile `protobuf:"bytes,4,opt,name=followed_file,json=followedFile,proto3" json:"followed_file,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5050,6 +5078,13 @@ func (x *Configure) GetKeepNodePools() bool {
 		return x.KeepNodePools
 	}
 	return false
+}
+
+func (x *Configure) GetFollowedFile() *v1.FollowedFile {
+	if x != nil {
+		return x.FollowedFile
+	}
+	return nil
 }
 
 // PutBlob stores a piece of a blob.
@@ -7819,7 +7854,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x05fence\x18\x03 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12.\n" +
 	"\x05state\x18\x04 \x01(\x0e2\x18.muster.api.v1.StepStateR\x05state\x12\x1a\n" +
 	"\bsentence\x18\x05 \x01(\tR\bsentence\x12\"\n" +
-	"\fnot_prepared\x18\xa4\x03 \x01(\bR\vnotPrepared\"\x83\t\n" +
+	"\fnot_prepared\x18\xa4\x03 \x01(\bR\vnotPrepared\"\xc0\t\n" +
 	"\n" +
 	"TaskReport\x12\x1d\n" +
 	"\n" +
@@ -7847,7 +7882,9 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"pairAnswer\x129\n" +
 	"\awarning\x18\x0f \x01(\v2\x1d.muster.api.v1.AttemptWarningH\x00R\awarning\x122\n" +
 	"\afinding\x18\x10 \x01(\v2\x16.muster.api.v1.FindingH\x00R\afinding\x12?\n" +
-	"\ftraining_end\x18\x11 \x01(\v2\x1a.muster.api.v1.TrainingEndH\x00R\vtrainingEndB\a\n" +
+	"\ftraining_end\x18\x11 \x01(\v2\x1a.muster.api.v1.TrainingEndH\x00R\vtrainingEnd\x12;\n" +
+	"\vlast_losses\x18\x1e \x01(\v2\x18.muster.api.v1.LossRangeH\x00R\n" +
+	"lastLossesB\a\n" +
 	"\x05event\"a\n" +
 	"\x0eCheckpointSeen\x129\n" +
 	"\n" +
@@ -7859,7 +7896,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x04rank\x18\x02 \x01(\rH\x00R\x04rank\x88\x01\x01\x12\x1a\n" +
 	"\bsentence\x18\x03 \x01(\tR\bsentence\x12=\n" +
 	"\fsilent_since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\vsilentSinceB\a\n" +
-	"\x05_rank\"\xc9\x02\n" +
+	"\x05_rank\"\x82\x03\n" +
 	"\n" +
 	"Progressed\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12$\n" +
@@ -7874,7 +7911,9 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\tlast_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\blastTime\x12\x1d\n" +
 	"\n" +
 	"interval_s\x18\a \x01(\rR\tintervalS\x12\x1b\n" +
-	"\tlast_step\x18\b \x01(\x04R\blastStepB\x0e\n" +
+	"\tlast_step\x18\b \x01(\x04R\blastStep\x127\n" +
+	"\n" +
+	"loss_range\x18\t \x01(\v2\x18.muster.api.v1.LossRangeR\tlossRangeB\x0e\n" +
 	"\f_loss_micros\"\x82\x05\n" +
 	"\tStepEnded\x12\x17\n" +
 	"\astep_id\x18\x01 \x01(\rR\x06stepId\x12-\n" +
@@ -7995,12 +8034,13 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\rcancel_reboot\x18\x03 \x01(\v2\".muster.api.v1.CancelRebootRequestH\x00R\fcancelReboot\x12O\n" +
 	"\x0faccept_hardware\x18\x04 \x01(\v2$.muster.api.v1.AcceptHardwareRequestH\x00R\x0eacceptHardware\x12I\n" +
 	"\rrecord_repair\x18\x05 \x01(\v2\".muster.api.v1.RecordRepairRequestH\x00R\frecordRepairB\t\n" +
-	"\arequest\"\xef\x01\n" +
+	"\arequest\"\xb1\x02\n" +
 	"\tConfigure\x12B\n" +
 	"\rconfiguration\x18\x01 \x01(\v2\x1c.muster.api.v1.ConfigurationR\rconfiguration\x123\n" +
 	"\bexpected\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\bexpected\x12@\n" +
 	"\baccounts\x18\x03 \x01(\v2$.muster.api.v1.ChangeAccountsRequestR\baccounts\x12'\n" +
-	"\x0fkeep_node_pools\x18\xaf\x03 \x01(\bR\rkeepNodePools\">\n" +
+	"\x0fkeep_node_pools\x18\xaf\x03 \x01(\bR\rkeepNodePools\x12@\n" +
+	"\rfollowed_file\x18\x04 \x01(\v2\x1b.muster.api.v1.FollowedFileR\ffollowedFile\">\n" +
 	"\aPutBlob\x123\n" +
 	"\x05piece\x18\x01 \x01(\v2\x1d.muster.api.v1.PutBlobRequestR\x05piece\"W\n" +
 	"\x0eAnnounceMember\x12-\n" +
@@ -8311,71 +8351,73 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*v1.AttemptWarning)(nil),           // 112: muster.api.v1.AttemptWarning
 	(*v1.Finding)(nil),                  // 113: muster.api.v1.Finding
 	(*v1.TrainingEnd)(nil),              // 114: muster.api.v1.TrainingEnd
-	(*v1.Checkpoint)(nil),               // 115: muster.api.v1.Checkpoint
-	(*v1.FiniteLoss)(nil),               // 116: muster.api.v1.FiniteLoss
-	(*v1.TaskExit)(nil),                 // 117: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 118: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 119: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 120: muster.api.v1.StorageFault
-	(*v1.ProgramError)(nil),             // 121: muster.api.v1.ProgramError
-	(*v1.GpuUsage)(nil),                 // 122: muster.api.v1.GpuUsage
-	(*v1.RankProgress)(nil),             // 123: muster.api.v1.RankProgress
-	(*v1.Stack)(nil),                    // 124: muster.api.v1.Stack
-	(*v1.CollectiveLag)(nil),            // 125: muster.api.v1.CollectiveLag
-	(*v1.WorkSigns)(nil),                // 126: muster.api.v1.WorkSigns
-	(*v1.RepairResult)(nil),             // 127: muster.api.v1.RepairResult
-	(*v1.Instance)(nil),                 // 128: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 129: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 130: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 131: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 132: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 133: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 134: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 135: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 136: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 137: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 138: muster.api.v1.AcceptHardwareRequest
-	(*v1.RecordRepairRequest)(nil),      // 139: muster.api.v1.RecordRepairRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 140: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 141: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 142: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 143: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 144: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 145: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 146: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 147: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 148: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 149: muster.api.v1.Account
-	(*v1.User)(nil),                     // 150: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 151: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 152: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 153: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 154: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 155: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 156: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 157: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 158: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 159: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 160: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 161: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 162: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 163: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 164: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 165: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 166: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 167: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 168: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 169: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 170: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 171: muster.api.v1.PoolStatus
-	(*MachineRecord)(nil),               // 172: muster.log.v1.MachineRecord
-	(*v1.ReservationUsage)(nil),         // 173: muster.api.v1.ReservationUsage
-	(*v1.Incident)(nil),                 // 174: muster.api.v1.Incident
-	(*v1.NodeEvent)(nil),                // 175: muster.api.v1.NodeEvent
-	(*v1.Job)(nil),                      // 176: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 177: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 178: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 179: muster.api.v1.Node
+	(*v1.LossRange)(nil),                // 115: muster.api.v1.LossRange
+	(*v1.Checkpoint)(nil),               // 116: muster.api.v1.Checkpoint
+	(*v1.FiniteLoss)(nil),               // 117: muster.api.v1.FiniteLoss
+	(*v1.TaskExit)(nil),                 // 118: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 119: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 120: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 121: muster.api.v1.StorageFault
+	(*v1.ProgramError)(nil),             // 122: muster.api.v1.ProgramError
+	(*v1.GpuUsage)(nil),                 // 123: muster.api.v1.GpuUsage
+	(*v1.RankProgress)(nil),             // 124: muster.api.v1.RankProgress
+	(*v1.Stack)(nil),                    // 125: muster.api.v1.Stack
+	(*v1.CollectiveLag)(nil),            // 126: muster.api.v1.CollectiveLag
+	(*v1.WorkSigns)(nil),                // 127: muster.api.v1.WorkSigns
+	(*v1.RepairResult)(nil),             // 128: muster.api.v1.RepairResult
+	(*v1.Instance)(nil),                 // 129: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 130: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 131: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 132: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 133: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 134: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 135: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 136: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 137: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 138: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 139: muster.api.v1.AcceptHardwareRequest
+	(*v1.RecordRepairRequest)(nil),      // 140: muster.api.v1.RecordRepairRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 141: muster.api.v1.ChangeAccountsRequest
+	(*v1.FollowedFile)(nil),             // 142: muster.api.v1.FollowedFile
+	(*v1.PutBlobRequest)(nil),           // 143: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 144: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 145: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 146: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 147: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 148: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 149: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 150: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 151: muster.api.v1.Account
+	(*v1.User)(nil),                     // 152: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 153: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 154: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 155: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 156: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 157: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 158: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 159: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 160: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 161: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 162: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 163: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 164: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 165: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 166: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 167: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 168: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 169: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 170: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 171: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 172: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 173: muster.api.v1.PoolStatus
+	(*MachineRecord)(nil),               // 174: muster.log.v1.MachineRecord
+	(*v1.ReservationUsage)(nil),         // 175: muster.api.v1.ReservationUsage
+	(*v1.Incident)(nil),                 // 176: muster.api.v1.Incident
+	(*v1.NodeEvent)(nil),                // 177: muster.api.v1.NodeEvent
+	(*v1.Job)(nil),                      // 178: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 179: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 180: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 181: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
@@ -8497,131 +8539,134 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	112, // 116: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
 	113, // 117: muster.log.v1.TaskReport.finding:type_name -> muster.api.v1.Finding
 	114, // 118: muster.log.v1.TaskReport.training_end:type_name -> muster.api.v1.TrainingEnd
-	115, // 119: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	73,  // 120: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
-	116, // 121: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	73,  // 122: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
-	117, // 123: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	73,  // 124: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	118, // 125: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	119, // 126: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	120, // 127: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	93,  // 128: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	121, // 129: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
-	122, // 130: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	123, // 131: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
-	73,  // 132: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
-	124, // 133: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
-	125, // 134: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
-	126, // 135: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
-	127, // 136: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
-	120, // 137: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	128, // 138: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	21,  // 139: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	128, // 140: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	129, // 141: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	127, // 142: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
-	130, // 143: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	128, // 144: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	37,  // 145: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	93,  // 146: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	131, // 147: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	73,  // 148: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	73,  // 149: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	115, // 150: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	132, // 151: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	89,  // 152: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	133, // 153: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	134, // 154: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	135, // 155: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	136, // 156: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	137, // 157: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	138, // 158: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	139, // 159: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
-	95,  // 160: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	93,  // 161: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	140, // 162: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	141, // 163: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	142, // 164: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	52,  // 165: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	51,  // 166: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	89,  // 167: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	143, // 168: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	144, // 169: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	73,  // 170: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	140, // 171: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	145, // 172: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	93,  // 173: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	146, // 174: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	147, // 175: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	148, // 176: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	93,  // 177: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	149, // 178: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	150, // 179: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	151, // 180: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	152, // 181: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	153, // 182: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	154, // 183: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	155, // 184: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	147, // 185: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	156, // 186: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	157, // 187: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	158, // 188: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	159, // 189: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	160, // 190: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	161, // 191: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	162, // 192: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	163, // 193: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	164, // 194: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	165, // 195: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	166, // 196: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	167, // 197: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	168, // 198: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	169, // 199: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	170, // 200: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	171, // 201: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	172, // 202: muster.log.v1.Entry.machine:type_name -> muster.log.v1.MachineRecord
-	56,  // 203: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	173, // 204: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	174, // 205: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
-	175, // 206: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
-	74,  // 207: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 208: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	73,  // 209: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	73,  // 210: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	93,  // 211: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	73,  // 212: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
-	95,  // 213: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	93,  // 214: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	73,  // 215: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	93,  // 216: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	73,  // 217: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	7,   // 218: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	9,   // 219: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	38,  // 220: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	64,  // 221: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
-	69,  // 222: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	65,  // 223: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	176, // 224: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	177, // 225: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	178, // 226: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	179, // 227: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	142, // 228: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	63,  // 229: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	62,  // 230: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	70,  // 231: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	68,  // 232: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	67,  // 233: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	61,  // 234: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	93,  // 235: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	115, // 236: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	93,  // 237: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	93,  // 238: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	239, // [239:239] is the sub-list for method output_type
-	239, // [239:239] is the sub-list for method input_type
-	239, // [239:239] is the sub-list for extension type_name
-	239, // [239:239] is the sub-list for extension extendee
-	0,   // [0:239] is the sub-list for field type_name
+	115, // 119: muster.log.v1.TaskReport.last_losses:type_name -> muster.api.v1.LossRange
+	116, // 120: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	73,  // 121: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
+	117, // 122: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	73,  // 123: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
+	115, // 124: muster.log.v1.Progressed.loss_range:type_name -> muster.api.v1.LossRange
+	118, // 125: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	73,  // 126: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	119, // 127: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	120, // 128: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	121, // 129: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	93,  // 130: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	122, // 131: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
+	123, // 132: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	124, // 133: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
+	73,  // 134: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
+	125, // 135: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
+	126, // 136: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
+	127, // 137: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
+	128, // 138: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
+	121, // 139: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	129, // 140: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	21,  // 141: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	129, // 142: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	130, // 143: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	128, // 144: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
+	131, // 145: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	129, // 146: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	37,  // 147: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	93,  // 148: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	132, // 149: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	73,  // 150: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	73,  // 151: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	116, // 152: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	133, // 153: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	89,  // 154: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	134, // 155: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	135, // 156: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	136, // 157: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	137, // 158: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	138, // 159: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	139, // 160: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	140, // 161: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
+	95,  // 162: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	93,  // 163: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	141, // 164: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	142, // 165: muster.log.v1.Configure.followed_file:type_name -> muster.api.v1.FollowedFile
+	143, // 166: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	144, // 167: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	52,  // 168: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	51,  // 169: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	89,  // 170: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	145, // 171: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	146, // 172: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	73,  // 173: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	141, // 174: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	147, // 175: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	93,  // 176: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	148, // 177: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	149, // 178: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	150, // 179: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	93,  // 180: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	151, // 181: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	152, // 182: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	153, // 183: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	154, // 184: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	155, // 185: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	156, // 186: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	157, // 187: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	149, // 188: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	158, // 189: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	159, // 190: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	160, // 191: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	161, // 192: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	162, // 193: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	163, // 194: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	164, // 195: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	165, // 196: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	166, // 197: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	167, // 198: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	168, // 199: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	169, // 200: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	170, // 201: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	171, // 202: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	172, // 203: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	173, // 204: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	174, // 205: muster.log.v1.Entry.machine:type_name -> muster.log.v1.MachineRecord
+	56,  // 206: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	175, // 207: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	176, // 208: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
+	177, // 209: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
+	74,  // 210: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 211: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	73,  // 212: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	73,  // 213: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	93,  // 214: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	73,  // 215: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
+	95,  // 216: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	93,  // 217: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	73,  // 218: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	93,  // 219: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	73,  // 220: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	7,   // 221: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	9,   // 222: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	38,  // 223: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	64,  // 224: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
+	69,  // 225: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	65,  // 226: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	178, // 227: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	179, // 228: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	180, // 229: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	181, // 230: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	144, // 231: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	63,  // 232: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	62,  // 233: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	70,  // 234: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	68,  // 235: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	67,  // 236: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	61,  // 237: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	93,  // 238: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	116, // 239: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	93,  // 240: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	93,  // 241: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	242, // [242:242] is the sub-list for method output_type
+	242, // [242:242] is the sub-list for method input_type
+	242, // [242:242] is the sub-list for extension type_name
+	242, // [242:242] is the sub-list for extension extendee
+	0,   // [0:242] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -8717,6 +8762,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*TaskReport_Warning)(nil),
 		(*TaskReport_Finding)(nil),
 		(*TaskReport_TrainingEnd)(nil),
+		(*TaskReport_LastLosses)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[23].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[24].OneofWrappers = []any{}
