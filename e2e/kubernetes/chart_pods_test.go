@@ -212,6 +212,7 @@ func TestChartRefusesAPodTemplateThatBreaksItsPods(t *testing.T) {
 		{inPool("{spec: {containers: [{name: agent, tty: true}]}}"), "name it node"},
 		{inPool("{spec: {containers: [{image: x}]}}"), "each entry of pools.cpu.podTemplate.spec.containers needs the key name"},
 		{inPool("{spec: {containers: [{name: node, resources: {limits: {nvidia.com/gpu: 1}}}]}}"), "would contradict the node shape"},
+		{inPool("{spec: {containers: {name: node}}}"), "pools.cpu.podTemplate.spec.containers must be a list"},
 		{inPool("{spec: {terminationGracePeriodSeconds: 5}}"), "use the pool's gracePeriodSeconds"},
 		{inPool("{spec: {dnsConfig: {$patch: replace}}}"), "spec.dnsConfig.$patch is not supported"},
 		{"controller: {podTemplate: {spec: {hostNetwork: true}}}", "controller.podTemplate cannot have hostNetwork"},

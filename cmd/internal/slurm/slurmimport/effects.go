@@ -37,7 +37,8 @@ var effects = map[scope][]effect{
 		{"DefMem* MaxMem* DefCpuPerGPU SelectType SelectTypeParameters MaxTasksPerNode AllowSpecResourcesUsage", otherSize},
 		{"PriorityDecayHalfLife PriorityUsageResetPeriod", "past usage weighs differently in fair share"},
 		{"PriorityFlags", "prices or the order of pending jobs may differ"},
-		{"Priority* FairShareDampeningFactor SchedulerType SchedulerParameters CompleteWait", otherOrder},
+		{"Priority* FairShareDampeningFactor SchedulerType CompleteWait", otherOrder},
+		{"SchedulerParameters", "pending jobs may start in another order, or be held at other times"},
 		{"billing", "reports by billing units differ for such jobs"},
 		{"Preempt* GraceTime SchedulerTimeSlice", otherPreemption},
 		{"Topology* NodeFeaturesPlugins Feature Nodes", otherNodes},
@@ -55,7 +56,8 @@ var effects = map[scope][]effect{
 		{"JobRequeue RequeueExit* MaxBatchRequeue DependencyParameters", "other jobs are requeued, held or left pending"},
 		{"TrackWCKey", "usage is not reported by wckey"},
 		{"cgroup.conf", "jobs may be confined to other CPUs, memory and devices"},
-		{"PrologFlags UsePAM", "access rules in PAM apply to other logins and tasks"},
+		{"PrologFlags", "prologs run at other times, or access rules in PAM apply to other logins"},
+		{"UsePAM", "tasks run without the limits and the session that PAM gave them"},
 		{"ScronParameters", "the jobs of scrontab do not run"},
 		{keys: "ClusterName SlurmctldPrimary*Prog EpilogSlurmctld Resv*log Srun* Task*log UnkillableStepProgram JobComp* AcctGather* Mail* " +
 			"RebootProgram JobContainerType job_container.conf oci.conf mpi.conf Mpi* Propagate* JobFileAppend PrivateData Bcast* " +

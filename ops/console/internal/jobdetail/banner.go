@@ -32,7 +32,7 @@ func (v *view) banner() g.Node {
 			v.interventionError(), v.interventionHelp())
 	case v.isPending() && last != nil && jobreport.Failed(last):
 		message := fmt.Sprintf("The job has not restarted yet. Attempt %d ended %s ago: %s", last.Number,
-			ui.Duration(v.clock.Now.Sub(v.clock.OrNow(last.EndTime))), last.EndSentence)
+			ui.Duration(v.clock.Now.Sub(v.clock.OrNow(last.EndTime))), cmp.Or(last.EndSentence, failureName(last.Failure)))
 		return renderBanner(ui.Warning, sentence(message), v.firstError(last), v.waitingHelp())
 	case notice != nil && notice.WithdrawTime == nil && last.EndTime == nil:
 		end := notice.Time.AsTime().Add(secondsOf(uint64(notice.LeadS)))

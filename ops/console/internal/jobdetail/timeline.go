@@ -229,7 +229,10 @@ func (v *view) failureMarks(axis ui.Axis) g.Node {
 		}
 		if jobreport.Failed(attempt) {
 			at := v.clock.OrNow(cmp.Or(attempt.FaultTime, attempt.EndTime))
-			text := fmt.Sprintf("Attempt %d at %s. %s: %s", attempt.Number, v.clock.Format(at), failureName(attempt.Failure), attempt.EndSentence)
+			text := fmt.Sprintf("Attempt %d at %s. %s", attempt.Number, v.clock.Format(at), failureName(attempt.Failure))
+			if attempt.EndSentence != "" {
+				text += ": " + attempt.EndSentence
+			}
 			events = append(events, event{at, text})
 		}
 	}

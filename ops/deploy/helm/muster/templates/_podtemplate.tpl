@@ -38,6 +38,8 @@
 {{- range list "containers" "initContainers" "env" "volumes" "imagePullSecrets" "resourceClaims" "claims" }}
 {{- $_ := set $mergeKeys . "name" }}
 {{- end }}
+{{- /* In these maps a key such as env is the user's own, and has a text for its value. */}}
+{{- $holdsFreeKeys := regexMatch "(labels|Labels|annotations|Selector|Attributes|options)$" (last .) }}
 {{- range $key, $value := index . 1 }}
 {{- $path := printf "%s.%s" (last $) $key }}
 {{- $old := get $map $key }}
@@ -45,6 +47,8 @@
 {{- fail (printf "%s is not supported: remove a key with null, and an entry of a list with `$patch: delete`" $path) }}
 {{- else if kindIs "invalid" $value }}
 {{- $_ := unset $map $key }}
+{{- else if and (hasKey $mergeKeys $key) (not (kindIs "slice" $value)) (not $holdsFreeKeys) }}
+{{- fail (printf "%s must be a list: begin each entry with a dash" $path) }}
 {{- else if kindIs "map" $value }}
 {{- $merged := ternary $old dict (kindIs "map" $old) }}
 {{- include "muster.mergeMap" (list $merged $value $path) }}
