@@ -42,7 +42,7 @@ func (m *Machine) diagnoseAttempt(job *apiv1.Job, a *apiv1.Attempt, e ending) fo
 	}
 	mayHaveExitRule := e.class == classUserCode && diagnosis.MayHaveExitRule(job.Spec, m.s.Settings(), e.exit.code)
 	needsEvidence := mayHaveExitRule || diagnosis.NeedsEvidence(job.Spec, m.s.Settings(), e.class) ||
-		drills.MayHaveCaused(&m.s.View, a, e.class)
+		drills.MayHaveCaused(&m.s.View, a, e.class) || diagnosis.MayFollowMemoryRule(&m.s.View, job.Spec, e.class)
 	if a.StartTime == nil || !needsEvidence {
 		c := caseOf(&m.s.View, a, d)
 		c.Permit = permit.For(m.tx(), a)

@@ -387,4 +387,6 @@ const (
 	MissedLocalCheckpoints = 12
 	// Policies stores with each job what Muster may do to it, and records what it has done or would have.
 	Policies = 12
+	// MemoryRules applies a rule for out-of-memory to a script that fails after its step was killed for memory.
+	MemoryRules = 12
 )

@@ -29,6 +29,9 @@ func OfAttempt(v *state.View, a *apiv1.Attempt, found *apiv1.Diagnosis) Case {
 		History: historyOf(diagnosesOfAttempts(v, a)), Level: v.Level(), Now: v.Now(),
 		ResumedLocally: a.LocalResume != nil, IsThorough: found.IsThorough, Trial: job.Status.CheckpointTrial,
 	}
+	if MayFollowMemoryRule(v, job.Spec, c.Symptom) && a.BadOutput == nil && wasKilledForMemory(FailedStep(v, a)) {
+		c.Symptom = outOfMemory
+	}
 	if resumes.HasFailedOnBadSave(v, a) { // It would have failed on any node.
 		c.Evidence = slices.DeleteFunc(slices.Clone(c.Evidence), func(e *apiv1.Evidence) bool {
 			return e.Kind == apiv1.Evidence_KIND_FAILED_FIRST
