@@ -25,7 +25,8 @@ func ReadShards(from io.Reader, found func(shard string, size uint64)) (int64, e
 	return ReadItems(from, found, func([]byte, string, uint64, uint64) {})
 }
 
-// ReadItems is ReadShards that also tells the name and the place of most parts of tensors. The name is valid only during the call.
+// ReadItems is ReadShards that also tells the name and the place of most parts of tensors. The name is valid only
+// during the call.
 func ReadItems(
 	from io.Reader, found func(shard string, size uint64), item func(name []byte, shard string, offset, length uint64),
 ) (int64, error) {
@@ -53,7 +54,8 @@ func ReadItems(
 const (
 	// These bound the memory to about 100 MB. PyTorch writes each shard's name once, or a few times.
 	maxShards, maxRemembered = 500_000, 1 << 20
-	// maxNames covers the list of tensors with which the metadata begins. Each rank then writes a name anew, or refers to that list.
+	// maxNames covers the list of tensors with which the metadata begins. Each rank then writes a name anew, or
+	// refers to that list.
 	maxNames = 1 << 16
 	// longestWord is more than the name of any shard or tensor.
 	longestWord = 256

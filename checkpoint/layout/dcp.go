@@ -50,7 +50,9 @@ func (c *candidate) distributed(prefix string) *doubt {
 	if global.size > maxHashed && c.isEntered() { // It was parsed then, and neither it nor a shard has changed.
 		return nil
 	}
-	if global.size > maxHashed && c.look.o.Writing && c.look.o.Now.Sub(c.lastOwnWrite()) < settle { // It is parsed once, when it has settled.
+	// Large metadata is parsed only once, so that waits until the save has settled.
+	isLarge := global.size > maxHashed
+	if isLarge && c.look.o.Writing && c.look.o.Now.Sub(c.lastOwnWrite()) < settle {
 		return torn("it is still being written")
 	}
 	sizes := map[string]uint64{}
@@ -134,11 +136,12 @@ func (c *candidate) readShardSizes(metadata file, shards []file, sizes map[strin
 	return c.inFile(metadata, func(r readerAt) error {
 		noteSize := func(shard string, size uint64) { sizes[shard] = max(sizes[shard], size) }
 		dir := path.Dir(metadata.path)
-		read, err := content.ReadItems(io.LimitReader(r, metadata.size+1), noteSize, func(name []byte, shard string, offset, length uint64) {
+		offerSample := func(name []byte, shard string, offset, length uint64) {
 			if metadata.size > maxHashed {
 				c.picks.Add(dir, name, shard, offset, length)
 			}
-		})
+		}
+		read, err := content.ReadItems(io.LimitReader(r, metadata.size+1), noteSize, offerSample)
 		c.look.streamed.Add(read)
 		return err
 	})

@@ -225,7 +225,8 @@ func (c *candidate) automodel() *doubt {
 // last ranks have written.
 func (c *candidate) tag() *doubt {
 	byPointer := c.checkLatest()
-	if _, hasStep := stepInName(c.name); hasStep && byPointer != nil && byPointer.verdict == partial { // No file has to be opened then.
+	isTornByPointer := byPointer != nil && byPointer.verdict == partial
+	if _, hasStep := stepInName(c.name); hasStep && isTornByPointer { // No file has to be opened then.
 		return byPointer
 	}
 	return cmp.Or(c.partitions(""), byPointer)

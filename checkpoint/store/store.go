@@ -60,7 +60,8 @@ type Request struct {
 	Recorded map[string]layout.Recorded
 	// Rejected are the manifest hashes of complete checkpoints that the job does not resume from.
 	Rejected []string
-	// Torn are checkpoints that a Scan has just judged file by file, after their last writer had ended. Arrange does not judge them again.
+	// Torn are checkpoints that a Scan has just judged file by file, after their last writer had ended. Arrange does
+	// not judge them again.
 	Torn []checkpoint.Found
 	// Limit is how long the file system may leave it without any answer; 0 means the default of the call.
 	Limit time.Duration
