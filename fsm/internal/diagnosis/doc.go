@@ -3,7 +3,7 @@
 //	failure --> Open --> evidence from the nodes --> Diagnose --> class, blamed nodes, action
 //
 // Diagnose (tables.go) is a pure function of a Case. It goes through three tables, which
-// docs/user/survive-failures.md shows: causes, actions and adjustments. Each has a file for its general rows, and each
+// docs/reference/recovery.md shows: causes, actions and adjustments. Each has a file for its general rows, and each
 // remedy has one for its own, such as outages.go. evidence.go, cases.go and starts.go read a Case from the state.
 // suspicion.go decides afterwards whether a replaced node was at fault.
 //

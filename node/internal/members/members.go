@@ -11,7 +11,7 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// file is the format that docs/user/large-runs.md describes.
+// file is the format that docs/reference/job-environment.md describes.
 type file struct {
 	Generation uint32  `json:"generation"`
 	Groups     []group `json:"groups"`
