@@ -255,7 +255,8 @@ func (m *Machine) stepOver(step *apiv1.Step, r stepResult) {
 	}
 	first, has := firstStepID(job.Spec.Kind)
 	a := m.s.Attempt(step.JobId, step.Attempt)
-	stepsDecide := a.State == attemptRunning && stepsDecideOutcome(&m.s.View, a)
+	isCutOff := isCutOffByTimeLimit(&m.s.View, a, step)
+	stepsDecide := a.State == attemptRunning && !isCutOff && stepsDecideOutcome(&m.s.View, a)
 	if stepsDecide {
 		if m.awaitLastSteps(a) {
 			return
@@ -279,6 +280,8 @@ func (m *Machine) stepOver(step *apiv1.Step, r stepResult) {
 	isOwnExit := end.class == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED || end.class == classUserCode
 	if isOwnExit && isNearTimeLimit(a, step.EndTime) {
 		end.class, end.sentence = classTimeLimit, "it exited after the notice of its time limit"
+	} else if isOwnExit && isCutOff {
+		end.class, end.sentence = classTimeLimit, m.overTime(a)
 	}
 	m.finishUnlessDrilled(continueUnfinished(m.tx(), a, end))
 }

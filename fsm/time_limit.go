@@ -18,6 +18,8 @@ const (
 	minLimitAfterResizeS = 60
 	// signalSlack allows for the nodes' measure of an attempt's time, which begins a little after the controllers'.
 	signalSlack = 2 * time.Second
+	// scriptLag is how much later than its attempt a script may begin. Its own measure of its time is short by as much.
+	scriptLag = 10 * time.Second
 )
 
 // carryTimeLimit sets the time limit for the attempt after one that has ended. A resize or a restart on request gives no new time, or a
@@ -71,4 +73,25 @@ func limitNoticeS(v *View, job *apiv1.Job, limit runs.Limit) uint32 {
 func isNearTimeLimit(a *apiv1.Attempt, at *timestamppb.Timestamp) bool {
 	n := suspension.LimitNotice(a)
 	return n != nil && !at.AsTime().Add(signalSlack).Before(n.Time.AsTime())
+}
+
+// isCutOffByTimeLimit reports whether a script has ended because the job's time limit has ended one of its steps. Each
+// supervisor keeps that time by itself, so a step may be ended a moment before the script would be.
+func isCutOffByTimeLimit(v *View, a *apiv1.Attempt, script *apiv1.Step) bool {
+	if v.Level() < level.CutOffScripts || script.Id != BatchStep || a.TimeLimitS == 0 || a.StartTime == nil {
+		return false
+	}
+	isOverBy := func(at time.Time) bool { return suspension.Ran(a, at) >= time.Duration(a.TimeLimitS)*time.Second }
+	if !isOverBy(v.StateTime()) || !isOverBy(script.EndTime.AsTime().Add(scriptLag)) {
+		return false
+	}
+	for step := range v.AttemptSteps(a.JobId, a.Number) {
+		// srun hears of an exit before the controllers do, so the script's end can overtake that of the step.
+		isUnreported := step.EndTime == nil
+		hasTimedOut := step.State == apiv1.StepState_STEP_STATE_TIMEOUT && isOverBy(step.EndTime.AsTime().Add(signalSlack))
+		if isUnreported || hasTimedOut {
+			return true
+		}
+	}
+	return false
 }

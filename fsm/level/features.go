@@ -389,4 +389,6 @@ const (
 	Policies = 12
 	// MemoryRules applies a rule for out-of-memory to a script that fails after its step was killed for memory.
 	MemoryRules = 12
+	// CutOffScripts ends a job at its time limit, although its script exits because that limit has ended a step first.
+	CutOffScripts = 12
 )
