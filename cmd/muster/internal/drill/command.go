@@ -92,6 +92,8 @@ func (d *drill) checkJob(ctx context.Context) error {
 		return fmt.Errorf("only its owner %s may drill job %d", job.Owner.GetUser(), d.id)
 	case job.Spec.Kind != apiv1.JobKind_JOB_KIND_BATCH:
 		return fmt.Errorf("job %d is not a batch job, so nothing restarts it; submit it with sbatch --auto-resume", d.id)
+	case policy.Observes(job.Spec):
+		return fmt.Errorf("job %d only observes, so nothing restarts it; run: muster policy set %[1]d --act", d.id)
 	case !policy.Acts(job.Spec, policy.Crash):
 		return fmt.Errorf("job %d is not protected; submit it with --auto-resume, or run: muster restart %[1]d --auto-resume", d.id)
 	case job.Spec.Recovery.GroupSize > 0:
