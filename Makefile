@@ -222,6 +222,10 @@ chaos: build ## check the guarantees under mixed faults, for a SEED (1) and a DU
 	CHAOS_SEED='$(SEED)' CHAOS_DURATION='$(DURATION)' CHAOS_FAULTS='$(FAULTS)' CHAOS_RELEASE_BIN='$(abspath $(RELEASE_BIN))' \
 		$(TEST) -count 1 -timeout 0 -v -run MixedFaults ./e2e/chaos
 
+.PHONY: rehearsal
+rehearsal: build ## a reserved training on 16 of 32 nodes meets every kind of interruption, in the order of a SEED (1); under an hour (needs root and .ci/install-frameworks)
+	REHEARSAL_SEED='$(SEED)' REHEARSAL_EVENTS='$(EVENTS)' $(TEST) -tags integration -count 1 -timeout 0 -v ./e2e/rehearsal
+
 .PHONY: chaos-effects
 chaos-effects: build ## check that the disk, network and power faults of chaos take effect on this machine (needs root)
 	CHAOS_SEED=1 CHAOS_DURATION=1m $(TEST) -count 1 -v -run HaveTheirEffect ./e2e/chaos
@@ -282,7 +286,7 @@ lint: ## formatting, vet, staticcheck, protos, generated code, go.mod, compatibi
 
 # Older examples and test programs are checked for errors only.
 TYPED_PYTHON = $(wildcard examples/ray/*.py) examples/pytorch/groups.py rpc/python/muster_client e2e/pytorch/testdata/faulty.py $(addprefix ops/deploy/site/,power-fence check-dcgm check-nccl)
-TYPED_PYTHON += $(wildcard e2e/nextstep/testdata/*.py e2e/programs/testdata/*.py e2e/outage/testdata/*.py)
+TYPED_PYTHON += $(wildcard e2e/nextstep/testdata/*.py e2e/programs/testdata/*.py e2e/outage/testdata/*.py e2e/rehearsal/testdata/*.py)
 PYTHON_LINT = $(or $(MUSTER_FRAMEWORKS),/opt/muster-frameworks)/lint/bin
 
 .PHONY: lint-python

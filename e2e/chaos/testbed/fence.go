@@ -13,7 +13,7 @@ func (b *Testbed) fenceProgram() string { return filepath.Join(b.Dir, "power-off
 
 // fenceNode switches off the node that a controller names. The node boots again unless a fault holds it.
 func (b *Testbed) fenceNode(arguments []string) error {
-	if len(arguments) != 1 || !slices.Contains(Nodes, arguments[0]) {
+	if len(arguments) != 1 || !slices.Contains(b.site.Nodes, arguments[0]) {
 		return fmt.Errorf("the power fence was called for %q, which is no node", arguments)
 	}
 	host := b.Host(arguments[0])

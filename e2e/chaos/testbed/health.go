@@ -62,7 +62,7 @@ func (b *Testbed) Await(ctx context.Context, line string) error {
 func (b *Testbed) AwaitControllers(ctx context.Context) error {
 	return Retry(ctx, func() error {
 		members, err := b.Host(Admin).Run(ctx, "muster cluster members")
-		if err == nil && len(healthyVoter.FindAllString(members, -1)) != len(Controllers) {
+		if err == nil && len(healthyVoter.FindAllString(members, -1)) != len(b.site.Controllers) {
 			return fmt.Errorf("not all controllers are healthy voters:\n%s", members)
 		}
 		return err

@@ -14,11 +14,18 @@ import (
 const clusterFile = `{"cluster_name": "chaos", "partitions": [{"name": "main", "nodes": "ALL", "is_default": true}],
  "settings": {"power_fence": %q, "lemon_faults": 16}}`
 
+func (b *Testbed) smallSite() *Site {
+	return &Site{
+		Controllers: Controllers, Nodes: Nodes, ClusterFile: fmt.Sprintf(clusterFile, b.fenceProgram()),
+		NodeOptions: "--agent-option cpus=4 --agent-option memory=8G",
+	}
+}
+
 func (b *Testbed) install(ctx context.Context, config Config) error {
 	if err := writeRequestProgram(b.fenceProgram(), `"$@"`); err != nil {
 		return err
 	}
-	if err := os.WriteFile(filepath.Join(b.Shared, "cluster.json"), fmt.Appendf(nil, clusterFile, b.fenceProgram()), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(b.Shared, "cluster.json"), []byte(b.site.ClusterFile), 0o644); err != nil {
 		return err
 	}
 	if config.ReleaseBin != "" {
@@ -29,7 +36,7 @@ func (b *Testbed) install(ctx context.Context, config Config) error {
 
 // initAndJoin follows docs/operator/install.md.
 func (b *Testbed) initAndJoin(ctx context.Context) error {
-	first := b.Host(Controllers[0])
+	first := b.Host(b.site.Controllers[0])
 	output, err := first.Run(ctx, "muster init --json --no-jobs -f cluster.json")
 	if err != nil {
 		return err
@@ -42,11 +49,11 @@ func (b *Testbed) initAndJoin(ctx context.Context) error {
 
 	type step struct{ host, line string }
 	var steps []step
-	for _, name := range Controllers[1:] {
+	for _, name := range b.site.Controllers[1:] {
 		steps = append(steps, step{name, "muster join " + founded.Tokens.Controller})
 	}
-	for _, name := range Nodes {
-		steps = append(steps, step{name, "muster join --agent-option cpus=4 --agent-option memory=8G " + founded.Tokens.Node})
+	for _, name := range b.site.Nodes {
+		steps = append(steps, step{name, "muster join " + b.site.NodeOptions + " " + founded.Tokens.Node})
 	}
 	steps = append(steps, step{Admin, "muster join " + founded.Tokens.Login}, step{first.Name, "muster hosts trust " + Admin})
 	for _, step := range steps {

@@ -1,6 +1,7 @@
 package testbed
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -19,7 +20,7 @@ import (
 // Admin is the trusted login host of the workload and the operator. Only network faults reach it.
 const Admin = "admin"
 
-// The names of the other hosts.
+// The names of the other hosts, unless Config has a Site.
 var (
 	Controllers = []string{"c1", "c2", "c3"}
 	Nodes       = []string{"n1", "n2", "n3"}
@@ -31,6 +32,15 @@ type Config struct {
 	Bin string
 	// ReleaseBin has the programs of the previous release. If it is set, they found the cluster, at their feature level.
 	ReleaseBin string
+	// Site replaces the small cluster of the chaos runs. It cannot be combined with ReleaseBin.
+	Site *Site
+}
+
+// Site is a cluster of another size and configuration.
+type Site struct {
+	Controllers, Nodes []string
+	// ClusterFile is the JSON for `muster init`, and NodeOptions are the nodes' flags of `muster join`.
+	ClusterFile, NodeOptions string
 }
 
 // Testbed is a running cluster. Its methods are safe for concurrent use.
@@ -46,6 +56,7 @@ type Testbed struct {
 
 	t     testing.TB
 	log   io.Writer
+	site  Site
 	hosts map[string]*Host
 	// previous and current are set only if the previous release founded the cluster.
 	previous, current release
@@ -74,12 +85,13 @@ func Start(t testing.TB, cgroup sandbox.Cgroup, config Config) *Testbed {
 		fatal.On(t, copyPrograms(config.Bin, site.Bin))
 	}
 	b := &Testbed{Dir: site.Dir, Shared: site.Shared, Bin: site.Bin, t: t, log: io.MultiWriter(os.Stdout, logFile), hosts: map[string]*Host{}}
+	b.site = *cmp.Or(config.Site, b.smallSite())
 	b.Logf("the hosts' files and logs are in %s", b.Dir)
-	for _, name := range slices.Concat(Controllers, Nodes, []string{Admin}) {
+	for _, name := range slices.Concat(b.site.Controllers, b.site.Nodes, []string{Admin}) {
 		fatal.On(t, b.addHost(site.Host(name), cgroup))
 	}
 	fatal.On(t, b.install(t.Context(), config))
-	b.Logf("installed the controllers %v and the nodes %v", Controllers, Nodes)
+	b.Logf("installed the controllers %v and the nodes %v", b.site.Controllers, b.site.Nodes)
 
 	ctx := t.Context() // ends before the cleanups run
 	var services sync.WaitGroup
@@ -103,7 +115,7 @@ func (b *Testbed) addHost(host *hosts.Host, parent sandbox.Cgroup) error {
 	}
 	h := &Host{Name: host.Name, Address: host.Address, bed: b, host: host, cgroup: cgroup, daemons: []Unit{Agent}, holds: map[Unit]int{}}
 	b.hosts[h.Name] = h
-	if slices.Contains(Controllers, h.Name) {
+	if slices.Contains(b.site.Controllers, h.Name) {
 		h.daemons = append(h.daemons, Controller)
 	}
 	if h.Name != Admin {
@@ -125,7 +137,7 @@ func (b *Testbed) bootNamespaces(host *hosts.Host) {
 	host.Boot()
 }
 
-// Host returns one of Controllers, Nodes and Admin.
+// Host returns a controller, a node or Admin.
 func (b *Testbed) Host(name string) *Host { return b.hosts[name] }
 
 // Socket returns the socket of the agent on Admin.
