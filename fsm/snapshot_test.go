@@ -221,6 +221,8 @@ func record(t *testing.T, dir string) {
 	r.suspensions()
 	r.largeRuns()
 	r.watchedTraining()
+	r.observedTraining()
+	r.drainedMachine()
 	uneven := runSpec()
 	uneven.Resources = &apiv1.ResourceRequest{NodesMin: 2, Ntasks: 2, GpusTotal: 3}
 	r.submit(alice, uneven)
@@ -260,6 +262,31 @@ func (r *rig) watchedTraining() {
 	abandoned.AsidePath = "/aside/step-20"
 	r.report(node, s.job, s.fence, &logv1.CheckpointSeen{Checkpoint: abandoned, Moved: true})
 	r.mustRestart(s.job, crashDrill)
+}
+
+// observedTraining leaves a job with a policy and a finding.
+func (r *rig) observedTraining() {
+	node := r.join("o1", 8, 4).NodeNumber
+	spec := batchSpec()
+	spec.Recovery = &apiv1.RecoveryPolicy{}
+	withPolicy(&apiv1.Policy{Observes: true})(spec)
+	s := &scriptRun{rig: r, job: r.submit(alice, spec)}
+	s.fence = r.start(s.job, r.placement(0xff, 0, node))
+	r.report(node, s.job, s.fence, &apiv1.BadOutput{GoodStep: 25, GoodTime: r.stamp(), Message: "NaN"})
+	if len(s.attempt().Findings) == 0 {
+		r.t.Fatalf("the attempt has no finding: %s", text(s.attempt()))
+	}
+}
+
+// drainedMachine leaves the record of a Kubernetes Node.
+func (r *rig) drainedMachine() {
+	pods := poolRig{nodeRig{r}}
+	r.must(root, poolChange(func(p *apiv1.NodePool) {
+		p.Provider = &apiv1.NodePool_Kubernetes{Kubernetes: &apiv1.KubernetesProvider{PodTemplate: "p"}}
+	}))
+	pods.bringUpOn(r.m.s.NodeByName("p1").Number, "m1")
+	r.must(root, pods.drainOf("p1"))
+	pods.wantMachines("m1", "")
 }
 
 func usualSpecForRecording() *apiv1.JobSpec {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // Controllers of a released level must decide alike whatever their version, so the digests here never change. If one
@@ -121,6 +122,36 @@ func (d *dice) caseAtLevel11() Case {
 	return c
 }
 
+// policy has rules for some of the findings that the tables ask about. It does not use the defaults, which may change.
+func (d *dice) policy() *apiv1.Policy {
+	p := &apiv1.Policy{Observes: d.seldom(), Limits: &apiv1.PolicyLimits{OutageRetryS: oneOf[uint32](d, 0, 1200, 21_600)}}
+	for _, kind := range []apiv1.FindingKind{policy.Crash, policy.SuspectNode, policy.UnloadableSave, policy.Outage, policy.LoadedBadSave} {
+		if d.seldom() {
+			p.Rules = append(p.Rules, &apiv1.FindingRule{Finding: kind, Response: oneOf(d, policy.Off, policy.Warn, policy.Act)})
+		}
+	}
+	return p
+}
+
+func (d *dice) caseAtLevel12() Case {
+	c := d.caseAtLevel11()
+	c.Level = 12
+	if !d.seldom() {
+		c.Spec.Recovery.Policy = d.policy()
+	}
+	if c.Spec.Recovery.Policy.GetObserves() {
+		c.Spec.Recovery.AutoResume, c.Spec.Recovery.IsPartitionDefault = nil, d.seldom()
+	}
+	c.HasLoadedBadSave, c.Successor = d.seldom(), oneOf[uint32](d, 0, 0, 0, 0, 0, 0, 0, 7)
+	c.SaverError, c.Outlasting = d.programError(), d.nodeSet()
+	for _, e := range []*apiv1.ProgramError{c.Error, c.SaverError} {
+		if e != nil {
+			e.Location = oneOf(d, "", "train.py:10", "train.py:10", "load.py:20")
+		}
+	}
+	return c
+}
+
 func TestReleasedLevelsDecideAsTheReleaseDid(t *testing.T) {
 	for _, released := range []struct {
 		level    int
@@ -129,6 +160,7 @@ func TestReleasedLevelsDecideAsTheReleaseDid(t *testing.T) {
 	}{
 		{10, (*dice).caseAtLevel10, "e95f45fb86354fd47a558fe1"},
 		{11, (*dice).caseAtLevel11, "fc1233b2b96b9b2e825c7b99"},
+		{12, (*dice).caseAtLevel12, "ec1a6a88a730798f6a07ac2c"},
 	} {
 		d, digest := new(dice), sha256.New()
 		for range 50_000 {
