@@ -2,6 +2,7 @@ package agentsocket_test
 
 import (
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,11 +16,13 @@ import (
 
 func TestAThrottledCallIsRepeatedThroughTheAgentAfterItsHint(t *testing.T) {
 	const hint = 200 * time.Millisecond
+	var hintMs atomic.Uint32
+	hintMs.Store(uint32(hint.Milliseconds()))
 	arrivals := make(chan time.Time, 3)
 	client, _ := serve(t, func(w http.ResponseWriter, r *http.Request) {
 		arrivals <- time.Now()
 		if len(arrivals) == 1 {
-			refusal := &apiv1.ErrorDetail{Reason: rpc.ReasonBusy, RetryAfterMs: uint32(hint.Milliseconds())}
+			refusal := &apiv1.ErrorDetail{Reason: rpc.ReasonBusy, RetryAfterMs: hintMs.Load()}
 			connecthttp.NewErrorWriter().Write(w, r, rpc.FromDetail(refusal))
 		}
 	})
@@ -30,7 +33,8 @@ func TestAThrottledCallIsRepeatedThroughTheAgentAfterItsHint(t *testing.T) {
 		t.Errorf("the call was repeated after %v", second.Sub(first))
 	}
 
-	t.Setenv(agentsocket.TimeoutVariable, "100ms")
+	hintMs.Store(25_000)
+	t.Setenv(agentsocket.TimeoutVariable, "20s")
 	if _, outcome, err := client.Forward(t.Context(), submit, nil); outcome != agentsocket.Answered || !errdetail.IsThrottled(err) {
 		t.Errorf("with a timeout below the hint: outcome %d, %v", outcome, err)
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect/v2"
@@ -18,7 +19,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/ops/pki"
-	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -27,211 +27,236 @@ import (
 )
 
 func TestSilentControllerIsHedged(t *testing.T) {
-	s := newSite(t)
-	c := s.client(s.paused(), s.start(&fake{name: "c2"}))
-	began := time.Now()
-	if _, err := submit(t, c); err != nil {
-		t.Fatal(err)
-	}
-	if took := time.Since(began); took < HedgeAfter/2 || took > HedgeAfter+2*time.Second {
-		t.Errorf("the answer took %s; the hedge is due after %s", took, HedgeAfter)
-	}
-	began = time.Now()
-	if _, err := submit(t, c); err != nil {
-		t.Fatal(err)
-	}
-	if took := time.Since(began); took > HedgeAfter/2 {
-		waketest.MissedBound(t, "the next call took %s: it should begin with the controller that answered", took)
-	}
-}
-
-func TestDeadControllerCostsNoWait(t *testing.T) {
-	s := newSite(t)
-	c := s.client(s.dead(), s.start(&fake{name: "c2"}))
-	began := time.Now()
-	if _, err := submit(t, c); err != nil {
-		t.Fatal(err)
-	}
-	if took := time.Since(began); took > HedgeAfter/2 {
-		waketest.MissedBound(t, "took %s", took)
-	}
-}
-
-func TestHintOfAFollowerIsFollowed(t *testing.T) {
-	s := newSite(t)
-	leader := s.start(&fake{name: "leader"})
-	hint := func(context.Context, func() *apiv1.SubmitJobsResponse) (*apiv1.SubmitJobsResponse, error) {
-		return nil, rpc.WithDetail(connect.CodeFailedPrecondition, &apiv1.ErrorDetail{Reason: rpc.ReasonNotLeader, LeaderAddress: leader})
-	}
-	c := s.client(s.start(&fake{name: "c1", submit: hint}), s.start(&fake{name: "c2", submit: hint}))
-	if _, err := submit(t, c); err != nil {
-		t.Fatal(err)
-	}
-	if got := strings.Join(s.arrivals(), " "); got != "c1 leader" {
-		t.Errorf("calls went to %s", got)
-	}
-	if c.Controllers()[0] != leader {
-		t.Error("the leader is not preferred afterwards")
-	}
-}
-
-func TestHintsThatGoInCirclesEnd(t *testing.T) {
-	s := newSite(t)
-	var a, b string
-	hint := func(to *string) func(context.Context, func() *apiv1.SubmitJobsResponse) (*apiv1.SubmitJobsResponse, error) {
-		return func(context.Context, func() *apiv1.SubmitJobsResponse) (*apiv1.SubmitJobsResponse, error) {
-			return nil, rpc.WithDetail(connect.CodeFailedPrecondition, &apiv1.ErrorDetail{Reason: rpc.ReasonNotLeader, LeaderAddress: *to})
-		}
-	}
-	a, b = s.start(&fake{name: "a", submit: hint(&b)}), s.start(&fake{name: "b", submit: hint(&a)})
-	c := s.client(a, b)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	if _, err := c.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: NewRequestID()}); err == nil {
-		t.Fatal("nobody leads, and yet there is an answer")
-	}
-	if n := len(s.arrivals()); n > 60 {
-		t.Errorf("%d calls in a second: there is no back-off", n)
-	}
-}
-
-func TestLostAnswerIsAskedForAgainWithTheSameRequest(t *testing.T) {
-	s := newSite(t)
-	var lost atomic.Int32
-	f := &fake{name: "c1"}
-	f.submit = func(_ context.Context, store func() *apiv1.SubmitJobsResponse) (*apiv1.SubmitJobsResponse, error) {
-		answer := store()
-		if lost.Add(1) <= 2 {
-			panic(http.ErrAbortHandler) // stored, and the connection breaks
-		}
-		return answer, nil
-	}
-	c := s.client(s.start(f))
-	answer, err := submit(t, c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(s.accepted) != 1 || answer.Results[0].JobId != 1 || len(s.received) != 3 {
-		t.Errorf("%d jobs from %d tries, answer %v", len(s.accepted), len(s.received), answer)
-	}
-}
-
-func TestRefusalIsFinal(t *testing.T) {
-	s := newSite(t)
-	refuse := func(context.Context, func() *apiv1.SubmitJobsResponse) (*apiv1.SubmitJobsResponse, error) {
-		return nil, rpc.Refuse(connect.CodePermissionDenied, rpc.ReasonNotAllowed, "", "no")
-	}
-	c := s.client(s.start(&fake{name: "c1", submit: refuse}), s.start(&fake{name: "c2"}))
-	_, err := submit(t, c)
-	if rpc.Reason(err) != rpc.ReasonNotAllowed || connect.CodeOf(err) != connect.CodePermissionDenied || rpc.Sentence(err) != "no" {
-		t.Errorf("got %v", err)
-	}
-	if n := len(s.arrivals()); n != 1 {
-		t.Errorf("%d calls", n)
-	}
-}
-
-func TestElectionIsWaitedOut(t *testing.T) {
-	s := newSite(t)
-	var calls atomic.Int32
-	election := func(_ context.Context, store func() *apiv1.SubmitJobsResponse) (*apiv1.SubmitJobsResponse, error) {
-		if calls.Add(1) <= 5 {
-			return nil, rpc.Refuse(connect.CodeUnavailable, rpc.ReasonNoLeader, "", "no leader")
-		}
-		return store(), nil
-	}
-	c := s.client(s.start(&fake{name: "c1", submit: election}), s.start(&fake{name: "c2", submit: election}))
-	if _, err := submit(t, c); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func TestDeadlineNamesEverybodyAndWhatTheySaid(t *testing.T) {
-	s := newSite(t)
-	dead, paused := s.dead(), s.paused()
-	busy := s.start(&fake{name: "c3", submit: func(context.Context, func() *apiv1.SubmitJobsResponse) (*apiv1.SubmitJobsResponse, error) {
-		return nil, rpc.Refuse(connect.CodeUnavailable, rpc.ReasonNoLeader, "", "there is no leader here")
-	}})
-	c := s.client(dead, paused, busy)
-	ctx, cancel := context.WithTimeout(t.Context(), 1200*time.Millisecond)
-	defer cancel()
-	began := time.Now()
-	_, err := c.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: NewRequestID()})
-	if took := time.Since(began); took > 3*time.Second {
-		waketest.MissedBound(t, "gave up after %s", took)
-	}
-	if connect.CodeOf(err) != connect.CodeUnavailable {
-		t.Fatalf("got %v", err)
-	}
-	for _, part := range []string{"cluster test", dead, "refused", paused, "no answer", busy, "there is no leader here"} {
-		if !strings.Contains(rpc.Sentence(err), part) {
-			t.Errorf("%q is missing in: %s", part, rpc.Sentence(err))
-		}
-	}
-}
-
-func TestCancelledCallEndsAtOnce(t *testing.T) {
-	s := newSite(t)
-	c := s.client(s.paused())
-	ctx, cancel := context.WithCancel(t.Context())
-	time.AfterFunc(50*time.Millisecond, cancel)
-	began := time.Now()
-	if _, err := c.Jobs().GetJob(ctx, &apiv1.GetJobRequest{}); connect.CodeOf(err) != connect.CodeCanceled {
-		t.Errorf("got %v", err)
-	}
-	if took := time.Since(began); took > time.Second {
-		waketest.MissedBound(t, "took %s", took)
-	}
-}
-
-func TestImpostorIsNamedAtOnce(t *testing.T) {
-	s := newSite(t)
-	other := newSite(t)
-	c := s.client(other.start(&fake{name: "c1"}))
-	began := time.Now()
-	_, err := submit(t, c)
-	if rpc.Reason(err) != "WRONG_PEER" {
-		t.Errorf("got %v", err)
-	}
-	if took := time.Since(began); took > 2*time.Second {
-		waketest.MissedBound(t, "took %s", took)
-	}
-	if len(other.arrivals()) != 0 {
-		t.Error("the impostor got the request, and the token with it")
-	}
-}
-
-func TestLongPollIsNotHedgedEarly(t *testing.T) {
-	s := newSite(t)
-	slow := func(ctx context.Context, _ *apiv1.GetStepRequest) (*apiv1.GetStepResponse, error) {
-		select {
-		case <-time.After(HedgeAfter + 300*time.Millisecond):
-			return &apiv1.GetStepResponse{}, nil
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
-	c := s.client(s.start(&fake{name: "c1", get: slow}), s.start(&fake{name: "c2", get: slow}))
-	if _, err := c.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{WaitEndMs: 2000}); err != nil {
-		t.Fatal(err)
-	}
-	if n := len(s.arrivals()); n != 1 {
-		t.Errorf("%d controllers were asked", n)
-	}
-}
-
-func TestLeaderHeaderMakesLaterCallsBeginThere(t *testing.T) {
-	s := newSite(t)
-	leader := s.start(&fake{name: "leader"})
-	c := s.client(s.start(&fake{name: "c1", leader: leader}), leader)
-	for range 2 {
+	synctest.Test(t, func(t *testing.T) {
+		s := newVirtualSite(t)
+		c := s.client(s.paused(), s.start(&fake{name: "c2"}))
+		began := time.Now()
 		if _, err := submit(t, c); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if got := strings.Join(s.arrivals(), " "); got != "c1 leader" {
-		t.Errorf("calls went to %s", got)
-	}
+		if took := time.Since(began); took < HedgeAfter/2 || took > HedgeAfter+2*time.Second {
+			t.Errorf("the answer took %s; the hedge is due after %s", took, HedgeAfter)
+		}
+		began = time.Now()
+		if _, err := submit(t, c); err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(began); took > HedgeAfter/2 {
+			t.Errorf("the next call took %s: it should begin with the controller that answered", took)
+		}
+	})
+}
+
+func TestDeadControllerCostsNoWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newVirtualSite(t)
+		c := s.client(s.dead(), s.start(&fake{name: "c2"}))
+		began := time.Now()
+		if _, err := submit(t, c); err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(began); took > HedgeAfter/2 {
+			t.Errorf("took %s", took)
+		}
+	})
+}
+
+func TestHintOfAFollowerIsFollowed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newVirtualSite(t)
+		leader := s.start(&fake{name: "leader"})
+		hint := func(context.Context, func() *apiv1.SubmitJobsResponse) (*apiv1.SubmitJobsResponse, error) {
+			return nil, rpc.WithDetail(connect.CodeFailedPrecondition, &apiv1.ErrorDetail{Reason: rpc.ReasonNotLeader, LeaderAddress: leader})
+		}
+		c := s.client(s.start(&fake{name: "c1", submit: hint}), s.start(&fake{name: "c2", submit: hint}))
+		if _, err := submit(t, c); err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(s.arrivals(), " "); got != "c1 leader" {
+			t.Errorf("calls went to %s", got)
+		}
+		if c.Controllers()[0] != leader {
+			t.Error("the leader is not preferred afterwards")
+		}
+	})
+}
+
+func TestHintsThatGoInCirclesEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newVirtualSite(t)
+		var a, b string
+		hint := func(to *string) func(context.Context, func() *apiv1.SubmitJobsResponse) (*apiv1.SubmitJobsResponse, error) {
+			return func(context.Context, func() *apiv1.SubmitJobsResponse) (*apiv1.SubmitJobsResponse, error) {
+				return nil, rpc.WithDetail(connect.CodeFailedPrecondition, &apiv1.ErrorDetail{Reason: rpc.ReasonNotLeader, LeaderAddress: *to})
+			}
+		}
+		a, b = s.start(&fake{name: "a", submit: hint(&b)}), s.start(&fake{name: "b", submit: hint(&a)})
+		c := s.client(a, b)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := c.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: NewRequestID()}); err == nil {
+			t.Fatal("nobody leads, and yet there is an answer")
+		}
+		if n := len(s.arrivals()); n > 60 {
+			t.Errorf("%d calls in a second: there is no back-off", n)
+		}
+	})
+}
+
+func TestLostAnswerIsAskedForAgainWithTheSameRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newVirtualSite(t)
+		var lost atomic.Int32
+		f := &fake{name: "c1"}
+		f.submit = func(_ context.Context, store func() *apiv1.SubmitJobsResponse) (*apiv1.SubmitJobsResponse, error) {
+			answer := store()
+			if lost.Add(1) <= 2 {
+				panic(http.ErrAbortHandler) // stored, and the connection breaks
+			}
+			return answer, nil
+		}
+		c := s.client(s.start(f))
+		answer, err := submit(t, c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(s.accepted) != 1 || answer.Results[0].JobId != 1 || len(s.received) != 3 {
+			t.Errorf("%d jobs from %d tries, answer %v", len(s.accepted), len(s.received), answer)
+		}
+	})
+}
+
+func TestRefusalIsFinal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newVirtualSite(t)
+		refuse := func(context.Context, func() *apiv1.SubmitJobsResponse) (*apiv1.SubmitJobsResponse, error) {
+			return nil, rpc.Refuse(connect.CodePermissionDenied, rpc.ReasonNotAllowed, "", "no")
+		}
+		c := s.client(s.start(&fake{name: "c1", submit: refuse}), s.start(&fake{name: "c2"}))
+		_, err := submit(t, c)
+		if rpc.Reason(err) != rpc.ReasonNotAllowed || connect.CodeOf(err) != connect.CodePermissionDenied || rpc.Sentence(err) != "no" {
+			t.Errorf("got %v", err)
+		}
+		if n := len(s.arrivals()); n != 1 {
+			t.Errorf("%d calls", n)
+		}
+	})
+}
+
+func TestElectionIsWaitedOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newVirtualSite(t)
+		var calls atomic.Int32
+		election := func(_ context.Context, store func() *apiv1.SubmitJobsResponse) (*apiv1.SubmitJobsResponse, error) {
+			if calls.Add(1) <= 5 {
+				return nil, rpc.Refuse(connect.CodeUnavailable, rpc.ReasonNoLeader, "", "no leader")
+			}
+			return store(), nil
+		}
+		c := s.client(s.start(&fake{name: "c1", submit: election}), s.start(&fake{name: "c2", submit: election}))
+		if _, err := submit(t, c); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+func TestDeadlineNamesEverybodyAndWhatTheySaid(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newVirtualSite(t)
+		dead, paused := s.dead(), s.paused()
+		busy := s.start(&fake{name: "c3", submit: func(context.Context, func() *apiv1.SubmitJobsResponse) (*apiv1.SubmitJobsResponse, error) {
+			return nil, rpc.Refuse(connect.CodeUnavailable, rpc.ReasonNoLeader, "", "there is no leader here")
+		}})
+		c := s.client(dead, paused, busy)
+		ctx, cancel := context.WithTimeout(t.Context(), 1200*time.Millisecond)
+		defer cancel()
+		began := time.Now()
+		_, err := c.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: NewRequestID()})
+		if took := time.Since(began); took > 3*time.Second {
+			t.Errorf("gave up after %s", took)
+		}
+		if connect.CodeOf(err) != connect.CodeUnavailable {
+			t.Fatalf("got %v", err)
+		}
+		for _, part := range []string{"cluster test", dead, "refused", paused, "no answer", busy, "there is no leader here"} {
+			if !strings.Contains(rpc.Sentence(err), part) {
+				t.Errorf("%q is missing in: %s", part, rpc.Sentence(err))
+			}
+		}
+	})
+}
+
+func TestCancelledCallEndsAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newVirtualSite(t)
+		c := s.client(s.paused())
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(50*time.Millisecond, cancel)
+		began := time.Now()
+		if _, err := c.Jobs().GetJob(ctx, &apiv1.GetJobRequest{}); connect.CodeOf(err) != connect.CodeCanceled {
+			t.Errorf("got %v", err)
+		}
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("took %s", took)
+		}
+	})
+}
+
+func TestImpostorIsNamedAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newVirtualSite(t)
+		other := newVirtualSite(t)
+		other.memory = s.memory
+		c := s.client(other.start(&fake{name: "c1"}))
+		began := time.Now()
+		_, err := submit(t, c)
+		if rpc.Reason(err) != "WRONG_PEER" {
+			t.Errorf("got %v", err)
+		}
+		if took := time.Since(began); took > 2*time.Second {
+			t.Errorf("took %s", took)
+		}
+		if len(other.arrivals()) != 0 {
+			t.Error("the impostor got the request, and the token with it")
+		}
+	})
+}
+
+func TestLongPollIsNotHedgedEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newVirtualSite(t)
+		slow := func(ctx context.Context, _ *apiv1.GetStepRequest) (*apiv1.GetStepResponse, error) {
+			select {
+			case <-time.After(HedgeAfter + 300*time.Millisecond):
+				return &apiv1.GetStepResponse{}, nil
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+		c := s.client(s.start(&fake{name: "c1", get: slow}), s.start(&fake{name: "c2", get: slow}))
+		if _, err := c.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{WaitEndMs: 2000}); err != nil {
+			t.Fatal(err)
+		}
+		if n := len(s.arrivals()); n != 1 {
+			t.Errorf("%d controllers were asked", n)
+		}
+	})
+}
+
+func TestLeaderHeaderMakesLaterCallsBeginThere(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newVirtualSite(t)
+		leader := s.start(&fake{name: "leader"})
+		c := s.client(s.start(&fake{name: "c1", leader: leader}), leader)
+		for range 2 {
+			if _, err := submit(t, c); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := strings.Join(s.arrivals(), " "); got != "c1 leader" {
+			t.Errorf("calls went to %s", got)
+		}
+	})
 }
 
 func TestStreamBeginsElsewhereIfAControllerIsSilent(t *testing.T) {
@@ -261,18 +286,20 @@ func TestStreamBeginsElsewhereIfAControllerIsSilent(t *testing.T) {
 }
 
 func TestRefusedStreamIsFinal(t *testing.T) {
-	s := newSite(t)
-	c := s.client(s.start(&fake{name: "c1", watch: func(context.Context, apiv1connect.JobServiceWatchJobsServerStream) error {
-		return rpc.Refuse(connect.CodeInvalidArgument, rpc.ReasonMalformed, "", "no")
-	}}), s.start(&fake{name: "c2"}))
-	stream, err := c.Jobs().WatchJobs(t.Context(), &apiv1.WatchJobsRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer stream.Close()
-	if _, err := stream.Receive(); rpc.Reason(err) != rpc.ReasonMalformed {
-		t.Errorf("got %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := newVirtualSite(t)
+		c := s.client(s.start(&fake{name: "c1", watch: func(context.Context, apiv1connect.JobServiceWatchJobsServerStream) error {
+			return rpc.Refuse(connect.CodeInvalidArgument, rpc.ReasonMalformed, "", "no")
+		}}), s.start(&fake{name: "c2"}))
+		stream, err := c.Jobs().WatchJobs(t.Context(), &apiv1.WatchJobsRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer stream.Close()
+		if _, err := stream.Receive(); rpc.Reason(err) != rpc.ReasonMalformed {
+			t.Errorf("got %v", err)
+		}
+	})
 }
 
 // agent vouches on a socket.
@@ -473,36 +500,40 @@ func TestAgentThatIsRestartedOrJoinsIsWaitedFor(t *testing.T) {
 }
 
 func TestAgentThatStaysAwayIsGivenUpInTime(t *testing.T) {
-	socket := filepath.Join(t.TempDir(), "none.sock")
-	for _, c := range []struct {
-		job     string
-		timeout time.Duration
-		least   time.Duration
-		most    time.Duration
-	}{
-		{"", 20 * time.Second, noSocketPatience, noSocketPatience + 5*time.Second},
-		{"7", 3 * time.Second, 2900 * time.Millisecond, 8 * time.Second}, // in a job the agent was there
-	} {
-		t.Setenv("SLURM_JOB_ID", c.job)
-		if c.job == "" {
-			os.Unsetenv("SLURM_JOB_ID")
+	synctest.Test(t, func(t *testing.T) {
+		socket := filepath.Join(t.TempDir(), "none.sock")
+		for _, c := range []struct {
+			job     string
+			timeout time.Duration
+			least   time.Duration
+			most    time.Duration
+		}{
+			{"", 20 * time.Second, noSocketPatience, noSocketPatience + 5*time.Second},
+			{"7", 3 * time.Second, 2900 * time.Millisecond, 8 * time.Second}, // in a job the agent was there
+		} {
+			t.Setenv("SLURM_JOB_ID", c.job)
+			if c.job == "" {
+				os.Unsetenv("SLURM_JOB_ID")
+			}
+			began := time.Now()
+			_, err := Open(t.Context(), Config{Socket: socket, Timeout: c.timeout})
+			if took := time.Since(began); rpc.Reason(err) != "NO_AGENT" || took < c.least || took > c.most {
+				t.Errorf("in job %q: %v after %v", c.job, err, took)
+			}
 		}
-		began := time.Now()
-		_, err := Open(t.Context(), Config{Socket: socket, Timeout: c.timeout})
-		if took := time.Since(began); rpc.Reason(err) != "NO_AGENT" || took < c.least || took > c.most {
-			t.Errorf("in job %q: %v after %v", c.job, err, took)
-		}
-	}
+	})
 }
 
 func TestMissingAgentIsExplained(t *testing.T) {
-	socket := filepath.Join(t.TempDir(), "none.sock")
-	_, err := Open(t.Context(), Config{Socket: socket})
-	for _, part := range []string{socket, "muster-agent", SocketVariable} {
-		if !strings.Contains(rpc.Sentence(err), part) {
-			t.Errorf("%q is missing in: %v", part, err)
+	synctest.Test(t, func(t *testing.T) {
+		socket := filepath.Join(t.TempDir(), "none.sock")
+		_, err := Open(t.Context(), Config{Socket: socket})
+		for _, part := range []string{socket, "muster-agent", SocketVariable} {
+			if !strings.Contains(rpc.Sentence(err), part) {
+				t.Errorf("%q is missing in: %v", part, err)
+			}
 		}
-	}
+	})
 }
 
 func TestTimeoutFromTheEnvironment(t *testing.T) {

@@ -18,12 +18,15 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/internal/memnet"
 )
 
 // site is a CA with fake controllers that share one memory of requests.
 type site struct {
 	t  *testing.T
 	ca *pki.CA
+	// memory is nil if the controllers listen on real sockets.
+	memory *memnet.Network
 
 	mu       sync.Mutex
 	accepted map[string]uint32 // job id by request id
@@ -38,6 +41,25 @@ func newSite(t *testing.T) *site {
 		t.Fatal(err)
 	}
 	return &site{t: t, ca: ca, accepted: map[string]uint32{}}
+}
+
+// newVirtualSite is newSite for a test in virtual time. A client that Open returns cannot reach its controllers.
+func newVirtualSite(t *testing.T) *site {
+	s := newSite(t)
+	s.memory = new(memnet.Network)
+	return s
+}
+
+func (s *site) listen(address string) net.Listener {
+	s.t.Helper()
+	if s.memory != nil {
+		return s.memory.Listen(address)
+	}
+	listener, err := net.Listen("tcp", address)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return listener
 }
 
 func (s *site) issue(name string, role pki.Role) *pki.Identity {
@@ -108,7 +130,7 @@ func (f *fake) WatchJobs(ctx context.Context, _ *apiv1.WatchJobsRequest, stream 
 }
 
 // start serves the fake and returns its address.
-func (s *site) start(f *fake) string { return s.startAt(f, "127.0.0.1:0") }
+func (s *site) start(f *fake) string { return s.startAt(f, s.dead()) }
 
 // startAt is start at a given address.
 func (s *site) startAt(f *fake, address string) string {
@@ -118,35 +140,41 @@ func (s *site) startAt(f *fake, address string) string {
 	apiv1connect.RegisterJobServiceHandler(services, f)
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, services, connecthttp.WithReadMaxBytes(rpc.MaxRequestBytes))
-	listener, err := net.Listen("tcp", address)
-	if err != nil {
-		s.t.Fatal(err)
-	}
 	server := httptest.NewUnstartedServer(mux)
 	if err := server.Listener.Close(); err != nil {
 		s.t.Fatal(err)
 	}
-	server.Listener = listener
+	server.Listener = s.listen(address)
 	server.TLS = s.issue(f.name, pki.RoleController).ServerTLS()
 	server.EnableHTTP2 = true
 	server.StartTLS()
 	s.t.Cleanup(server.Close)
-	return server.Listener.Addr().String()
+	return address
 }
 
 // paused returns the address of a controller that is stopped: the kernel still accepts connections for it.
 func (s *site) paused() string {
 	s.t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	address := s.dead()
+	listener := s.listen(address)
 	s.t.Cleanup(func() { listener.Close() })
-	return listener.Addr().String()
+	go func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			defer conn.Close()
+		}
+	}()
+	return address
 }
 
 // dead returns an address at which nobody listens.
 func (s *site) dead() string {
+	if s.memory != nil {
+		return s.memory.NewAddress()
+	}
 	return subprocess.MustFreeAddress(s.t).String()
 }
 
@@ -162,6 +190,9 @@ func (s *site) clientWith(direct Direct) *Client {
 		s.t.Fatal(err)
 	}
 	direct.TLS, direct.Token, direct.ClusterName = rpc.CheckingTLS(roots, rpc.RoleController, ""), "t0", "test"
+	if s.memory != nil {
+		direct.Dial = s.memory.Dial
+	}
 	c := OpenDirect(direct)
 	s.t.Cleanup(c.Close)
 	return c

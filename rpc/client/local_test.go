@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect/v2"
@@ -27,21 +28,27 @@ func (l *listener) Heartbeat(_ context.Context, r *nodev1.HeartbeatRequest) (*no
 	return &nodev1.HeartbeatResponse{}, nil
 }
 
-func TestAHeartbeatWaitsForAnAgentThatRestartsButNotLong(t *testing.T) {
+func TestAHeartbeatDoesNotWaitLongForAnAgent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		socket := filepath.Join(t.TempDir(), "a.sock")
+		began := time.Now()
+		if _, err := Heartbeat(t.Context(), Config{Socket: socket}, &nodev1.HeartbeatRequest{JobId: 7, Attempt: 2}); rpc.Reason(err) != "NO_AGENT" {
+			t.Errorf("without an agent: %v", err)
+		}
+		if took := time.Since(began); took < heartbeatTimeout || took > heartbeatTimeout+3*time.Second {
+			t.Errorf("without an agent it took %s", took)
+		}
+	})
+}
+
+func TestAHeartbeatWaitsForAnAgentThatRestarts(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "a.sock")
-	began := time.Now()
-	if _, err := Heartbeat(t.Context(), Config{Socket: socket}, &nodev1.HeartbeatRequest{JobId: 7, Attempt: 2}); rpc.Reason(err) != "NO_AGENT" {
-		t.Errorf("without an agent: %v", err)
-	}
-	if took := time.Since(began); took < heartbeatTimeout || took > heartbeatTimeout+3*time.Second {
-		t.Errorf("without an agent it took %s", took)
-	}
 	l := &listener{}
 	services := connect.NewServer()
 	nodev1connect.RegisterProgressServiceHandler(services, l)
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, services)
-	server := &http.Server{Handler: mux, ReadHeaderTimeout: time.Second}
+	server := &http.Server{Handler: mux}
 	served := make(chan struct{})
 	go func() {
 		defer close(served)

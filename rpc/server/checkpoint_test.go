@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -159,38 +160,40 @@ func TestACheckpointIsEnteredOnceHoweverOftenTheAnswerIsLost(t *testing.T) {
 }
 
 func TestTheTimeOfJobsIsSplitFromTheirCommittedTimes(t *testing.T) {
-	c := newCluster(t, 2)
-	alice, bob := c.user(1000, "alice"), c.user(2000, "bob")
-	a, fence := c.running(alice, "a", "n1", "n2")
-	if _, err := commit(t, alice, saved(a, fence, 1, "/data/1")); err != nil {
-		t.Fatal(rpc.Sentence(err))
-	}
-	c.running(alice, "b", "n3")
-	waiting := submitOne(t, bob, "c")
-	time.Sleep(1100 * time.Millisecond) // device-seconds are whole ones
-	c.apply(memberPrincipal, &logv1.Command{Op: &logv1.Command_Tick{Tick: &logv1.Tick{}}})
-	answer, err := bob.Goodput().GetGoodput(t.Context(), &apiv1.GetGoodputRequest{})
-	if err != nil || len(answer.Jobs) != 3 {
-		t.Fatalf("%v, %v", answer, err)
-	}
-	var devices uint64
-	for _, g := range answer.Jobs {
-		s := g.Split
-		sum := s.QueuedMs + s.PreparingMs + s.LoadingMs + s.UsefulMs + s.RecomputedMs + s.DetectingMs + s.DecidingMs + s.IdleMs
-		submitted := c.members[0].View().Job(g.JobId).Status.SubmitTime
-		if all := uint64(answer.Info.StateTime.AsTime().UnixMilli() - submitted.AsTime().UnixMilli()); sum != all {
-			t.Errorf("job %d: the parts add up to %d ms of %d: %v", g.JobId, sum, all, s)
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 2)
+		alice, bob := c.user(1000, "alice"), c.user(2000, "bob")
+		a, fence := c.running(alice, "a", "n1", "n2")
+		if _, err := commit(t, alice, saved(a, fence, 1, "/data/1")); err != nil {
+			t.Fatal(rpc.Sentence(err))
 		}
-		if g.JobId == waiting != (s.UsefulMs == 0) {
-			t.Errorf("job %d: %v", g.JobId, s)
+		c.running(alice, "b", "n3")
+		waiting := submitOne(t, bob, "c")
+		time.Sleep(1100 * time.Millisecond) // device-seconds are whole ones
+		c.apply(memberPrincipal, &logv1.Command{Op: &logv1.Command_Tick{Tick: &logv1.Tick{}}})
+		answer, err := bob.Goodput().GetGoodput(t.Context(), &apiv1.GetGoodputRequest{})
+		if err != nil || len(answer.Jobs) != 3 {
+			t.Fatalf("%v, %v", answer, err)
 		}
-		devices += g.DeviceSeconds.UsefulMs
-	}
-	if got := answer.Sum.DeviceSeconds.GetUsefulMs(); got != devices || got < 3 { // two CPUs and one, for more than a second
-		t.Errorf("the sum has %d useful device-seconds, and the jobs %d", got, devices)
-	}
-	answer, err = bob.Goodput().GetGoodput(t.Context(), &apiv1.GetGoodputRequest{Filter: &apiv1.JobFilter{Uids: []uint32{2000}}, SumOnly: true})
-	if err != nil || len(answer.Jobs) != 0 || answer.Sum.DeviceSeconds.GetUsefulMs() != 0 {
-		t.Errorf("bob's jobs alone: %v, %v", answer, err)
-	}
+		var devices uint64
+		for _, g := range answer.Jobs {
+			s := g.Split
+			sum := s.QueuedMs + s.PreparingMs + s.LoadingMs + s.UsefulMs + s.RecomputedMs + s.DetectingMs + s.DecidingMs + s.IdleMs
+			submitted := c.members[0].View().Job(g.JobId).Status.SubmitTime
+			if all := uint64(answer.Info.StateTime.AsTime().UnixMilli() - submitted.AsTime().UnixMilli()); sum != all {
+				t.Errorf("job %d: the parts add up to %d ms of %d: %v", g.JobId, sum, all, s)
+			}
+			if g.JobId == waiting != (s.UsefulMs == 0) {
+				t.Errorf("job %d: %v", g.JobId, s)
+			}
+			devices += g.DeviceSeconds.UsefulMs
+		}
+		if got := answer.Sum.DeviceSeconds.GetUsefulMs(); got != devices || got < 3 { // two CPUs and one, for more than a second
+			t.Errorf("the sum has %d useful device-seconds, and the jobs %d", got, devices)
+		}
+		answer, err = bob.Goodput().GetGoodput(t.Context(), &apiv1.GetGoodputRequest{Filter: &apiv1.JobFilter{Uids: []uint32{2000}}, SumOnly: true})
+		if err != nil || len(answer.Jobs) != 0 || answer.Sum.DeviceSeconds.GetUsefulMs() != 0 {
+			t.Errorf("bob's jobs alone: %v, %v", answer, err)
+		}
+	})
 }

@@ -35,7 +35,10 @@ func atBothLevels(t *testing.T, test func(*testing.T, guarded)) {
 }
 
 func newGuarded(t *testing.T, level uint32) guarded {
-	c := newClusterAt(t, 1, level)
+	return guard(newClusterAt(t, 1, level))
+}
+
+func guard(c *cluster) guarded {
 	g := guarded{c, c.user(0, "root"), c.user(1000, "ann"), c.user(1001, "bea"), c.user(1002, "otto")}
 	c.apply(memberPrincipal, &logv1.Command{Op: &logv1.Command_ChangeAccounts{ChangeAccounts: &logv1.ChangeAccounts{Request: &apiv1.ChangeAccountsRequest{
 		Accounts: []*apiv1.Account{{Name: "physics"}, {Name: "lab", Parent: "physics", Users: []*apiv1.Membership{{User: "ann"}, {User: "bea"}}}},

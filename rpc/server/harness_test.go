@@ -28,16 +28,19 @@ import (
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/internal/memnet"
 	"github.com/muster-hpc/muster/sched/control"
 )
 
-// cluster is a set of controllers with real servers on real sockets and a fake log: what the leader proposes is applied by
+// cluster is a set of controllers with real servers and a fake log: what the leader proposes is applied by
 // all real state machines at once, except by those that lag.
 type cluster struct {
 	t  testing.TB
 	ca *pki.CA
 	// tlsRoot, if set, has a directory with each controller's certificates.
 	tlsRoot string
+	// memory is nil if the controllers listen on real sockets.
+	memory *memnet.Network
 
 	mu      sync.Mutex
 	term    uint64
@@ -363,11 +366,27 @@ func newClusterAt(t testing.TB, n int, level uint32, faults ...Faults) *cluster 
 // newClusterIn is newClusterAt with the controllers' certificates under tlsRoot, unless that is empty.
 func newClusterIn(t testing.TB, tlsRoot string, n int, level uint32, faults ...Faults) *cluster {
 	t.Helper()
+	return (&cluster{t: t, tlsRoot: tlsRoot}).start(n, level, faults...)
+}
+
+// newVirtualCluster is newCluster for a test in virtual time. Use it whenever the result depends on how long something takes.
+func newVirtualCluster(t testing.TB, n int) *cluster {
+	t.Helper()
+	return newVirtualClusterAt(t, n, fsm.MaxLevel)
+}
+
+func newVirtualClusterAt(t testing.TB, n int, level uint32) *cluster {
+	t.Helper()
+	return (&cluster{t: t, memory: new(memnet.Network)}).start(n, level)
+}
+
+func (c *cluster) start(n int, level uint32, faults ...Faults) *cluster {
+	c.t.Helper()
 	ca, err := pki.NewCA("test")
 	if err != nil {
-		t.Fatal(err)
+		c.t.Fatal(err)
 	}
-	c := &cluster{t: t, ca: ca, tlsRoot: tlsRoot, term: 1, changed: make(chan struct{})}
+	c.ca, c.term, c.changed = ca, 1, make(chan struct{})
 	for i := range n {
 		name := fmt.Sprintf("c%d", i+1)
 		machine := fsm.New()
@@ -397,17 +416,43 @@ func (r *fakeReplica) self() *apiv1.Member {
 		SupportedLevel: fsm.MaxLevel, Version: "test"}
 }
 
-func (c *cluster) serve(r *fakeReplica, faults ...Faults) {
+func (c *cluster) listen() (_ net.Listener, address string) {
 	c.t.Helper()
-	identity := c.issue(r.name, pki.RoleController)
+	if c.memory != nil {
+		address = c.memory.NewAddress()
+		return c.memory.Listen(address), address
+	}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	r.address = listener.Addr().String()
+	return listener, listener.Addr().String()
+}
+
+// dialer returns nil for real sockets, which makes clients and transports use their own.
+func (c *cluster) dialer() client.DialFunc {
+	if c.memory == nil {
+		return nil
+	}
+	return c.memory.Dial
+}
+
+// open returns a client that is closed when the test ends.
+func (c *cluster) open(direct client.Direct) *client.Client {
+	direct.Dial = c.dialer()
+	opened := client.OpenDirect(direct)
+	c.t.Cleanup(opened.Close)
+	return opened
+}
+
+func (c *cluster) serve(r *fakeReplica, faults ...Faults) {
+	c.t.Helper()
+	identity := c.issue(r.name, pki.RoleController)
+	listener, address := c.listen()
+	r.address = address
 	r.control = &fakeControl{replica: r, refuse: map[uint32]bool{}}
 	config := Config{Replica: r, Control: r.control, ErrNotLeading: errFakeNotLeading, Self: r.self(),
-		Peers:    NewPeers(client.OpenDirect(client.Direct{TLS: identity.ClientTLS(pki.RoleController, "")}), r, nil),
+		Peers:    NewPeers(c.open(client.Direct{TLS: identity.ClientTLS(pki.RoleController, "")}), r, nil),
 		Verifier: rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, nil), Log: slog.New(slog.DiscardHandler)}
 	if len(faults) > 0 {
 		config.Faults = faults[0]
@@ -417,9 +462,11 @@ func (c *cluster) serve(r *fakeReplica, faults ...Faults) {
 		if err := identity.Save(dir); err != nil {
 			c.t.Fatal(err)
 		}
-		if config.Identity, err = pki.Open(dir, r.name, pki.RoleController); err != nil {
+		opened, err := pki.Open(dir, r.name, pki.RoleController)
+		if err != nil {
 			c.t.Fatal(err)
 		}
+		config.Identity = opened
 	}
 	r.config, r.server = config, New(config)
 	http := httptest.NewUnstartedServer(nil)
@@ -505,9 +552,7 @@ func (c *cluster) direct(config *tls.Config, token string, at ...*fakeReplica) *
 	for _, r := range at {
 		direct.Controllers = append(direct.Controllers, r.address)
 	}
-	d := client.OpenDirect(direct)
-	c.t.Cleanup(d.Close)
-	return d
+	return c.open(direct)
 }
 
 // batch is a submission that is accepted.

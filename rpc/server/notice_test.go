@@ -3,6 +3,7 @@ package server
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -13,12 +14,14 @@ import (
 )
 
 func TestWhoWaitsForAStepHearsWhatIsWrongWithIt(t *testing.T) {
-	hearOfSilentNode(t, false, "node n2 is not responding; the step continues and waits for it until it is declared lost")
-	hearOfSilentNode(t, true, "node n2 is lost; the step continues without it")
+	synctest.Test(t, func(t *testing.T) {
+		hearOfSilentNode(t, false, "node n2 is not responding; the step continues and waits for it until it is declared lost")
+		hearOfSilentNode(t, true, "node n2 is lost; the step continues without it")
+	})
 }
 
 func hearOfSilentNode(t *testing.T, noKill bool, want string) {
-	c := newCluster(t, 2)
+	c := newVirtualCluster(t, 2)
 	n1, _ := c.join("n1")
 	n2, epoch := c.join("n2")
 	n3, _ := c.join("n3")

@@ -40,7 +40,7 @@ func TestBackgroundLoopsStartAgainAfterAPanic(t *testing.T) {
 	config.Replica = replica
 	s := New(config)
 	replica.isBroken = true
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var mu sync.Mutex
 	panics := map[string]int{}

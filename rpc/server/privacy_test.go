@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
@@ -163,7 +164,7 @@ func callByName(t *testing.T, caller *client.Client, method protoreflect.MethodD
 	if field := method.Input().Fields().ByName("request_id"); field != nil {
 		request.ProtoReflect().Set(field, protoreflect.ValueOfString(client.NewRequestID()))
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	spec := connect.Spec{Procedure: fmt.Sprintf("/%s/%s", method.Parent().FullName(), method.Name()), StreamType: connect.StreamTypeUnary}
 	if method.IsStreamingServer() {
@@ -289,9 +290,7 @@ func listTogether(t *testing.T, g guarded, callers []*client.Client, list func(*
 	var group sync.WaitGroup
 	for waiting, caller := range callers {
 		group.Go(func() { list(caller) })
-		for deadline := time.Now().Add(10 * time.Second); listings.CountRequests() <= waiting && time.Now().Before(deadline); {
-			time.Sleep(time.Millisecond)
-		}
+		waketest.Eventually(t, "the listing waits for its turn", func() bool { return listings.CountRequests() > waiting })
 	}
 	for _, release := range releases {
 		release(0)

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -17,58 +17,64 @@ import (
 
 // TestAnElectionIsNotTakenForALackOfQuorum: without a leader, but with everybody there, nobody says so.
 func TestAnElectionIsNotTakenForALackOfQuorum(t *testing.T) {
-	c := newCluster(t, 3)
-	c.elect(nil)
-	if said := c.members[0].server.core.ExplainLostQuorum(t.Context()); said != "" {
-		t.Errorf("it says: %s", said)
-	}
-	c.members[1].Quarantine("a test says so")
-	c.members[2].Quarantine("a test says so")
-	if said := c.members[0].server.core.ExplainLostQuorum(t.Context()); said == "" {
-		t.Error("members that are set aside do not vote")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		c.elect(nil)
+		if said := c.members[0].server.core.ExplainLostQuorum(t.Context()); said != "" {
+			t.Errorf("it says: %s", said)
+		}
+		c.members[1].Quarantine("a test says so")
+		c.members[2].Quarantine("a test says so")
+		if said := c.members[0].server.core.ExplainLostQuorum(t.Context()); said == "" {
+			t.Error("members that are set aside do not vote")
+		}
+	})
 }
 
 func TestALeaderIsNotChosenWhoseDiskIsFull(t *testing.T) {
-	c := newCluster(t, 3)
-	c.members[1].full.Store(true)
-	transfer := func(at *fakeReplica, to string) (*apiv1.ChangeMemberResponse, error) {
-		return c.user(0, "root", at).Cluster().ChangeMember(t.Context(), &apiv1.ChangeMemberRequest{Change: &apiv1.ChangeMemberRequest_Transfer{Transfer: to}})
-	}
-	for _, at := range c.members { // followers pass it on
-		began := time.Now()
-		_, err := transfer(at, "id-c2")
-		if rpc.Reason(err) != rpc.ReasonMemberFull || !strings.Contains(rpc.Sentence(err), "its disk is full") {
-			t.Errorf("the transfer to a full member, asked of %s: %v", at.name, err)
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		c.members[1].full.Store(true)
+		transfer := func(at *fakeReplica, to string) (*apiv1.ChangeMemberResponse, error) {
+			return c.user(0, "root", at).Cluster().ChangeMember(t.Context(), &apiv1.ChangeMemberRequest{Change: &apiv1.ChangeMemberRequest_Transfer{Transfer: to}})
 		}
-		if d := time.Since(began); d > 5*time.Second {
-			waketest.MissedBound(t, "%s took %v: a refusal is not asked for again", at.name, d)
+		for _, at := range c.members { // followers pass it on
+			began := time.Now()
+			_, err := transfer(at, "id-c2")
+			if rpc.Reason(err) != rpc.ReasonMemberFull || !strings.Contains(rpc.Sentence(err), "its disk is full") {
+				t.Errorf("the transfer to a full member, asked of %s: %v", at.name, err)
+			}
+			if d := time.Since(began); d > 5*time.Second {
+				t.Errorf("%s took %v: a refusal is not asked for again", at.name, d)
+			}
+			if !c.members[0].leads() {
+				t.Fatal("leadership has moved")
+			}
 		}
-		if !c.members[0].leads() {
-			t.Fatal("leadership has moved")
+		answer, err := transfer(c.members[1], "id-c3")
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	answer, err := transfer(c.members[1], "id-c3")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range answer.Members {
-		if m.Leader != (m.Name == "c3") || m.AppliedIndex == 0 || (m.Name == "c2") != slices.Contains(m.Troubles, diskFull) {
-			t.Errorf("after the transfer: %v", m)
+		for _, m := range answer.Members {
+			if m.Leader != (m.Name == "c3") || m.AppliedIndex == 0 || (m.Name == "c2") != slices.Contains(m.Troubles, diskFull) {
+				t.Errorf("after the transfer: %v", m)
+			}
 		}
-	}
+	})
 }
 
 func TestWithoutALeaderAFullControllerSaysSoAtOnce(t *testing.T) {
-	c := newCluster(t, 3)
-	c.elect(nil)
-	c.members[1].full.Store(true)
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-	defer cancel()
-	_, err := c.members[1].server.core.Propose(ctx, &logv1.Command{Op: &logv1.Command_Tick{Tick: &logv1.Tick{}}}, true)
-	if rpc.Reason(err) != rpc.ReasonDiskFull || ctx.Err() != nil {
-		t.Errorf("got %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		c.elect(nil)
+		c.members[1].full.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		_, err := c.members[1].server.core.Propose(ctx, &logv1.Command{Op: &logv1.Command_Tick{Tick: &logv1.Tick{}}}, true)
+		if rpc.Reason(err) != rpc.ReasonDiskFull || ctx.Err() != nil {
+			t.Errorf("got %v", err)
+		}
+	})
 }
 
 func TestSilentNodesAreListedByEveryController(t *testing.T) {

@@ -5,25 +5,28 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/internal/memnet"
 )
 
 func TestMain(m *testing.M) {
@@ -53,19 +56,31 @@ func (c idleControl) AskPlan(context.Context, *peerv1.AskPlanRequest) (*peerv1.A
 }
 func (c idleControl) Status() *apiv1.SchedulerStatus { return nil }
 
-// raftNode is a controller with real Raft on real sockets.
+// raftNode is a controller with real Raft.
 type raftNode struct {
-	name, dir, address, raft string
-	member                   *replica.Replica
-	server                   *Server
-	peers                    *client.Client
-	stop                     func()
+	name, address string
+	member        *replica.Replica
+	server        *Server
+	peers         *client.Client
+	stop          func()
 }
 
 type raftCluster struct {
-	t     *testing.T
-	ca    *pki.CA
+	*cluster
+	// raft is nil if the members have real sockets and disks.
+	raft  *replica.InMemoryNetwork
 	nodes []*raftNode
+}
+
+func (c *raftCluster) openMember(n *raftNode, identity *pki.Identity) (*replica.Replica, error) {
+	config := replica.Config{Name: n.name, Profile: replica.Development()}
+	if c.raft != nil {
+		config.LevelOf = fsm.LevelOf
+		return replica.OpenInMemory(config, fsm.New(), replica.NewInMemoryDisk(c.memory.NewAddress()), c.raft)
+	}
+	config.Dir, config.RaftListen = filepath.Join(c.t.TempDir(), n.name), subprocess.MustFreeAddress(c.t).String()
+	config.TLS, config.BallastBytes = identity.RaftTLS(), -1
+	return replica.Open(config, fsm.New())
 }
 
 // start opens a controller and serves it; stop ends it without any farewell.
@@ -76,21 +91,18 @@ func (c *raftCluster) start(n *raftNode, seeds ...string) {
 		c.t.Fatal(err)
 	}
 	log := slog.New(slog.DiscardHandler)
-	n.member, err = replica.Open(replica.Config{Dir: n.dir, Name: n.name, RaftListen: n.raft, TLS: identity.RaftTLS(),
-		Profile: replica.Development(), BallastBytes: -1}, fsm.New())
+	n.member, err = c.openMember(n, identity)
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	n.peers = client.OpenDirect(client.Direct{Controllers: seeds, TLS: identity.ClientTLS(pki.RoleController, "")})
+	listener, address := c.listen()
+	n.address = address
+	n.peers = c.open(client.Direct{Controllers: seeds, TLS: identity.ClientTLS(pki.RoleController, "")})
 	n.server = New(Config{Replica: n.member, Control: idleControl{n.member}, Peers: NewPeers(n.peers, n.member, seeds),
 		Self:     &apiv1.Member{Name: n.name, RaftAddress: n.member.Address(), ApiAddress: n.address, SupportedLevel: fsm.MaxLevel, Version: "test"},
 		Verifier: rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, nil), Log: log})
 	web := NewHTTPServer(n.server.Handler(), log)
 	web.TLSConfig = identity.ServerTLS()
-	listener, err := net.Listen("tcp", n.address)
-	if err != nil {
-		c.t.Fatal(err)
-	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var group sync.WaitGroup
 	group.Go(func() {
@@ -117,18 +129,30 @@ func (c *raftCluster) start(n *raftNode, seeds ...string) {
 	c.t.Cleanup(n.stop)
 }
 
-// newRaftCluster bootstraps the first of three controllers; the others join as learners and are promoted.
 func newRaftCluster(t *testing.T) *raftCluster {
+	t.Helper()
+	return (&raftCluster{cluster: &cluster{t: t}}).bootstrap()
+}
+
+// newVirtualRaftCluster is newRaftCluster for a test in virtual time.
+func newVirtualRaftCluster(t *testing.T) *raftCluster {
+	t.Helper()
+	network := replica.NewInMemoryNetwork()
+	network.SetLatency(time.Millisecond, 2*time.Millisecond, 1) // Otherwise no time would pass while clients keep calling.
+	return (&raftCluster{cluster: &cluster{t: t, memory: new(memnet.Network)}, raft: network}).bootstrap()
+}
+
+// bootstrap starts the first of three controllers; the others join as learners and are promoted.
+func (c *raftCluster) bootstrap() *raftCluster {
+	t := c.t
 	t.Helper()
 	ca, err := pki.NewCA("test")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &raftCluster{t: t, ca: ca}
+	c.ca = ca
 	for i := range 3 {
-		name := fmt.Sprintf("c%d", i+1)
-		n := &raftNode{name: name, dir: filepath.Join(t.TempDir(), name),
-			address: subprocess.MustFreeAddress(t).String(), raft: subprocess.MustFreeAddress(t).String()}
+		n := &raftNode{name: fmt.Sprintf("c%d", i+1)}
 		c.nodes = append(c.nodes, n)
 		if i == 0 {
 			c.start(n)
@@ -148,48 +172,30 @@ func newRaftCluster(t *testing.T) *raftCluster {
 
 func (c *raftCluster) promote(n *raftNode) {
 	c.t.Helper()
-	deadline := time.Now().Add(10 * time.Second)
-	for {
-		err := c.leader().member.Promote(c.t.Context(), n.member.ID())
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			c.t.Fatal(err)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+	waketest.Eventually(c.t, n.name+" is promoted", func() bool { return c.leader().member.Promote(c.t.Context(), n.member.ID()) == nil })
 }
 
 func (c *raftCluster) leader() *raftNode {
 	c.t.Helper()
-	deadline := time.Now().Add(10 * time.Second)
-	for time.Now().Before(deadline) {
-		for _, n := range c.nodes {
-			if n.member.Leader().IsSelf {
-				return n
-			}
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-	c.t.Fatal("no leader within ten seconds")
-	return nil
+	var at int
+	waketest.Eventually(c.t, "a controller leads", func() bool {
+		at = slices.IndexFunc(c.nodes, func(n *raftNode) bool { return n.member.Leader().IsSelf })
+		return at >= 0
+	})
+	return c.nodes[at]
 }
 
 func (c *raftCluster) user(at ...*raftNode) *client.Client {
 	c.t.Helper()
-	fake := &cluster{t: c.t, ca: c.ca}
 	roots, err := rpc.Roots(c.ca.PEM())
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	direct := client.Direct{TLS: rpc.CheckingTLS(roots, rpc.RoleController, ""), Token: fake.token(1000, "alice"), Timeout: 20 * time.Second}
+	direct := client.Direct{TLS: rpc.CheckingTLS(roots, rpc.RoleController, ""), Token: c.token(1000, "alice"), Timeout: 20 * time.Second}
 	for _, n := range at {
 		direct.Controllers = append(direct.Controllers, n.address)
 	}
-	d := client.OpenDirect(direct)
-	c.t.Cleanup(d.Close)
-	return d
+	return c.open(direct)
 }
 
 func TestEverythingAcknowledgedExistsOnceAfterTheLeaderDies(t *testing.T) {
@@ -229,21 +235,13 @@ func TestEverythingAcknowledgedExistsOnceAfterTheLeaderDies(t *testing.T) {
 			}
 		})
 	}
-	wait := func(what string, reached func() bool) {
-		t.Helper()
-		for deadline := time.Now().Add(15 * time.Second); !reached(); time.Sleep(time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatalf("%s: not within 15 s", what)
-			}
-		}
-	}
-	wait("40 jobs", func() bool { mu.Lock(); defer mu.Unlock(); return len(acknowledged) > 40 })
+	waketest.Eventually(t, "40 jobs", func() bool { mu.Lock(); defer mu.Unlock(); return len(acknowledged) > 40 })
 	began := time.Now()
 	leader.stop()
 	killed.Store(true)
-	wait("the next acknowledgement", func() bool { return afterwards.Load() > 0 })
+	waketest.Eventually(t, "the next acknowledgement", func() bool { return afterwards.Load() > 0 })
 	gap := time.Since(began)
-	wait("more jobs", func() bool { return afterwards.Load() > 40 })
+	waketest.Eventually(t, "more jobs", func() bool { return afterwards.Load() > 40 })
 	close(stop)
 	group.Wait()
 	t.Logf("%d jobs; to the next acknowledgement of a new request: %s", len(acknowledged), gap.Round(time.Millisecond))
@@ -272,74 +270,78 @@ func TestEverythingAcknowledgedExistsOnceAfterTheLeaderDies(t *testing.T) {
 }
 
 func TestGracefulTransferFailsNoCallAndIsShort(t *testing.T) {
-	c := newRaftCluster(t)
-	leader := c.leader()
-	user := c.user(c.nodes...)
-	submitOne(t, user, "first")
-	stop := make(chan struct{})
-	var worst atomic.Int64
-	var group sync.WaitGroup
-	for w := range 4 {
-		group.Go(func() {
-			for i := 0; ; i++ {
-				select {
-				case <-stop:
-					return
-				default:
-				}
-				began := time.Now()
-				submitOne(t, user, fmt.Sprintf("w%d.%d", w, i))
-				for took := int64(time.Since(began)); ; {
-					old := worst.Load()
-					if took <= old || worst.CompareAndSwap(old, took) {
-						break
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualRaftCluster(t)
+		leader := c.leader()
+		user := c.user(c.nodes...)
+		submitOne(t, user, "first")
+		stop := make(chan struct{})
+		var worst atomic.Int64
+		var group sync.WaitGroup
+		for w := range 4 {
+			group.Go(func() {
+				for i := 0; ; i++ {
+					select {
+					case <-stop:
+						return
+					default:
+					}
+					began := time.Now()
+					submitOne(t, user, fmt.Sprintf("w%d.%d", w, i))
+					for took := int64(time.Since(began)); ; {
+						old := worst.Load()
+						if took <= old || worst.CompareAndSwap(old, took) {
+							break
+						}
 					}
 				}
-			}
-		})
-	}
-	if err := leader.server.TransferLeadership(t.Context()); err != nil {
-		t.Error(err)
-	}
-	next := c.leader()
-	revision := next.member.View().Revision().GetIndex()
-	if _, err := next.member.WaitIndex(t.Context(), revision+10); err != nil {
-		t.Error(err)
-	}
-	close(stop)
-	group.Wait()
-	if next == leader {
-		t.Error("leadership did not move")
-	}
-	t.Logf("the slowest call took %s", time.Duration(worst.Load()).Round(time.Millisecond))
-	if time.Duration(worst.Load()) > 5*time.Second { // 150 ms on a quiet machine; an election would not take this long either
-		t.Errorf("the slowest call took %s", time.Duration(worst.Load()))
-	}
+			})
+		}
+		if err := leader.server.TransferLeadership(t.Context()); err != nil {
+			t.Error(err)
+		}
+		next := c.leader()
+		revision := next.member.View().Revision().GetIndex()
+		if _, err := next.member.WaitIndex(t.Context(), revision+10); err != nil {
+			t.Error(err)
+		}
+		close(stop)
+		group.Wait()
+		if next == leader {
+			t.Error("leadership did not move")
+		}
+		t.Logf("the slowest call took %s", time.Duration(worst.Load()).Round(time.Millisecond))
+		if time.Duration(worst.Load()) > 5*time.Second {
+			t.Errorf("the slowest call took %s", time.Duration(worst.Load()))
+		}
+	})
 }
 
 func TestMembersAnnounceThemselves(t *testing.T) {
-	c := newRaftCluster(t)
-	user := c.user(c.nodes[2])
-	deadline := time.Now().Add(10 * time.Second)
-	for {
-		answer, err := user.Cluster().GetCluster(t.Context(), &apiv1.GetClusterRequest{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		complete := 0
-		for _, m := range answer.Members {
-			if m.Name != "" && m.ApiAddress != "" && m.Version == "test" && m.Voter && m.AppliedIndex > 0 {
-				complete++
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualRaftCluster(t)
+		user := c.user(c.nodes[2])
+		deadline := time.Now().Add(10 * time.Second)
+		for {
+			answer, err := user.Cluster().GetCluster(t.Context(), &apiv1.GetClusterRequest{})
+			if err != nil {
+				t.Fatal(err)
 			}
+			complete := 0
+			for _, m := range answer.Members {
+				if m.Name != "" && m.ApiAddress != "" && m.Version == "test" && m.Voter && m.AppliedIndex > 0 {
+					complete++
+				}
+			}
+			if complete == 3 {
+				return
+			}
+			if time.Now().After(deadline) {
+				t.Fatalf("members: %v", answer.Members)
+			}
+			time.Sleep(20 * time.Millisecond)
 		}
-		if complete == 3 {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("members: %v", answer.Members)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
+	})
 }
 
 func (idleControl) CheckFit(*fsm.View, *apiv1.JobSpec, *apiv1.Principal) *apiv1.ErrorDetail {

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -15,45 +15,49 @@ import (
 )
 
 func TestReadThroughALaggingFollowerSeesWhatWasAcknowledged(t *testing.T) {
-	c := newCluster(t, 2)
-	follower := c.members[1]
-	follower.lag(true)
-	id := submitOne(t, c.user(1000, "alice", c.members[0]), "a")
-	alice := c.user(1000, "alice", follower)
-	stale, err := alice.Jobs().ListJobs(t.Context(), &apiv1.ListJobsRequest{Read: &apiv1.ReadOptions{
-		Consistency: apiv1.ReadConsistency_READ_CONSISTENCY_STALE}})
-	if err != nil || len(stale.Jobs) != 0 || stale.Info.AgeMs == 0 {
-		t.Errorf("a stale read: %v, %v", stale, err)
-	}
-	time.AfterFunc(100*time.Millisecond, func() { follower.lag(false) })
-	answer, err := alice.Jobs().GetJob(t.Context(), &apiv1.GetJobRequest{JobId: id})
-	if err != nil || answer.Job.Spec.Name != "a" {
-		t.Errorf("a linearizable read: %v, %v", answer, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 2)
+		follower := c.members[1]
+		follower.lag(true)
+		id := submitOne(t, c.user(1000, "alice", c.members[0]), "a")
+		alice := c.user(1000, "alice", follower)
+		stale, err := alice.Jobs().ListJobs(t.Context(), &apiv1.ListJobsRequest{Read: &apiv1.ReadOptions{
+			Consistency: apiv1.ReadConsistency_READ_CONSISTENCY_STALE}})
+		if err != nil || len(stale.Jobs) != 0 || stale.Info.AgeMs == 0 {
+			t.Errorf("a stale read: %v, %v", stale, err)
+		}
+		time.AfterFunc(100*time.Millisecond, func() { follower.lag(false) })
+		answer, err := alice.Jobs().GetJob(t.Context(), &apiv1.GetJobRequest{JobId: id})
+		if err != nil || answer.Job.Spec.Name != "a" {
+			t.Errorf("a linearizable read: %v, %v", answer, err)
+		}
+	})
 }
 
 func TestReadAtARevisionWaitsForIt(t *testing.T) {
-	c := newCluster(t, 2)
-	follower := c.members[1]
-	follower.lag(true)
-	answer, err := c.user(1000, "alice", c.members[0]).Jobs().SubmitJobs(t.Context(), &apiv1.SubmitJobsRequest{
-		RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{batch("a")}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.elect(nil) // no leader is needed for this
-	time.AfterFunc(50*time.Millisecond, func() { follower.lag(false) })
-	got, err := c.user(1000, "alice", follower).Jobs().GetJob(t.Context(), &apiv1.GetJobRequest{JobId: answer.Results[0].JobId,
-		Read: &apiv1.ReadOptions{AtLeast: answer.Revision}})
-	if err != nil || got.Job == nil {
-		t.Error(err)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	_, err = follower.server.core.View(ctx, &apiv1.ReadOptions{AtLeast: &apiv1.Revision{Incarnation: 1, Index: 1 << 40}})
-	if rpc.Reason(err) != rpc.ReasonBehind {
-		t.Errorf("a revision that is not there: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 2)
+		follower := c.members[1]
+		follower.lag(true)
+		answer, err := c.user(1000, "alice", c.members[0]).Jobs().SubmitJobs(t.Context(), &apiv1.SubmitJobsRequest{
+			RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{batch("a")}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.elect(nil) // no leader is needed for this
+		time.AfterFunc(50*time.Millisecond, func() { follower.lag(false) })
+		got, err := c.user(1000, "alice", follower).Jobs().GetJob(t.Context(), &apiv1.GetJobRequest{JobId: answer.Results[0].JobId,
+			Read: &apiv1.ReadOptions{AtLeast: answer.Revision}})
+		if err != nil || got.Job == nil {
+			t.Error(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		_, err = follower.server.core.View(ctx, &apiv1.ReadOptions{AtLeast: &apiv1.Revision{Incarnation: 1, Index: 1 << 40}})
+		if rpc.Reason(err) != rpc.ReasonBehind {
+			t.Errorf("a revision that is not there: %v", err)
+		}
+	})
 }
 
 func TestConcurrentReadsShareQuestionsToTheLeader(t *testing.T) {
@@ -184,43 +188,45 @@ func TestClusterIsDescribed(t *testing.T) {
 }
 
 func TestStepIsAwaited(t *testing.T) {
-	c := newCluster(t, 2)
-	n1, epoch := c.join("n1")
-	alice := c.user(1000, "alice", c.members[1])
-	id := submitOne(t, alice, "a")
-	batchStep := uint32(4294967291)
-	if _, err := alice.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{JobId: id, StepId: batchStep, WaitBeginMs: 20}); rpc.Reason(err) != "STEP_UNKNOWN" {
-		t.Errorf("a step that does not begin in time: %v", err)
-	}
-	begun := make(chan error, 1)
-	go func() {
-		_, err := alice.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{JobId: id, StepId: batchStep, Attempt: 1, WaitBeginMs: 20_000})
-		begun <- err
-	}()
-	fence := c.place(id, n1)
-	if err := <-begun; err != nil {
-		t.Errorf("a step that begins while it is awaited: %v", err)
-	}
-	answer, err := alice.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{JobId: id, StepId: batchStep, WaitEndMs: 50})
-	if err != nil || answer.Step.State != apiv1.StepState_STEP_STATE_PREPARING || len(answer.Shares) != 1 || answer.Shares[0].AgentAddress != "n1:7" {
-		t.Fatalf("before its end: %v, %v", answer, err)
-	}
-	c.apply(memberPrincipal, &logv1.Command{DecidedInTerm: c.term, Op: &logv1.Command_StartAttempt{StartAttempt: &logv1.StartAttempt{
-		JobId: id, Fence: fence, Prepared: []*apiv1.PreparedNode{{Node: n1, Address: "10.0.0.1", Port: 4000}}}}})
-	time.AfterFunc(100*time.Millisecond, func() {
-		c.apply(&apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_NODE, Name: "n1"}, &logv1.Command{Op: &logv1.Command_ReportTasks{
-			ReportTasks: &logv1.ReportTasks{Node: n1, Epoch: epoch, Instance: instance("n1"), Reports: []*logv1.TaskReport{{JournalId: 1, JobId: id,
-				Fence: fence, Event: &logv1.TaskReport_StepEnded{StepEnded: &logv1.StepEnded{StepId: batchStep, Exits: []*apiv1.TaskExit{{Count: 1, Code: 3}}}}}}}}})
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 2)
+		n1, epoch := c.join("n1")
+		alice := c.user(1000, "alice", c.members[1])
+		id := submitOne(t, alice, "a")
+		batchStep := uint32(4294967291)
+		if _, err := alice.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{JobId: id, StepId: batchStep, WaitBeginMs: 20}); rpc.Reason(err) != "STEP_UNKNOWN" {
+			t.Errorf("a step that does not begin in time: %v", err)
+		}
+		begun := make(chan error, 1)
+		go func() {
+			_, err := alice.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{JobId: id, StepId: batchStep, Attempt: 1, WaitBeginMs: 20_000})
+			begun <- err
+		}()
+		fence := c.place(id, n1)
+		if err := <-begun; err != nil {
+			t.Errorf("a step that begins while it is awaited: %v", err)
+		}
+		answer, err := alice.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{JobId: id, StepId: batchStep, WaitEndMs: 50})
+		if err != nil || answer.Step.State != apiv1.StepState_STEP_STATE_PREPARING || len(answer.Shares) != 1 || answer.Shares[0].AgentAddress != "n1:7" {
+			t.Fatalf("before its end: %v, %v", answer, err)
+		}
+		c.apply(memberPrincipal, &logv1.Command{DecidedInTerm: c.term, Op: &logv1.Command_StartAttempt{StartAttempt: &logv1.StartAttempt{
+			JobId: id, Fence: fence, Prepared: []*apiv1.PreparedNode{{Node: n1, Address: "10.0.0.1", Port: 4000}}}}})
+		time.AfterFunc(100*time.Millisecond, func() {
+			c.apply(&apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_NODE, Name: "n1"}, &logv1.Command{Op: &logv1.Command_ReportTasks{
+				ReportTasks: &logv1.ReportTasks{Node: n1, Epoch: epoch, Instance: instance("n1"), Reports: []*logv1.TaskReport{{JournalId: 1, JobId: id,
+					Fence: fence, Event: &logv1.TaskReport_StepEnded{StepEnded: &logv1.StepEnded{StepId: batchStep, Exits: []*apiv1.TaskExit{{Count: 1, Code: 3}}}}}}}}})
+		})
+		began := time.Now()
+		answer, err = alice.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{JobId: id, StepId: batchStep, WaitEndMs: 20_000})
+		if err != nil || answer.Step.State != apiv1.StepState_STEP_STATE_FAILED || answer.Step.Exits[0].Code != 3 {
+			t.Errorf("at its end: %v, %v", answer, err)
+		}
+		if took := time.Since(began); took > 5*time.Second {
+			t.Errorf("took %s", took)
+		}
+		if _, err := alice.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{JobId: id, StepId: 7}); rpc.Reason(err) != "STEP_UNKNOWN" {
+			t.Errorf("a step that is not there: %v", err)
+		}
 	})
-	began := time.Now()
-	answer, err = alice.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{JobId: id, StepId: batchStep, WaitEndMs: 20_000})
-	if err != nil || answer.Step.State != apiv1.StepState_STEP_STATE_FAILED || answer.Step.Exits[0].Code != 3 {
-		t.Errorf("at its end: %v, %v", answer, err)
-	}
-	if took := time.Since(began); took > 5*time.Second {
-		waketest.MissedBound(t, "took %s", took)
-	}
-	if _, err := alice.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{JobId: id, StepId: 7}); rpc.Reason(err) != "STEP_UNKNOWN" {
-		t.Errorf("a step that is not there: %v", err)
-	}
 }

@@ -4,11 +4,11 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect/v2"
 
-	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -90,52 +90,56 @@ func wasHeldOut(began time.Time) bool { return time.Since(began) >= longHoldMs*t
 func TestFirstSyncBringsEverythingAndTheLeaseFollowsAtOnce(t *testing.T) {
 	for i, name := range []string{"leader", "follower"} {
 		t.Run(name, func(t *testing.T) {
-			c := newCluster(t, 2)
-			a := c.syncer("n1", c.members[i])
-			first := a.send(a.request(2000))
-			if first.Unchanged || first.Rejoin || first.Settings.GetLeaseMs() != 3000 || len(first.Members) != 2 {
-				t.Errorf("first: %v", first)
-			}
-			began := time.Now()
-			// On a busy machine the first answer already has the lease, and a further Sync is rightly held.
-			if a.granted == 0 {
-				a.send(a.request(longHoldMs))
-			}
-			if a.granted == 0 || wasHeldOut(began) {
-				t.Errorf("grant %d came after %s", a.granted, time.Since(began))
-			}
-			if second := a.send(a.request(10)); len(second.Members) != 0 {
-				t.Error("the controllers are told again although nothing changed")
-			}
+			synctest.Test(t, func(t *testing.T) {
+				c := newVirtualCluster(t, 2)
+				a := c.syncer("n1", c.members[i])
+				first := a.send(a.request(2000))
+				if first.Unchanged || first.Rejoin || first.Settings.GetLeaseMs() != 3000 || len(first.Members) != 2 {
+					t.Errorf("first: %v", first)
+				}
+				began := time.Now()
+				// The first answer may already have the lease, and a further Sync is then rightly held.
+				if a.granted == 0 {
+					a.send(a.request(longHoldMs))
+				}
+				if a.granted == 0 || wasHeldOut(began) {
+					t.Errorf("grant %d came after %s", a.granted, time.Since(began))
+				}
+				if second := a.send(a.request(10)); len(second.Members) != 0 {
+					t.Error("the controllers are told again although nothing changed")
+				}
+			})
 		})
 	}
 }
 
 func TestSyncIsHeldUntilItsNodeIsTouched(t *testing.T) {
-	c := newCluster(t, 2)
-	a, other := c.syncer("n1", c.members[1]), c.syncer("n2", c.members[1])
-	a.settle()
-	other.settle()
-	id := submitOne(t, c.user(1000, "alice"), "a")
-	got := make(chan *nodev1.SyncResponse, 2)
-	began := time.Now()
-	go func() { got <- a.send(a.request(900)) }()
-	time.AfterFunc(100*time.Millisecond, func() { c.place(id, a.node) })
-	answer := <-got
-	if took := time.Since(began); took < 90*time.Millisecond || took > 700*time.Millisecond {
-		t.Errorf("held for %s", took)
-	}
-	if len(answer.Desired) != 1 || answer.Desired[0].Job.Id != id || answer.Desired[0].Want != nodev1.WorkState_WORK_STATE_PREPARED {
-		t.Fatalf("desired %v", answer.Desired)
-	}
-	began = time.Now()
-	quiet := other.send(other.request(300))
-	if took := time.Since(began); !quiet.Unchanged || took < 250*time.Millisecond {
-		t.Errorf("the other node was woken after %s: %v", took, quiet)
-	}
-	if quiet.Grant == nil {
-		t.Error("no grant at the end of the hold")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 2)
+		a, other := c.syncer("n1", c.members[1]), c.syncer("n2", c.members[1])
+		a.settle()
+		other.settle()
+		id := submitOne(t, c.user(1000, "alice"), "a")
+		got := make(chan *nodev1.SyncResponse, 2)
+		began := time.Now()
+		go func() { got <- a.send(a.request(900)) }()
+		time.AfterFunc(100*time.Millisecond, func() { c.place(id, a.node) })
+		answer := <-got
+		if took := time.Since(began); took < 90*time.Millisecond || took > 700*time.Millisecond {
+			t.Errorf("held for %s", took)
+		}
+		if len(answer.Desired) != 1 || answer.Desired[0].Job.Id != id || answer.Desired[0].Want != nodev1.WorkState_WORK_STATE_PREPARED {
+			t.Fatalf("desired %v", answer.Desired)
+		}
+		began = time.Now()
+		quiet := other.send(other.request(300))
+		if took := time.Since(began); !quiet.Unchanged || took < 250*time.Millisecond {
+			t.Errorf("the other node was woken after %s: %v", took, quiet)
+		}
+		if quiet.Grant == nil {
+			t.Error("no grant at the end of the hold")
+		}
+	})
 }
 
 func TestControllerBelowWhatTheAgentHasSeenRefuses(t *testing.T) {
@@ -152,98 +156,104 @@ func TestControllerBelowWhatTheAgentHasSeenRefuses(t *testing.T) {
 }
 
 func TestOlderSyncIsAnsweredEmptyAndNewerOneEndsTheHold(t *testing.T) {
-	c := newCluster(t, 1)
-	a := c.syncer("n1", c.members[0])
-	a.settle()
-	old, began := a.request(longHoldMs), time.Now()
-	held := make(chan *nodev1.SyncResponse)
-	go func() {
-		answer, err := a.service.Sync(context.Background(), old)
-		if err != nil {
-			t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 1)
+		a := c.syncer("n1", c.members[0])
+		a.settle()
+		old, began := a.request(longHoldMs), time.Now()
+		held := make(chan *nodev1.SyncResponse)
+		go func() {
+			answer, err := a.service.Sync(context.Background(), old)
+			if err != nil {
+				t.Error(err)
+			}
+			held <- answer
+		}()
+		for { // until the old one is being held
+			beats, _ := c.members[0].control.seen()
+			if slices.ContainsFunc(beats, func(b *peerv1.Beat) bool { return b.Sequence == old.Sequence }) {
+				break
+			}
+			time.Sleep(time.Millisecond)
 		}
-		held <- answer
-	}()
-	for { // until the old one is being held
-		beats, _ := c.members[0].control.seen()
-		if slices.ContainsFunc(beats, func(b *peerv1.Beat) bool { return b.Sequence == old.Sequence }) {
-			break
+		newer := a.request(200)
+		go a.service.Sync(context.Background(), newer)
+		if answer := <-held; !answer.Unchanged || wasHeldOut(began) {
+			t.Errorf("the older hold ended after %s with %v", time.Since(began), answer)
 		}
-		time.Sleep(time.Millisecond)
-	}
-	newer := a.request(200)
-	go a.service.Sync(context.Background(), newer)
-	if answer := <-held; !answer.Unchanged || wasHeldOut(began) {
-		t.Errorf("the older hold ended after %s with %v", time.Since(began), answer)
-	}
-	old.Holds = nil // it would bring everything if it counted
-	began = time.Now()
-	answer, err := a.service.Sync(t.Context(), old)
-	if err != nil || !answer.Unchanged || len(answer.Desired) != 0 || answer.Grant != nil || wasHeldOut(began) {
-		t.Errorf("an older Sync: %v, %v, after %s", answer, err, time.Since(began))
-	}
+		old.Holds = nil // it would bring everything if it counted
+		began = time.Now()
+		answer, err := a.service.Sync(t.Context(), old)
+		if err != nil || !answer.Unchanged || len(answer.Desired) != 0 || answer.Grant != nil || wasHeldOut(began) {
+			t.Errorf("an older Sync: %v, %v, after %s", answer, err, time.Since(began))
+		}
+	})
 }
 
 func TestStrangersMustJoinAgain(t *testing.T) {
-	c := newCluster(t, 1)
-	a := c.syncer("n1", c.members[0])
-	for name, change := range map[string]func(*nodev1.SyncRequest){
-		"older epoch":  func(r *nodev1.SyncRequest) { r.Epoch-- },
-		"another life": func(r *nodev1.SyncRequest) { r.Instance = &apiv1.Instance{BootId: "boot-n1", Nonce: "clone"} },
-		"another boot": func(r *nodev1.SyncRequest) { r.Instance = &apiv1.Instance{BootId: "x", Nonce: "nonce-n1"} },
-		"unknown node": func(r *nodev1.SyncRequest) { r.Node = 99 },
-		"no instance":  func(r *nodev1.SyncRequest) { r.Instance = nil },
-	} {
-		request := a.request(longHoldMs)
-		change(request)
-		began := time.Now()
-		answer, err := a.service.Sync(t.Context(), request)
-		if err != nil || !answer.Rejoin || len(answer.Desired) != 0 || answer.Grant != nil || wasHeldOut(began) {
-			t.Errorf("%s: %v, %v", name, answer, err)
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 1)
+		a := c.syncer("n1", c.members[0])
+		for name, change := range map[string]func(*nodev1.SyncRequest){
+			"older epoch":  func(r *nodev1.SyncRequest) { r.Epoch-- },
+			"another life": func(r *nodev1.SyncRequest) { r.Instance = &apiv1.Instance{BootId: "boot-n1", Nonce: "clone"} },
+			"another boot": func(r *nodev1.SyncRequest) { r.Instance = &apiv1.Instance{BootId: "x", Nonce: "nonce-n1"} },
+			"unknown node": func(r *nodev1.SyncRequest) { r.Node = 99 },
+			"no instance":  func(r *nodev1.SyncRequest) { r.Instance = nil },
+		} {
+			request := a.request(longHoldMs)
+			change(request)
+			began := time.Now()
+			answer, err := a.service.Sync(t.Context(), request)
+			if err != nil || !answer.Rejoin || len(answer.Desired) != 0 || answer.Grant != nil || wasHeldOut(began) {
+				t.Errorf("%s: %v, %v", name, answer, err)
+			}
 		}
-	}
-	a.settle()
-	time.AfterFunc(50*time.Millisecond, func() {
-		c.apply(memberPrincipal, &logv1.Command{DecidedInTerm: c.term, Op: &logv1.Command_LoseNode{LoseNode: &logv1.LoseNode{
-			Node: a.node, Epoch: a.epoch, Sentence: "silent"}}})
+		a.settle()
+		time.AfterFunc(50*time.Millisecond, func() {
+			c.apply(memberPrincipal, &logv1.Command{DecidedInTerm: c.term, Op: &logv1.Command_LoseNode{LoseNode: &logv1.LoseNode{
+				Node: a.node, Epoch: a.epoch, Sentence: "silent"}}})
+		})
+		if answer := a.send(a.request(900)); !answer.Rejoin || answer.Grant != nil {
+			t.Errorf("a lost node: %v", answer)
+		}
 	})
-	if answer := a.send(a.request(900)); !answer.Rejoin || answer.Grant != nil {
-		t.Errorf("a lost node: %v", answer)
-	}
 }
 
 func TestReportsAreAcknowledgedWhenCommitted(t *testing.T) {
-	c := newCluster(t, 2)
-	a := c.syncer("n1", c.members[1])
-	id := submitOne(t, c.user(1000, "alice"), "a")
-	fence := c.place(id, a.node)
-	a.settle()
-	report := func(journal uint64) []*logv1.TaskReport {
-		return []*logv1.TaskReport{{JournalId: journal, JobId: id, Fence: fence, Event: &logv1.TaskReport_PrepareFailed{
-			PrepareFailed: &logv1.PrepareFailed{Sentence: "no such directory", UsersFault: true}}}}
-	}
-	request := a.request(900)
-	request.Reports = report(17)
-	answer := a.send(request)
-	if answer.Acknowledged != 17 {
-		t.Errorf("acknowledged %d", answer.Acknowledged)
-	}
-	if attempt := c.members[0].View().Attempt(id, 1); attempt.State != apiv1.AttemptState_ATTEMPT_STATE_ENDING {
-		t.Errorf("attempt %v", attempt)
-	}
-	if len(answer.Desired) != 1 || answer.Desired[0].Want != nodev1.WorkState_WORK_STATE_ENDED {
-		t.Errorf("the answer does not show the effect: %v", answer)
-	}
-	c.elect(nil)
-	request = a.request(900)
-	request.Reports = report(18)
-	began := time.Now()
-	if answer := a.send(request); answer.Acknowledged != 0 || answer.Grant != nil && answer.Grant.Sequence == request.Sequence {
-		t.Errorf("without a leader: %v", answer)
-	}
-	if took := time.Since(began); took > 2*time.Second {
-		waketest.MissedBound(t, "without a leader it took %s", took)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 2)
+		a := c.syncer("n1", c.members[1])
+		id := submitOne(t, c.user(1000, "alice"), "a")
+		fence := c.place(id, a.node)
+		a.settle()
+		report := func(journal uint64) []*logv1.TaskReport {
+			return []*logv1.TaskReport{{JournalId: journal, JobId: id, Fence: fence, Event: &logv1.TaskReport_PrepareFailed{
+				PrepareFailed: &logv1.PrepareFailed{Sentence: "no such directory", UsersFault: true}}}}
+		}
+		request := a.request(900)
+		request.Reports = report(17)
+		answer := a.send(request)
+		if answer.Acknowledged != 17 {
+			t.Errorf("acknowledged %d", answer.Acknowledged)
+		}
+		if attempt := c.members[0].View().Attempt(id, 1); attempt.State != apiv1.AttemptState_ATTEMPT_STATE_ENDING {
+			t.Errorf("attempt %v", attempt)
+		}
+		if len(answer.Desired) != 1 || answer.Desired[0].Want != nodev1.WorkState_WORK_STATE_ENDED {
+			t.Errorf("the answer does not show the effect: %v", answer)
+		}
+		c.elect(nil)
+		request = a.request(900)
+		request.Reports = report(18)
+		began := time.Now()
+		if answer := a.send(request); answer.Acknowledged != 0 || answer.Grant != nil && answer.Grant.Sequence == request.Sequence {
+			t.Errorf("without a leader: %v", answer)
+		}
+		if took := time.Since(began); took > 2*time.Second {
+			t.Errorf("without a leader it took %s", took)
+		}
+	})
 }
 
 // grantedWhileLagging returns the last sequence that a controller grants while it applies nothing. The beat of the first Sync may
@@ -277,30 +287,34 @@ func TestRefusedBeatsGetNoGrant(t *testing.T) {
 }
 
 func TestLeaderThatDoesNotAnswerGrantsNothingAndTheNextOneDoes(t *testing.T) {
-	c := newCluster(t, 3)
-	a := c.syncer("n1", c.members[1])
-	block := make(chan struct{})
-	defer close(block)
-	c.members[0].control.mu.Lock()
-	c.members[0].control.block = block
-	c.members[0].control.mu.Unlock()
-	for range 2 {
-		if answer := a.send(a.request(50)); answer.Grant != nil {
-			t.Errorf("granted %v", answer.Grant)
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		a := c.syncer("n1", c.members[1])
+		block := make(chan struct{})
+		defer close(block)
+		c.members[0].control.mu.Lock()
+		c.members[0].control.block = block
+		c.members[0].control.mu.Unlock()
+		for range 2 {
+			if answer := a.send(a.request(50)); answer.Grant != nil {
+				t.Errorf("granted %v", answer.Grant)
+			}
 		}
-	}
-	c.elect(c.members[2])
-	a.settle()
+		c.elect(c.members[2])
+		a.settle()
+	})
 }
 
 func TestDrainingEndsHolds(t *testing.T) {
-	c := newCluster(t, 1)
-	a := c.syncer("n1", c.members[0])
-	a.settle()
-	time.AfterFunc(50*time.Millisecond, c.members[0].server.Drain)
-	began := time.Now()
-	_, err := a.service.Sync(t.Context(), a.request(longHoldMs))
-	if rpc.Reason(err) != rpc.ReasonShuttingDown || wasHeldOut(began) {
-		t.Errorf("%v after %s", err, time.Since(began))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 1)
+		a := c.syncer("n1", c.members[0])
+		a.settle()
+		time.AfterFunc(50*time.Millisecond, c.members[0].server.Drain)
+		began := time.Now()
+		_, err := a.service.Sync(t.Context(), a.request(longHoldMs))
+		if rpc.Reason(err) != rpc.ReasonShuttingDown || wasHeldOut(began) {
+			t.Errorf("%v after %s", err, time.Since(began))
+		}
+	})
 }

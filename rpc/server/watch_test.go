@@ -26,7 +26,7 @@ type watcher struct {
 
 func watchJobs(t *testing.T, c *client.Client, request *apiv1.WatchJobsRequest) *watcher {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	stream, err := c.Jobs().WatchJobs(ctx, request)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect/v2"
@@ -16,7 +17,6 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/ops/pki"
-	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -68,56 +68,62 @@ func TestWriteWithoutRequestIDIsNotRepeated(t *testing.T) {
 }
 
 func TestElectionIsWaitedOutByWritesAndReads(t *testing.T) {
-	c := newCluster(t, 3)
-	c.elect(nil)
-	alice := c.user(1000, "alice", c.members[1])
-	var group sync.WaitGroup
-	for i := range 4 {
-		group.Go(func() {
-			if i%2 == 0 {
-				submitOne(t, alice, fmt.Sprintf("w%d", i))
-			} else if _, err := alice.Jobs().ListJobs(t.Context(), &apiv1.ListJobsRequest{}); err != nil {
-				t.Errorf("read: %v", err)
-			}
-		})
-	}
-	time.AfterFunc(100*time.Millisecond, func() { c.elect(c.members[2]) })
-	group.Wait()
-	if len(jobNames(c)) != 2 {
-		t.Errorf("jobs: %v", jobNames(c))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		c.elect(nil)
+		alice := c.user(1000, "alice", c.members[1])
+		var group sync.WaitGroup
+		for i := range 4 {
+			group.Go(func() {
+				if i%2 == 0 {
+					submitOne(t, alice, fmt.Sprintf("w%d", i))
+				} else if _, err := alice.Jobs().ListJobs(t.Context(), &apiv1.ListJobsRequest{}); err != nil {
+					t.Errorf("read: %v", err)
+				}
+			})
+		}
+		time.AfterFunc(100*time.Millisecond, func() { c.elect(c.members[2]) })
+		group.Wait()
+		if len(jobNames(c)) != 2 {
+			t.Errorf("jobs: %v", jobNames(c))
+		}
+	})
 }
 
 func TestForwardToAPausedLeaderIsAbandonedForTheNext(t *testing.T) {
-	c := newCluster(t, 3)
-	c.members[0].paused.Store(true)
-	done := make(chan uint32)
-	go func() { done <- submitOne(t, c.user(1000, "alice", c.members[1]), "a") }()
-	time.AfterFunc(100*time.Millisecond, func() { c.elect(c.members[2]) })
-	began := time.Now()
-	select {
-	case <-done:
-	case <-time.After(5 * time.Second):
-		t.Fatal("the follower still waits for the paused leader")
-	}
-	if took := time.Since(began); took > time.Second {
-		waketest.MissedBound(t, "took %s", took)
-	}
-	if jobNames(c)["a"] != 1 {
-		t.Errorf("jobs: %v", jobNames(c))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		c.members[0].paused.Store(true)
+		done := make(chan uint32)
+		go func() { done <- submitOne(t, c.user(1000, "alice", c.members[1]), "a") }()
+		time.AfterFunc(100*time.Millisecond, func() { c.elect(c.members[2]) })
+		began := time.Now()
+		select {
+		case <-done:
+		case <-time.After(5 * time.Second):
+			t.Fatal("the follower still waits for the paused leader")
+		}
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("took %s", took)
+		}
+		if jobNames(c)["a"] != 1 {
+			t.Errorf("jobs: %v", jobNames(c))
+		}
+	})
 }
 
 func TestWithoutALeaderTheDeadlineIsExplained(t *testing.T) {
-	c := newCluster(t, 3)
-	c.elect(nil)
-	ctx, cancel := context.WithTimeout(t.Context(), 150*time.Millisecond)
-	defer cancel()
-	_, err := c.members[1].server.core.Propose(ctx, &logv1.Command{RequestId: client.NewRequestID(), Principal: memberPrincipal,
-		Op: &logv1.Command_CancelJobs{}}, false)
-	if rpc.Reason(err) != rpc.ReasonNoLeader || !strings.Contains(rpc.Sentence(err), "quorum") {
-		t.Errorf("got %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		c.elect(nil)
+		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Millisecond)
+		defer cancel()
+		_, err := c.members[1].server.core.Propose(ctx, &logv1.Command{RequestId: client.NewRequestID(), Principal: memberPrincipal,
+			Op: &logv1.Command_CancelJobs{}}, false)
+		if rpc.Reason(err) != rpc.ReasonNoLeader || !strings.Contains(rpc.Sentence(err), "quorum") {
+			t.Errorf("got %v", err)
+		}
+	})
 }
 
 func TestTransferFailsNoCall(t *testing.T) {
@@ -386,21 +392,23 @@ func TestNothingIsProposedWhileStatesDiffer(t *testing.T) {
 }
 
 func TestControllerThatLagsDoesNotRefuseByItsOldState(t *testing.T) {
-	c := newCluster(t, 2)
-	follower := c.members[1]
-	alice := c.user(1000, "alice", follower)
-	submitOne(t, alice, "first") // it has caught up once
-	follower.lag(true)
-	config := proto.CloneOf(configuration())
-	config.Partitions = append(config.Partitions, &apiv1.Partition{Name: "new", Nodes: "ALL"})
-	c.apply(memberPrincipal, &logv1.Command{Op: &logv1.Command_Configure{Configure: &logv1.Configure{Configuration: config}}})
-	time.AfterFunc(100*time.Millisecond, func() { follower.lag(false) })
-	job := batch("x")
-	job.Spec.Partitions = []string{"new"}
-	answer, err := alice.Jobs().SubmitJobs(t.Context(), &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{job}})
-	if err != nil || answer.Results[0].Refusal != nil {
-		t.Errorf("%v, %v", answer, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 2)
+		follower := c.members[1]
+		alice := c.user(1000, "alice", follower)
+		submitOne(t, alice, "first") // it has caught up once
+		follower.lag(true)
+		config := proto.CloneOf(configuration())
+		config.Partitions = append(config.Partitions, &apiv1.Partition{Name: "new", Nodes: "ALL"})
+		c.apply(memberPrincipal, &logv1.Command{Op: &logv1.Command_Configure{Configure: &logv1.Configure{Configuration: config}}})
+		time.AfterFunc(100*time.Millisecond, func() { follower.lag(false) })
+		job := batch("x")
+		job.Spec.Partitions = []string{"new"}
+		answer, err := alice.Jobs().SubmitJobs(t.Context(), &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{job}})
+		if err != nil || answer.Results[0].Refusal != nil {
+			t.Errorf("%v, %v", answer, err)
+		}
+	})
 }
 
 func TestControllerThatKnowsNothingYetAsksTheSubmissionProgramAllTheSame(t *testing.T) {
