@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -121,10 +122,20 @@ func (f *fake) wake() {
 	f.changed = make(chan struct{})
 }
 
-// eventually waits until a condition on the fake's state holds.
+// eventually waits until a condition on the fake's state holds. It should within 10 s.
 func (f *fake) eventually(what string, condition func() bool) {
 	f.t.Helper()
-	deadline := time.After(10 * time.Second)
+	began := time.Now()
+	f.patiently(what, condition)
+	if took := time.Since(began); took > 10*time.Second {
+		waketest.MissedBound(f.t, "%s: only after %v", what, took)
+	}
+}
+
+// patiently is eventually for what may take up to a minute.
+func (f *fake) patiently(what string, condition func() bool) {
+	f.t.Helper()
+	deadline := time.After(time.Minute)
 	for {
 		f.mu.Lock()
 		ok, changed := condition(), f.changed

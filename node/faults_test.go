@@ -124,27 +124,6 @@ func judgeEnd(t *testing.T, point, signal, count string, end *logv1.StepEnded, f
 	}
 }
 
-// patiently is eventually, for machines on which many supervisors are continued at the same time.
-func (f *fake) patiently(what string, condition func() bool) {
-	f.t.Helper()
-	deadline := time.After(60 * time.Second)
-	for {
-		f.mu.Lock()
-		ok, changed := condition(), f.changed
-		f.mu.Unlock()
-		if ok {
-			return
-		}
-		select {
-		case <-changed:
-		case <-deadline:
-			f.mu.Lock()
-			defer f.mu.Unlock()
-			f.t.Fatalf("never: %s\nactual: %v\nreports: %v", what, f.actual, f.reports)
-		}
-	}
-}
-
 // cookieOf is the mark of the processes of a job's step, of one that has one.
 func (a *Agent) cookieOf(job uint32) string {
 	a.mu.Lock()

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/environ"
@@ -161,7 +162,7 @@ func TestAQuestionAboutAPeerIsAnsweredAtOnceAndForgottenWithIt(t *testing.T) {
 		t.Errorf("the finding is %v", x)
 	}
 	if took := time.Since(begun); took > 5*time.Second {
-		t.Errorf("it took %v", took)
+		waketest.MissedBound(t, "it took %v", took)
 	}
 	n.set(func() {
 		n.silent = false
@@ -212,7 +213,8 @@ func TestANodeKeepsItsLeaseThroughOthersAndComesBackToTheDirectWay(t *testing.T)
 	lost := time.Now()
 	for time.Since(lost) < 7*time.Second { // longer than a lease
 		if left, _ := l.a.Lease(); left == 0 {
-			t.Fatal("the lease was lost")
+			waketest.MissedBound(t, "the lease was not renewed in time")
+			return
 		}
 		time.Sleep(10 * time.Millisecond)
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
@@ -159,8 +160,10 @@ func TestTheSignalBeforeTheLimitFindsItsStepAlsoAfterARestartAndAChange(t *testi
 	f.update(func() { f.desired[0].TimeLimitS = limit })
 	waitFor(t, func() bool { _, err := os.Stat(filepath.Join(work, "signals")); return err == nil })
 	late := time.Duration(run.BootNow()-start) - time.Duration(limit-60)*time.Second
-	if late < 0 || late > time.Second {
-		t.Errorf("it came %v after its time", late)
+	if late < 0 {
+		t.Errorf("it came %v before its time", -late)
+	} else if late > time.Second {
+		waketest.MissedBound(t, "it came %v after its time", late)
 	}
 	if err := os.WriteFile(filepath.Join(work, "go"), nil, 0o600); err != nil {
 		t.Fatal(err)

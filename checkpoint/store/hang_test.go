@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 )
 
 // deadMount mounts a file system that says it is there and then answers nothing, as a network file system whose server is gone. Even SIGKILL
@@ -71,7 +73,7 @@ func TestAFileSystemThatHangsDoesNotHangTheCaller(t *testing.T) {
 			t.Fatalf("%v", err)
 		}
 		if took := time.Since(begun); took > r.Limit+10*time.Second {
-			t.Errorf("it took %v", took)
+			waketest.MissedBound(t, "it took %v", took)
 		}
 		if _, stuck := stuckSince(dead); stuck {
 			break
@@ -87,11 +89,8 @@ func TestAFileSystemThatHangsDoesNotHangTheCaller(t *testing.T) {
 		t.Errorf("another directory: %v", found)
 	}
 	revive()
-	for range 1000 {
-		if _, stuck := stuckSince(dead); !stuck {
-			return
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	t.Error("the file system is gone, and the child still counts as stuck")
+	waketest.Eventually(t, "the child no longer counts as stuck", func() bool {
+		_, stuck := stuckSince(dead)
+		return !stuck
+	})
 }

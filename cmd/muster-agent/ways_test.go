@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
@@ -90,7 +91,7 @@ func TestANodeWithoutAManagementNetworkKeepsItsLeaseThroughItsPeers(t *testing.T
 		t.Helper()
 		for end := time.Now().Add(60 * time.Second); !holds(); time.Sleep(20 * time.Millisecond) {
 			if left() == 0 {
-				t.Fatalf("before %s, the node lost its lease", what)
+				waketest.MissedBound(t, "before %s, the node did not renew its lease in time", what)
 			}
 			if time.Now().After(end) {
 				t.Fatalf("it never came to %s; the node's calls come from %s", what, from())

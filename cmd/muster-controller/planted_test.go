@@ -39,6 +39,7 @@ func TestTheClusterComesBackByTheCommandThatItsLogNames(t *testing.T) {
 	if _, err := submit(ctx, alice, "panic-in-apply"); err == nil {
 		t.Fatal("the planted panic is missing")
 	}
+	await(t, "the leader names the command", func() bool { return strings.Contains(s.log(leader), "muster-controller skip") })
 	remedy := regexp.MustCompile("`muster-controller skip --dir " + leader.dir + ` --index (\d+)`).FindStringSubmatch(s.log(leader))
 	if remedy == nil || !strings.Contains(s.log(leader), "fsm/submit.go") {
 		t.Fatalf("the log lacks the remedy or the stack:\n%s", s.log(leader))

@@ -335,7 +335,7 @@ func TestKilledPausedAndLeavingLeadersLoseNothing(t *testing.T) {
 		if p.err != nil {
 			t.Errorf("it left with %v\n%s", p.err, s.log(p))
 		}
-	case <-time.After(15 * time.Second):
+	case <-time.After(time.Minute):
 		t.Errorf("it does not leave\n%s", s.log(p))
 	}
 	s.start(p)

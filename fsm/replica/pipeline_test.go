@@ -114,7 +114,7 @@ func TestRequestsBehindARefusedOneDoNotWaitForEver(t *testing.T) {
 	p := (&gate{}).open(inner)
 	defer p.Close()
 	go func() { <-p.Consumer() }()
-	stuck := time.AfterFunc(10*time.Second, func() { _ = inner.Close() })
+	stuck := time.AfterFunc(time.Minute, func() { _ = inner.Close() })
 	for err == nil {
 		_, err = p.AppendEntries(&raft.AppendEntriesRequest{Entries: []*raft.Log{{Index: 1}}}, new(raft.AppendEntriesResponse))
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -143,45 +144,42 @@ func TestBoundsOfProposals(t *testing.T) {
 }
 
 func TestACallerThatGivesUpKnowsWhetherTheCommandMayHaveBeenWritten(t *testing.T) {
-	m := bootstrapped(t, t.TempDir())
-	gate := make(chan struct{})
-	block := func() error { <-gate; return nil }
-	m.bolt.inject.Store(&block)
-	ctx, cancel := context.WithCancel(t.Context())
-	errs := make(chan error, 3)
-	for i := range 3 {
-		go func() {
-			_, err := m.Propose(ctx, tick(fmt.Sprint("c", i)))
-			errs <- err
-		}()
-		if i < 2 {
-			eventually(t, "the entry is in flight", func() bool { m.queue.mu.Lock(); defer m.queue.mu.Unlock(); return len(m.queue.items) == 0 })
-			time.Sleep(10 * time.Millisecond) // until the lane has it; a late one only makes the test easier
-		} else {
-			eventually(t, "it waits", func() bool { m.queue.mu.Lock(); defer m.queue.mu.Unlock(); return len(m.queue.items) == 1 })
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		defer w.close()
+		m := leaderOf(t, w.up()...)
+		propose(t, "first", m)
+		w.net.Hold(m.ID()) // Nothing commits, so two entries stay in flight and the third command waits.
+		ctx, cancel := context.WithCancel(t.Context())
+		errs := make(chan error, 3)
+		for i := range 3 {
+			go func() {
+				_, err := m.Propose(ctx, tick(fmt.Sprint("c", i)))
+				errs <- err
+			}()
+			time.Sleep(10 * time.Millisecond)
 		}
-	}
-	cancel()
-	unknown, not := 0, 0
-	for range 3 {
-		switch err := <-errs; {
-		case errors.Is(err, ErrOutcomeUnknown):
-			unknown++
-		case errors.Is(err, context.Canceled):
-			not++
-		default:
-			t.Error(err)
+		cancel()
+		unknown, not := 0, 0
+		for range 3 {
+			switch err := <-errs; {
+			case errors.Is(err, ErrOutcomeUnknown):
+				unknown++
+			case errors.Is(err, context.Canceled):
+				not++
+			default:
+				t.Error(err)
+			}
 		}
-	}
-	close(gate)
-	m.bolt.inject.Store(nil)
-	if unknown != 2 || not != 1 {
-		t.Fatalf("%d unknown, %d not written", unknown, not)
-	}
-	propose(t, "last", m)
-	if m.View().has("c2") != 0 {
-		t.Fatal("a command whose caller was told that it was not written was applied")
-	}
+		w.net.Release(m.ID())
+		if unknown != 2 || not != 1 {
+			t.Fatalf("%d unknown, %d not written", unknown, not)
+		}
+		propose(t, "last", m)
+		if m.View().has("c2") != 0 {
+			t.Fatal("a command whose caller was told that it was not written was applied")
+		}
+	})
 }
 
 func TestThreeMembersAgreeAndOutliveTheirLeader(t *testing.T) {
@@ -404,46 +402,51 @@ func TestAWipedMemberComesBackUnderItsAddressWithANewIdAndIsNotTakenForTheOldOne
 }
 
 func TestTransferHandsOverQuicklyAndAfterTheDutiesEnded(t *testing.T) {
-	ms := cluster(t, 3, nil)
-	var mu sync.Mutex
-	running := map[string]bool{}
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer cancel()
-	for _, m := range ms {
-		wg.Go(func() {
-			_ = m.Lead(ctx, func(ctx context.Context, _ uint64) error {
-				mu.Lock()
-				running[m.ID()] = true
-				if len(running) > 1 {
-					t.Errorf("duties run in %d members", len(running))
-				}
-				mu.Unlock()
-				<-ctx.Done()
-				mu.Lock()
-				delete(running, m.ID())
-				mu.Unlock()
-				return nil
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		defer w.close()
+		w.net.SetLatency(time.Millisecond, 2*time.Millisecond, 1)
+		ms := w.up()
+		var mu sync.Mutex
+		running := map[string]bool{}
+		ctx, cancel := context.WithCancel(t.Context())
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		defer cancel()
+		for _, m := range ms {
+			wg.Go(func() {
+				_ = m.Lead(ctx, func(ctx context.Context, _ uint64) error {
+					mu.Lock()
+					running[m.ID()] = true
+					if len(running) > 1 {
+						t.Errorf("duties run in %d members", len(running))
+					}
+					mu.Unlock()
+					<-ctx.Done()
+					mu.Lock()
+					delete(running, m.ID())
+					mu.Unlock()
+					return nil
+				})
 			})
-		})
-	}
-	var gaps []time.Duration
-	for i := range 10 {
-		l := leaderOf(t, ms...)
-		propose(t, fmt.Sprint("before", i), l)
-		began := time.Now()
-		if err := l.Transfer(t.Context(), "-"); err != nil {
-			t.Fatal(err)
 		}
-		propose(t, fmt.Sprint("after", i), ms...)
-		gaps = append(gaps, time.Since(began))
-	}
-	slices.Sort(gaps)
-	t.Logf("gaps: median %v, worst %v", gaps[len(gaps)/2], gaps[len(gaps)-1])
-	if gaps[len(gaps)/2] > 150*time.Millisecond {
-		t.Errorf("the median gap of a transfer is %v", gaps[len(gaps)/2])
-	}
+		var gaps []time.Duration
+		for i := range 10 {
+			l := leaderOf(t, ms...)
+			propose(t, fmt.Sprint("before", i), l)
+			began := time.Now()
+			if err := l.Transfer(t.Context(), "-"); err != nil {
+				t.Fatal(err)
+			}
+			propose(t, fmt.Sprint("after", i), ms...)
+			gaps = append(gaps, time.Since(began))
+		}
+		slices.Sort(gaps)
+		t.Logf("gaps: median %v, worst %v", gaps[len(gaps)/2], gaps[len(gaps)-1])
+		if gaps[len(gaps)/2] > 150*time.Millisecond {
+			t.Errorf("the median gap of a transfer is %v", gaps[len(gaps)/2])
+		}
+	})
 }
 
 func TestLeadRunsOneScopeForEachTermAfterABarrier(t *testing.T) {
@@ -507,7 +510,7 @@ func TestCloseLeavesNoGoroutine(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	deadline := time.Now().Add(5 * time.Second)
+	deadline := time.Now().Add(time.Minute)
 	for runtime.NumGoroutine() > before {
 		if time.Now().After(deadline) {
 			buf := make([]byte, 1<<20)

@@ -13,6 +13,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 )
 
 // authority is a CA for tests.
@@ -80,7 +82,7 @@ func TestStrangersAreNotLetIn(t *testing.T) {
 		if c != nil {
 			conn = tls.Client(conn, memberTLS(c))
 		}
-		return sayHello(conn, id, 2*time.Second)
+		return sayHello(conn, id, time.Minute)
 	}
 	if err := knock(ca.config(t, memberUnit), m.ID()); err != nil {
 		t.Errorf("a member: %v", err)
@@ -120,8 +122,12 @@ func TestASilentCallerHoldsUpNobody(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if err := sayHello(conn, m.ID(), time.Second); err != nil {
+	began := time.Now()
+	if err := sayHello(conn, m.ID(), time.Minute); err != nil {
 		t.Fatal(err)
+	}
+	if took := time.Since(began); took > time.Second {
+		waketest.MissedBound(t, "the caller was held up for %v", took)
 	}
 	if err := m.Close(); err != nil {
 		t.Fatal(err)

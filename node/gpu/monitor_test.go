@@ -114,6 +114,7 @@ func TestProbesThatCannotBeKilledAreLeftAndNotMultiplied(t *testing.T) {
 	b.m.children.kill = func(int) error { return nil }
 	b.run()
 	b.await("two stuck probes", has(CodeProbeStuck))
+	waitFor(t, "the probes have noted their starts", func() bool { return len(b.starts("watch")) >= maxStuck })
 	pids := b.starts("watch")
 	if len(pids) != maxStuck {
 		t.Errorf("%d probes were started; want %d", len(pids), maxStuck)

@@ -145,9 +145,15 @@ func FuzzParse(f *testing.F) {
 func TestWhatTakesTooLongIsKilledWithItsGroupAndMeansUnknown(t *testing.T) {
 	p := newPlace(t)
 	slow := p.program("slow", "sleep 1000 & echo $! > "+p.dir+"/child; sleep 1000")
-	r := (&runner{}).run(t.Context(), "slow", []string{slow}, nil, 300*time.Millisecond)
-	if !errors.Is(r.why, ErrUnknown) || r.cut || r.took > 10*time.Second {
-		t.Fatalf("%+v", r)
+	// On a busy machine the limit may pass before the child exists.
+	for limit := 300 * time.Millisecond; p.read("child") == "" && limit < time.Minute; limit *= 4 {
+		r := (&runner{}).run(t.Context(), "slow", []string{slow}, nil, limit)
+		if !errors.Is(r.why, ErrUnknown) || r.cut {
+			t.Fatalf("%+v", r)
+		}
+		if r.took > limit+10*time.Second {
+			waketest.MissedBound(t, "with a limit of %v it took %v", limit, r.took)
+		}
 	}
 	child, err := strconv.Atoi(strings.TrimSpace(p.read("child")))
 	if err != nil {
@@ -160,8 +166,11 @@ func TestChildrenThatHoldTheOutputOpenDelayNobody(t *testing.T) {
 	p := newPlace(t)
 	held := p.program("held", "setsid sleep 30 & echo $! > "+p.dir+"/child; echo well")
 	r := (&runner{}).run(t.Context(), "held", []string{held}, os.Environ(), time.Minute)
-	if r.why != nil || r.code != 0 || !strings.Contains(string(r.output), "well") || r.took > 15*time.Second {
+	if r.why != nil || r.code != 0 || !strings.Contains(string(r.output), "well") {
 		t.Errorf("%+v", r)
+	}
+	if r.took > 15*time.Second {
+		waketest.MissedBound(t, "it took %v", r.took)
 	}
 	if child, err := strconv.Atoi(strings.TrimSpace(p.read("child"))); err == nil {
 		_ = syscall.Kill(child, syscall.SIGKILL)

@@ -144,7 +144,7 @@ func TestAHungDirectoryIsAFailureUntilItAnswers(t *testing.T) {
 	go s.Check()
 	select {
 	case <-changed:
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 	}
 	if found, _ := set.Of(OwnerAgent); !set.HasFailure(OwnerAgent) || found[0].Code != codeHung {
 		t.Fatalf("the conditions are %v", found)

@@ -9,12 +9,12 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/muster-hpc/muster/node/internal/usage"
 	"github.com/muster-hpc/muster/node/rights"
 	"github.com/muster-hpc/muster/node/run/cgroup"
 	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
@@ -89,11 +89,7 @@ func TestAUsersProgramLeavesNothingOnANodeWithoutCgroups(t *testing.T) {
 	if _, scanErr := fmt.Sscan(output, &child); scanErr != nil {
 		t.Fatal(err, scanErr)
 	}
-	for deadline := time.Now().Add(10 * time.Second); procstat.IsAlive(child); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the program's child lives on")
-		}
-	}
+	waketest.Eventually(t, "the program's child has ended", func() bool { return !procstat.IsAlive(child) })
 	if !procstat.IsAlive(int(task.pid)) {
 		t.Error("the task was killed")
 	}

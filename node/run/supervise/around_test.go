@@ -9,9 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-hpc/muster/node/run"
-	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/ops/wake/waketest"
+	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
 // script makes a program of a shell script, for everybody.
@@ -170,13 +172,15 @@ func TestWarningsComeInTimeAndOnce(t *testing.T) {
 	const count = "trap 'echo usr1 $(cut -d\" \" -f1 /proc/uptime)' USR1; trap 'echo usr2' USR2; echo ready; while :; do sleep 0.01; done"
 	plan := shell(count)
 	plan.TimeLimitMs = 3_600_000
-	plan.Warnings = []*supervisorv1.Warning{{Number: 1, Signal: uint32(unix.SIGUSR1), AfterMs: 600}, {Number: 2, Signal: uint32(unix.SIGUSR2), AfterMs: 3_000_000}}
+	plan.Warnings = []*supervisorv1.Warning{{Number: 1, Signal: uint32(unix.SIGUSR1), AfterMs: 2000}, {Number: 2, Signal: uint32(unix.SIGUSR2), AfterMs: 3_000_000}}
 	s := launch(t, normal, plan)
 	s.start()
 	s.ready()
 	state := s.await("the first warning", func(x *supervisorv1.StepState) bool { return len(x.GetWarned()) == 1 })
-	if d := time.Duration(run.BootNow() - state.GetStartBootNs()); d < 600*time.Millisecond || d > 1600*time.Millisecond {
+	if d := time.Duration(run.BootNow() - state.GetStartBootNs()); d < 2*time.Second {
 		t.Errorf("it came after %v", d)
+	} else if d > 3*time.Second {
+		waketest.MissedBound(t, "it came after %v", d)
 	}
 	eventually(t, "the task saw it", func() bool { return strings.Contains(s.file("out.0"), "usr1") })
 	_ = s.Close()

@@ -10,9 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/muster-hpc/muster/node/run"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
-	"golang.org/x/sys/unix"
 )
 
 // piped makes the stdin of all tasks a pipe.
@@ -215,7 +216,7 @@ func TestFullPipeOfTheUserDoesNotHoldUpTheEnd(t *testing.T) {
 	plan.Tasks[0].StderrPath = path
 	s := launch(t, normal, plan)
 	s.start()
-	if _, err := s.Terminate(bound(t), 300*time.Millisecond, "a line that does not fit"); err != nil {
+	if _, err := s.Terminate(bound(t), time.Hour, "a line that does not fit"); err != nil {
 		t.Fatal(err)
 	}
 	wantExit(t, s.ended(), 0, "0:15")

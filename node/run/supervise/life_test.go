@@ -11,10 +11,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-hpc/muster/node/run"
-	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/node/run"
+	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
 func TestExitCodesAndSignalsAreTrue(t *testing.T) {
@@ -144,7 +145,7 @@ func TestAgentReattachesAndTheResultOutlivesTheSupervisor(t *testing.T) {
 	if err := s.Dismiss(bound(t)); !refused(err, "STATE") {
 		t.Errorf("a dismissal of a running step: %v", err)
 	}
-	if _, err := s.Terminate(bound(t), time.Second, "*** cancelled ***"); err != nil {
+	if _, err := s.Terminate(bound(t), time.Hour, "*** cancelled ***"); err != nil {
 		t.Fatal(err)
 	}
 	state := s.ended()

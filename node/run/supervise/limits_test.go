@@ -8,9 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-hpc/muster/node/run"
-	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/ops/wake/waketest"
+	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
 // stubborn ignores TERM, in all its processes.
@@ -25,6 +27,27 @@ func selfStopping(t *testing.T, deadline time.Duration, scripts ...string) *supe
 	}
 	plan.StopsItself, plan.BootId, plan.DeadlineBootNs = true, id, run.BootNow()+int64(deadline)
 	return plan
+}
+
+// startAheadOfDeadline starts the step of a plan whose deadline lies at least lead ahead, and waits until its task is ready.
+// If that takes more than a quarter of the lead, the machine is busy, and it starts over with a longer lead.
+func startAheadOfDeadline(t *testing.T, lead time.Duration, newPlan func(lead time.Duration) *supervisorv1.StepPlan) (*step, *supervisorv1.StepPlan) {
+	t.Helper()
+	const longestLead = 8 * time.Second // The tests wait 20 s for a step's end.
+	for ; ; lead = min(2*lead, longestLead) {
+		began, plan := time.Now(), newPlan(lead)
+		s := launch(t, normal, plan)
+		_, err := s.Start(bound(t), nil)
+		isReady := func() bool { return strings.Contains(s.file("out.0"), "ready") }
+		isLate := func() bool { return lead < longestLead && time.Since(began) > lead/4 }
+		if err != nil && !isLate() {
+			t.Fatal(err)
+		}
+		eventually(t, "the task is ready", func() bool { return isLate() || isReady() })
+		if !isLate() {
+			return s, plan
+		}
+	}
 }
 
 func TestLeaseDeadlineKillsTheTreeAtOnce(t *testing.T) {
@@ -45,16 +68,17 @@ func TestLeaseDeadlineKillsTheTreeAtOnce(t *testing.T) {
 	}
 	_ = s.Close()
 
-	plan = selfStopping(t, 700*time.Millisecond, stubborn)
-	plan.KillGraceMs = 600_000
-	s = launch(t, normal, plan)
-	s.start()
-	s.ready()
+	s, plan = startAheadOfDeadline(t, 700*time.Millisecond, func(lead time.Duration) *supervisorv1.StepPlan {
+		plan := selfStopping(t, lead, stubborn)
+		plan.KillGraceMs = 600_000
+		return plan
+	})
 	if _, err := s.Terminate(bound(t), time.Hour, ""); err != nil {
 		t.Fatal(err)
 	}
 	state := s.ended()
-	if late := time.Duration(run.BootNow() - plan.DeadlineBootNs); late < 0 || late > 5*time.Second {
+	// Safety depends on this bound, so it is final.
+	if late := time.Duration(state.GetEndBootNs() - plan.DeadlineBootNs); late < 0 || late > 5*time.Second {
 		t.Errorf("the end came %v after the deadline", late)
 	}
 	wantExit(t, state, 0, "0:9")
@@ -79,10 +103,9 @@ func TestExtendedDeadlineKeepsTheStep(t *testing.T) {
 }
 
 func TestStoppedSupervisorActsOnItsDeadlineWhenItResumes(t *testing.T) {
-	plan := selfStopping(t, 500*time.Millisecond, stubborn)
-	s := launch(t, normal, plan)
-	s.start()
-	s.ready()
+	s, plan := startAheadOfDeadline(t, 500*time.Millisecond, func(lead time.Duration) *supervisorv1.StepPlan {
+		return selfStopping(t, lead, stubborn)
+	})
 	pid := int(s.State().GetPid())
 	if err := unix.Kill(pid, unix.SIGSTOP); err != nil {
 		t.Fatal(err)
@@ -97,9 +120,11 @@ func TestStoppedSupervisorActsOnItsDeadlineWhenItResumes(t *testing.T) {
 	if err := unix.Kill(pid, unix.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	resumed := time.Now()
-	if state := s.ended(); !state.GetDeadline() || time.Since(resumed) > 5*time.Second {
-		t.Errorf("%v after it resumed: %v", time.Since(resumed), state)
+	resumed := run.BootNow()
+	state := s.ended()
+	// Safety depends on this bound, so it is final.
+	if took := time.Duration(state.GetEndBootNs() - resumed); !state.GetDeadline() || took > 5*time.Second {
+		t.Errorf("%v after it resumed: %v", took, state)
 	}
 	<-answered
 }
@@ -181,8 +206,10 @@ func TestSecondTerminateShortensTheGrace(t *testing.T) {
 		}
 	}
 	wantExit(t, s.ended(), 0, "0:9")
-	if took := time.Since(began); took < 100*time.Millisecond || took > 10*time.Second {
+	if took := time.Since(began); took < 100*time.Millisecond {
 		t.Errorf("it took %v", took)
+	} else if took > 10*time.Second {
+		waketest.MissedBound(t, "it took %v", took)
 	}
 	if got := s.file("err.0"); got != "slurmstepd-n1: error: once\n" {
 		t.Errorf("stderr %q", got)

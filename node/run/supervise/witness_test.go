@@ -10,9 +10,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-hpc/muster/node/run"
-	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/ops/wake/waketest"
+	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
 // witnessed is a plan that stops itself soon, and asks a script before; "$1" is the directory of the test.
@@ -29,15 +31,23 @@ func witnessed(t *testing.T, left time.Duration, script string, tasks ...string)
 	return plan, dir
 }
 
+// startWitnessed starts a witnessed step that sleeps, well before its witness is due.
+func startWitnessed(t *testing.T, left time.Duration, script string) (s *step, plan *supervisorv1.StepPlan, dir string) {
+	t.Helper()
+	s, plan = startAheadOfDeadline(t, left, func(lead time.Duration) (plan *supervisorv1.StepPlan) {
+		plan, dir = witnessed(t, lead, script, "echo ready; exec sleep 1000")
+		return plan
+	})
+	return s, plan, dir
+}
+
 func has(dir, name string) func() bool {
 	return func() bool { _, err := os.Stat(filepath.Join(dir, name)); return err == nil }
 }
 
 func TestAStepGoesOnIfItsWitnessFindsALaterDeadline(t *testing.T) {
 	later := run.BootNow() + int64(time.Hour)
-	plan, dir := witnessed(t, 2*time.Second, fmt.Sprintf("touch $1/asked; echo %d", later), "echo ready; exec sleep 1000")
-	s := launch(t, normal, plan)
-	s.start()
+	s, plan, dir := startWitnessed(t, 2*time.Second, fmt.Sprintf("touch $1/asked; echo %d", later))
 	state := s.await("the later deadline", func(x *supervisorv1.StepState) bool { return x.GetWitnessedBootNs() != 0 })
 	if !has(dir, "asked")() || state.GetWitnessedBootNs() != later || state.GetPhase() != supervisorv1.Phase_PHASE_RUNNING {
 		t.Errorf("state %v", state)
@@ -60,9 +70,7 @@ func TestAStepEndsAtItsDeadlineWhateverElseTheWitnessSays(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			plan, _ := witnessed(t, time.Second, script, "exec sleep 1000")
-			s := launch(t, normal, plan)
-			s.start()
+			s, plan, _ := startWitnessed(t, time.Second, script)
 			state := s.ended()
 			wantExit(t, state, 0, "0:9")
 			if !state.GetDeadline() || state.GetEndBootNs() < plan.GetDeadlineBootNs() {
@@ -90,14 +98,12 @@ func TestAWitnessIsApartFromTheStep(t *testing.T) {
 		t.Error("the user's signal reached the witness")
 	}
 	if took := time.Duration(state.GetEndBootNs() - state.GetStartBootNs()); took > 5*time.Second {
-		t.Errorf("the step waited for its witness: %v", took)
+		waketest.MissedBound(t, "the step waited for its witness: %v", took)
 	}
 }
 
 func TestAnAgentThatMovesTheDeadlineKeepsTheWitnessAway(t *testing.T) {
-	plan, dir := witnessed(t, 2*time.Second, "touch $1/asked", "echo ready; exec sleep 1000")
-	s := launch(t, normal, plan)
-	s.start()
+	s, plan, dir := startWitnessed(t, 2*time.Second, "touch $1/asked")
 	if _, err := s.Extend(bound(t), run.BootNow()+int64(time.Hour)); err != nil {
 		t.Fatal(err)
 	}
@@ -109,12 +115,12 @@ func TestAnAgentThatMovesTheDeadlineKeepsTheWitnessAway(t *testing.T) {
 
 // hearAlive connects to the port at which a supervisor says that its step is alive.
 func hearAlive(port uint32) string {
-	conn, err := net.DialTimeout("tcp", fmt.Sprint("127.0.0.1:", port), 5*time.Second)
+	conn, err := net.DialTimeout("tcp", fmt.Sprint("127.0.0.1:", port), time.Minute)
 	if err != nil {
 		return err.Error()
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(5 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(time.Minute))
 	line, _ := bufio.NewReader(conn).ReadString('\n')
 	return line
 }

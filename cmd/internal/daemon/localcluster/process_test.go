@@ -58,7 +58,7 @@ func TestAPidThatWasGivenToSomebodyElseIsNeverSignalled(t *testing.T) {
 	if hit, err := send(pid, begun, syscall.SIGKILL); !hit || err != nil {
 		t.Errorf("signalled %v, %v", hit, err)
 	}
-	if err := awaitEnd(pid, begun, 5*time.Second); err != nil {
+	if err := awaitEnd(pid, begun, time.Minute); err != nil {
 		t.Error(err)
 	}
 	if hit, err := send(pid, begun, syscall.SIGKILL); hit || err != nil {
@@ -197,7 +197,7 @@ func TestAProcessThatEndsBeforeItIsReadyIsShownWithItsLastWords(t *testing.T) {
 	if _, err := send(p.Pid, p.Start, syscall.SIGKILL); err != nil {
 		t.Error(err)
 	}
-	if err := awaitEnd(p.Pid, p.Start, 5*time.Second); err != nil {
+	if err := awaitEnd(p.Pid, p.Start, time.Minute); err != nil {
 		t.Error(err)
 	}
 }

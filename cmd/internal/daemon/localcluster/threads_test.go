@@ -65,7 +65,7 @@ func TestAProcessWhoseFirstThreadIsGoneStillRuns(t *testing.T) {
 		t.Fatal(err)
 	}
 	var stat procstat.Stat
-	for end := time.Now().Add(10 * time.Second); stat.State != 'Z'; time.Sleep(time.Millisecond) { // /proc has nothing to wait on
+	for end := time.Now().Add(time.Minute); stat.State != 'Z'; time.Sleep(time.Millisecond) { // /proc has nothing to wait on
 		if stat, err = procstat.Read(cmd.Process.Pid); err != nil || time.Now().After(end) {
 			t.Fatalf("its first thread does not end: %c, %v", stat.State, err)
 		}
