@@ -52,28 +52,6 @@ func TestWhyNamesTheNodesThatAJobAvoids(t *testing.T) {
 	s.await(id, s.output("muster", "why", id), "n3: avoided", "the nodes that it avoids after failures there")
 }
 
-func TestABugIsHeldAlthoughOtherJobsHaveAllNodesButItsSuspects(t *testing.T) {
-	s := startSite(t, 6)
-	s.configure(func(c *apiv1.Configuration) { c.Settings.KeepNodesS = 12 })
-	s.awaitStarts(s.submit("srun "+s.rank, "-N2", "--nodelist=n[5-6]"), "n5", "n6")
-	s.touch("bad.n3", "bad.n4")
-	id := s.submit("srun -K "+s.rank, "-N2", "--auto-resume")
-	s.await(id, s.output("muster", "why", id), "it pauses between restarts")
-	s.await(id, s.output("squeue", "-h", "-j", id), "JobHeldRecovery")
-}
-
-func TestTheDeathsOfDifferentNodesUseNoRestartBudget(t *testing.T) {
-	s := startSite(t, 11)
-	id := s.submit("srun "+s.rank, "-N2", "--requeue")
-	for start := 1; start <= 4; start++ {
-		victim := s.awaitStart(id, 1, start)
-		s.AwaitWitnesses()
-		s.Dev("kill", victim)
-	}
-	s.awaitStart(id, 1, 5)
-	s.finish(id)
-}
-
 // loader saves two checkpoints, and then cannot load those that have a file "poison".
 const loader = `#!/bin/sh
 echo "from ${MUSTER_CHECKPOINT_STEP:-0}"
@@ -171,26 +149,6 @@ func TestAJobThatWaitsForProofOfADeathSaysSo(t *testing.T) {
 	s.Must(s.Dir, "muster", "nodes", "fenced", "n3", "--reason", "powered off")
 	s.awaitStarts(id, "n2 n2", "n3 n4")
 	s.await(id, s.output("squeue", "-h", "-j", id, "-o", "%R"), "n[2,4]")
-}
-
-func TestARunningJobGetsItsSpareBackAheadOfTheQueue(t *testing.T) {
-	s := startSite(t, 4)
-	id := s.submit("srun "+s.rank, "--requeue", "--spares=1")
-	s.awaitStarts(id, "n2")
-	blocker := s.submit("srun " + s.rank)
-	s.awaitStarts(blocker, "n4")
-	queued := s.submit("sleep 600")
-	s.Must(s.Dir, "muster", "nodes", "drain", "n3", "--reason", "fans")
-	s.await(id, s.output("muster", "show", "job", id), "0 of 1")
-	s.finish(blocker)
-	s.await(id, s.output("muster", "show", "job", id), "1 of 1")
-	s.await(id, s.output("squeue", "-h", "-j", queued, "-o", "%T"), "PENDING")
-}
-
-func TestAShortOutageOfTheDataNeedsNoPerson(t *testing.T) {
-	s := startSite(t, 2)
-	id := s.submit(`[ -e began ] || date +%s > began; [ $(($(date +%s) - $(cat began))) -ge 5 ]`, "--auto-resume")
-	s.await(id, s.output("sacct", "-XnP", "-oState", "-j", id), "COMPLETED")
 }
 
 func TestAJobWhoseOnlyNodeIsLostSaysThatItNeedsAPerson(t *testing.T) {

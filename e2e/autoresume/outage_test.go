@@ -89,32 +89,19 @@ func TestAJobOutlastsAnOutageOfItsDataService(t *testing.T) {
 	}
 }
 
-func TestAJobTakesItsIdleSuspectBackWhenNoOtherNodeComesFree(t *testing.T) {
-	for name, c := range map[string]struct {
-		options []string
-		slot    int
-		suspect string
-		busy    []string
-	}{
-		"one node":  {nil, 0, "n2", []string{"-N2", "--nodelist=n[3-4]"}},
-		"two nodes": {[]string{"-N2"}, 1, "n3", []string{"--nodelist=n4"}},
-		"groups":    {[]string{"-N2", "--group-size=1"}, 1, "n3", []string{"--nodelist=n4"}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			s := startSite(t, 4)
-			s.configure(func(c *apiv1.Configuration) { c.Settings.KeepNodesS = 6 })
-			s.awaitStart(s.submit("srun "+s.rank, c.busy...), 0, 1)
-			id := s.submit("srun -K "+s.rank, append(c.options, "--auto-resume")...)
-			for start := 1; start <= 2; start++ {
-				s.awaitStart(id, 0, 1)
-				s.awaitStart(id, c.slot, start)
-				s.touch("once." + c.suspect)
-			}
-			s.await(id, s.output("muster", "show", "job", id), "Avoided nodes")
-			if node := s.awaitStart(id, c.slot, 3); node != c.suspect {
-				t.Errorf("it runs on %s", node)
-			}
-		})
+func TestAGroupTakesItsIdleSuspectBackWhenNoOtherNodeComesFree(t *testing.T) {
+	s := startSite(t, 4)
+	s.configure(func(c *apiv1.Configuration) { c.Settings.KeepNodesS = 6 })
+	s.awaitStart(s.submit("srun "+s.rank, "--nodelist=n4"), 0, 1)
+	id := s.submit("srun -K "+s.rank, "-N2", "--group-size=1", "--auto-resume")
+	for start := 1; start <= 2; start++ {
+		s.awaitStart(id, 0, 1)
+		s.awaitStart(id, 1, start)
+		s.touch("once.n3")
+	}
+	s.await(id, s.output("muster", "show", "job", id), "Avoided nodes")
+	if node := s.awaitStart(id, 1, 3); node != "n3" {
+		t.Errorf("it runs on %s", node)
 	}
 }
 

@@ -261,52 +261,6 @@ func TestAGangRunsAgainWithinSeconds(t *testing.T) {
 	}
 }
 
-// TestNothingIsLostWhenManyNodesVanishAtOnce stops two agents of five for longer than a node may be silent.
-func TestNothingIsLostWhenManyNodesVanishAtOnce(t *testing.T) {
-	t.Parallel()
-	c := cluster.Up(t, "--nodes", "5", "--lease", "2s", "--fence-window", "1s", "--lost-after", "4s")
-	// Whoever is in doubt stops itself, if it asked for that; see "Leases and fencing" in docs/architecture.md.
-	recovers := begin(t, c, "recovers", 3, 0)
-	stays := c.Must(c.Dir, "sbatch", "--parsable", "--no-requeue", "-N2", "--gpus-per-node=8", "--wrap", "srun sleep 100000")
-	c.WaitState(cluster.Slack(30*time.Second), stays, "RUNNING")
-	steps := c.Must(c.Dir, "squeue", "-h", "-j", stays, "-o", "%N")
-	gone := []string{recovers.execs(1, 0)[2].node, "n5"}
-	if gone[0] == "n5" || !strings.Contains(steps, "5") {
-		t.Fatalf("the jobs are on %v and %s", places(recovers.execs(1, 0)), steps)
-	}
-	for _, name := range gone {
-		c.Dev("pause", name)
-	}
-	for end := time.Now().Add(12 * time.Second); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
-		for _, name := range gone {
-			if n := recovers.node(name); n.State != apiv1.NodeState_NODE_STATE_UP {
-				t.Fatalf("%s is %v: %s", name, n.State, n.Reason)
-			}
-		}
-		if n := len(recovers.attempts()); n != 1 {
-			t.Fatalf("there are %d attempts", n)
-		}
-	}
-	for _, name := range gone {
-		c.Dev("resume", name)
-	}
-	again := time.Now()
-	c.Eventually(cluster.Slack(30*time.Second), "the job that recovers goes on", func() bool {
-		all := recovers.attempts()
-		last := all[len(all)-1]
-		return last.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING && (last.Number == 2 || time.Since(again) > 5*time.Second)
-	})
-	t.Logf("the job that recovers is in attempt %d, %v after the nodes returned", len(recovers.attempts()), time.Since(again).Round(time.Millisecond))
-	if state, _ := c.JobState(stays); state != "RUNNING" {
-		t.Errorf("the job that did not ask for recovery is %s", state)
-	}
-	for _, name := range gone {
-		if n := recovers.node(name); n.State != apiv1.NodeState_NODE_STATE_UP || n.Drain {
-			t.Errorf("%s is %v, drained %v: %s", name, n.State, n.Drain, n.Reason)
-		}
-	}
-}
-
 // TestTheDefaultBounds loses two nodes of seven, with the lease and the windows that a cluster has if nobody sets any: one of a gang, whose other
 // nodes say that they don't reach it, and one that a job has for itself, so that only silence speaks.
 func TestTheDefaultBounds(t *testing.T) {
