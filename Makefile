@@ -160,7 +160,7 @@ test-heavy: ## long real trainings, the table of e2e/programs, and outages under
 RUN_SHARE = TEST='$(TEST)' .ci/share '$(HEAVY_TESTS)' $(HEAVY_SUITES)
 
 .PHONY: test-share test-share-alone
-test-share: ## this commit's share of the heavy tests, or that of SHARE=N: the tests that can run beside others
+test-share: ## the share of the heavy tests that CI runs next on this machine, or that of SHARE=N: the tests that can run beside others
 	@ONLY='$(filter-out $(ALONE_SUITES),$(HEAVY_SUITES))' $(RUN_SHARE)
 
 test-share-alone: ## the rest of that share
@@ -197,6 +197,10 @@ test-slurm: build ## e2e/differential and e2e/inslurm against Slurm 24.11; RUN=N
 .PHONY: test-race
 test-race: ## unit tests under the race detector; PACKAGES='./fsm ./node/...' selects
 	CGO_ENABLED=1 $(GO) test -race -timeout 1h $(or $(PACKAGES),$(PKGS))
+
+.PHONY: test-race-fsm
+test-race-fsm: ## the tests of fsm and its subpackages that have goroutines, under the race detector (part of CI; needs a C compiler)
+	@CGO_ENABLED=1 TEST='$(TEST) -race -timeout 20m' .ci/race ./fsm
 
 .PHONY: test-gpu
 test-gpu: ## GPU tests, also on this machine's own GPUs (needs a C compiler)

@@ -35,11 +35,12 @@ jobs:
           sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       # The installers need root on Debian 12. The tests create namespaces, cgroups and loop devices, and mount
       # overlays in /tmp, which therefore is a volume. The checkout is copied so that root owns it.
+      # The runner keeps no counter, so the run's number chooses the share of the heavy tests.
       - name: Run CI in Debian 12
         env:
           STAGES: ${{ inputs.stages }}
         run: |
-          docker run --rm --init --privileged --cgroupns host --env CI --env STAGES \
+          docker run --rm --init --privileged --cgroupns host --env CI --env STAGES --env GITHUB_RUN_NUMBER \
             --volume /dev:/dev --volume /tmp \
             --volume "$RUNNER_TEMP/micromamba-bin/micromamba:/usr/local/bin/micromamba:ro" \
             --volume "$RUNNER_TEMP/muster:/root/.cache/muster" \

@@ -1,3 +1,3 @@
 // Package house enforces the architecture with tests: which package may import which, where outside libraries stop, and that
-// every package is documented. It has no code of its own.
+// every package is documented. It also tests the scripts of CI. It has no code of its own.
 package house
