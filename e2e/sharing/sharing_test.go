@@ -159,6 +159,7 @@ func TestLimits(t *testing.T) {
 
 	s.run(set + "MinTRES=gres/gpu=1 MaxTRESPerNode=gres/gpu=2 MaxTRESMins=gres/gpu=60")
 	s.await("sacctmgr -nP show qos q format=MinTRES,MaxTRESPerNode,MaxTRESMins", `^gres/gpu=1\|gres/gpu=2\|gres/gpu=60\n`)
+	s.refuses("sbatch --account=other --wrap true", "Invalid account or account/partition combination specified")
 	s.refuses("srun "+job+"-t1 true", "at least 1 GPUs")
 	s.refuses("srun "+job+"-t1 -N1 --gpus=4 true", "2 GPUs on each node")
 	s.refuses("srun "+job+"-t31 --gpus=2 true", "60 GPU-minutes")
