@@ -194,6 +194,9 @@ test-kubernetes: ## install, use and upgrade the chart under real kubelets; RUN=
 test-slurm: build ## e2e/differential and e2e/inslurm against Slurm 24.11; RUN=NAME selects (needs root, mmdebstrap and .ci/install-slurm)
 	$(TEST) -tags integration -count 1 -p 1 -timeout 45m -run '$(RUN)' -exec $(CURDIR)/.ci/with-slurm-24.11 ./e2e/differential ./e2e/inslurm
 
+# A program under the race detector sleeps for a second as it exits, and fsm/replica starts one to check each directory that it opens.
+test-race test-race-fsm: export GORACE ?= atexit_sleep_ms=0
+
 .PHONY: test-race
 test-race: ## unit tests under the race detector; PACKAGES='./fsm ./node/...' selects
 	CGO_ENABLED=1 $(GO) test -race -timeout 1h $(or $(PACKAGES),$(PKGS))
