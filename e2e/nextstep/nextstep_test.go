@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
+	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,7 +19,7 @@ import (
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
 )
 
-var rounds = flag.Int("rounds", 0, "run the benchmark, with so many pairs of a crash under Muster and a plain start")
+var rounds = flag.Int("rounds", 0, "run the benchmark, with so many trials of each short cell")
 
 type fault string
 
@@ -52,7 +54,7 @@ var (
 		{"slurm", startSlurm, []settings{defaults, tuned}},
 		muster,
 	}
-	// paired is the cell that is repeated, and compared with a plain start.
+	// paired is the cell that is compared with a plain start.
 	paired = cell{muster, defaults, crash}
 )
 
@@ -73,7 +75,19 @@ func (c cell) cutOff() time.Duration {
 	return 10 * time.Minute
 }
 
-// listCells puts the longest waits first, so that the other trials run during them.
+// isShort reports whether a recovery takes under a minute. Its time then varies enough to need several trials.
+func (c cell) isShort() bool {
+	switch {
+	case c.settings == tuned || c.settings == declared:
+		return true
+	case c.fault == hang || c.system.name == "slurm":
+		return false
+	default:
+		return c.fault == crash || c.system == muster || c.settings == ownStore
+	}
+}
+
+// listCells has a cell for each trial. It puts the longest waits first, so that the other trials run during them.
 func listCells() []cell {
 	cells := []cell{{muster, declared, hang}}
 	for _, fault := range []fault{hang, deadNode, crash} {
@@ -84,7 +98,8 @@ func listCells() []cell {
 		}
 	}
 	slices.SortStableFunc(cells, func(a, b cell) int { return cmp.Compare(b.cutOff(), a.cutOff()) })
-	return append(cells, slices.Repeat([]cell{paired}, *rounds-1)...)
+	short := slices.DeleteFunc(slices.Clone(cells), func(c cell) bool { return !c.isShort() })
+	return append(cells, slices.Repeat(short, *rounds-1)...)
 }
 
 // TestTimeToNextStep is no Go benchmark because those cannot overlap.
@@ -94,7 +109,7 @@ func TestTimeToNextStep(t *testing.T) {
 	}
 	python := cluster.Python(t, "pytorch", true)
 	cells := listCells()
-	results := make([]string, len(cells))
+	results := make([]*result, len(cells))
 	var cpus sync.Mutex
 	var trials sync.WaitGroup
 	for i, c := range cells {
@@ -106,30 +121,48 @@ func TestTimeToNextStep(t *testing.T) {
 			t.Run(c.String(), func(t *testing.T) {
 				r := startTrial(t, c, python, &cpus)
 				startNext()
-				results[i] = fmt.Sprintf("%-30s %s\n", c, r.report())
-				t.Log(results[i])
+				results[i] = r.measure()
 			})
 		})
 		<-started
 	}
 	trials.Wait()
-	slices.Sort(results)
-	for _, result := range results {
-		fmt.Print(result)
+	byCell := map[string][]result{}
+	for i, r := range results {
+		if r != nil { // The trial was selected, and has not failed.
+			byCell[cells[i].String()] = append(byCell[cells[i].String()], *r)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(byCell)) {
+		fmt.Printf("%-30s %s\n", name, summarize(byCell[name]))
 	}
 }
 
-// report runs the trial and describes its result.
-func (r *trial) report() string {
+// result has the times of a trial in seconds. A recovery that was cut off is infinite, and only paired has a plain start.
+type result struct{ recovery, plainStart float64 }
+
+func (r *trial) measure() *result {
 	took, recovered := r.measureRecovery()
 	// The output shows why a recovery was slow. `go test -artifacts` keeps it.
 	fatal.On(r.t, os.WriteFile(filepath.Join(r.t.ArtifactDir(), output), []byte(r.read(output)), 0o644))
-	if !recovered {
-		return fmt.Sprintf("over %.0f s", r.cutOff().Seconds())
+	switch {
+	case !recovered:
+		r.t.Logf("no step within %v", r.cutOff())
+		return &result{recovery: math.Inf(1)}
+	case r.cell == paired:
+		return &result{recovery: took.Seconds(), plainStart: r.measurePlainStart().Seconds()}
+	default:
+		return &result{recovery: took.Seconds()}
 	}
-	if r.cell != paired {
-		return fmt.Sprintf("%.2f s", took.Seconds())
+}
+
+// summarize describes the median trial of a cell, and the range.
+func summarize(trials []result) string {
+	slices.SortFunc(trials, func(a, b result) int { return cmp.Compare(a.recovery, b.recovery) })
+	fastest, median, slowest := trials[0], trials[len(trials)/2], trials[len(trials)-1]
+	text := fmt.Sprintf("%.2f s, the median of %d (%.2f to %.2f)", median.recovery, len(trials), fastest.recovery, slowest.recovery)
+	if median.plainStart > 0 {
+		text += fmt.Sprintf("; %.2f times its plain start of %.2f s", median.recovery/median.plainStart, median.plainStart)
 	}
-	plain := r.measurePlainStart().Seconds()
-	return fmt.Sprintf("%.2f s, %.2f times a plain start of %.2f s", took.Seconds(), took.Seconds()/plain, plain)
+	return text
 }

@@ -119,7 +119,7 @@ func (j *training) status() *apiv1.JobStatus {
 // await fails as soon as the job has ended, or asks for a person.
 func (j *training) await(what string, holds func(*apiv1.JobStatus) bool) {
 	j.t.Helper()
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); testbed.Sleep(j.t.Context(), 2*time.Second) {
+	for deadline := time.Now().Add(patience); time.Now().Before(deadline); testbed.Sleep(j.t.Context(), 4*time.Second) {
 		status := j.status()
 		if call := status.Intervention; call != nil {
 			j.t.Fatalf("the job asks for a person: %s", call.Message)
