@@ -26,7 +26,7 @@ export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
 SLURM   := $(shell cat cmd/internal/slurm/slurmnames/names.txt)
 PKGS    := ./checkpoint/... ./cmd/... ./fsm/... ./rpc/... ./proto/... ./node/... ./sched/... ./ops/... ./examples/...
 # The newest release; the exported Go names and the protos stay compatible with it.
-RELEASE := 597a9d0e188b2a2592be3325db786d27c18558d1
+RELEASE := 1611dde6652fcb37d77dd94d6d93c5e68898b8a8
 
 .DEFAULT_GOAL := help
 
