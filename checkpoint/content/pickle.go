@@ -3,6 +3,7 @@ package content
 import (
 	"errors"
 	"io"
+	"math"
 	"regexp"
 	"strings"
 )
@@ -162,7 +163,8 @@ func (p *pickle) text(n uint64) value {
 func (p *pickle) record() {
 	name, offset, length := p.pushed(4), p.pushed(2), p.pushed(0)
 	hasKeys := p.pushed(5).kind == pathKey && p.pushed(3).kind == offsetKey && p.pushed(1).kind == lengthKey
-	if hasKeys && name.kind == shard && offset.kind == integer && length.kind == integer {
+	hasPlace := offset.kind == integer && length.kind == integer && length.number <= math.MaxUint64-offset.number
+	if hasKeys && name.kind == shard && hasPlace {
 		p.found(p.shards[name.number], offset.number+length.number)
 		if len(p.name) > 0 {
 			p.item(p.name, p.shards[name.number], offset.number, length.number)

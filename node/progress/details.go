@@ -2,6 +2,7 @@ package progress
 
 import (
 	"cmp"
+	"math"
 	"time"
 
 	"github.com/muster-hpc/muster/node/internal/trainlog"
@@ -54,7 +55,8 @@ func (w *Watch) HearDetails(name string, beat *nodev1.HeartbeatRequest) {
 	a.lossMicros = cmp.Or(trainlog.ToMicros(beat.Loss), a.lossMicros)
 	if beat.LoadedStep != nil && len(a.training.firstSteps) == 0 {
 		// The controllers conclude from the first two steps where a program has begun.
-		a.training.firstSteps = []uint64{*beat.LoadedStep + 1, *beat.LoadedStep + 2}
+		loaded := min(*beat.LoadedStep, math.MaxUint64-2)
+		a.training.firstSteps = []uint64{loaded + 1, loaded + 2}
 	}
 	a.announce(w.now(), beat.Step, time.Duration(beat.SilenceS)*time.Second)
 }

@@ -136,6 +136,36 @@ func FuzzSample(f *testing.F) {
 	})
 }
 
+// FuzzMetadataPicks replaces the .metadata of a real checkpoint, and samples the items that the streaming reader finds
+// in it. Whatever it says, the sample stays within its budget.
+func FuzzMetadataPicks(f *testing.F) {
+	saved := loadSaved(f)
+	isMetadata := func(file File) bool { return path.Base(file.Path) == ".metadata" }
+	var names []string
+	for _, name := range slices.Sorted(maps.Keys(saved)) {
+		if at := slices.IndexFunc(saved[name], isMetadata); at >= 0 {
+			f.Add(uint8(len(names)), uint64(len(names)), contents(saved[name][at]))
+			names = append(names, name)
+		}
+	}
+	f.Fuzz(func(t *testing.T, checkpoint uint8, variation uint64, data []byte) {
+		name := names[int(checkpoint)%len(names)]
+		files, counter, picks := slices.Clone(saved[name]), &budget{2 * maxBytes}, &Picks{Variation: variation}
+		metadata := &files[slices.IndexFunc(files, isMetadata)]
+		*metadata = fileOf(metadata.Path, data)
+		pick := func(name []byte, shard string, offset, length uint64) {
+			picks.Add(path.Dir(metadata.Path), name, shard, offset, length)
+		}
+		_, _ = content.ReadItems(bytes.NewReader(data), func(string, uint64) {}, pick) // The items before an error count too.
+		for i := range files {
+			files[i].Data = counter.open(files[i])
+		}
+		if Sample(files, picks, true); counter.left < maxBytes || len(picks.items) > maxPicks {
+			t.Errorf("%d bytes were read for %d picks", 2*maxBytes-counter.left, len(picks.items))
+		}
+	})
+}
+
 // filled returns a tensor with so many values of 32 bits, all the same.
 func filled(name string, count int, value float64) tensor {
 	one := binary.LittleEndian.AppendUint32(nil, math.Float32bits(float32(value)))

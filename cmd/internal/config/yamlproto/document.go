@@ -19,6 +19,8 @@ import (
 const (
 	// baseVisits and visitsPerByte bound the values that a document expands to, because aliases can multiply a small file.
 	baseVisits, visitsPerByte = 50_000, 4
+	// bytesPerVisit makes a long text count as many values, because each alias of it costs its whole length.
+	bytesPerVisit = 64
 	// maxMergeDepth bounds "<<" within "<<", which may be a cycle.
 	maxMergeDepth = 16
 	// maxErrors bounds the errors of one report to a screenful.
@@ -143,17 +145,18 @@ func IsNull(n *yaml.Node) bool {
 
 // resolve follows an alias. It returns null once the document has expanded too far.
 func (d *Document) resolve(n *yaml.Node) *yaml.Node {
-	d.visits++
-	if d.visits == d.maxVisits {
+	target, wasWithinBound := n, d.visits < d.maxVisits
+	if n.Kind == yaml.AliasNode {
+		target = n.Alias
+	}
+	d.visits += 1 + len(target.Value)/bytesPerVisit
+	if wasWithinBound && d.visits >= d.maxVisits {
 		d.Errorf(n, "the file expands to more than %d values; use fewer aliases", d.maxVisits)
 	}
 	if d.visits >= d.maxVisits {
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null", Line: n.Line}
 	}
-	if n.Kind == yaml.AliasNode {
-		return n.Alias
-	}
-	return n
+	return target
 }
 
 // Pair is a key of a mapping with its value.

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // patternNames are those of HangDetection.progress_pattern.
@@ -44,6 +46,9 @@ func (r *reader) failurePattern(text string) error {
 }
 
 func compilePattern(text string) (*regexp.Regexp, error) {
+	if err := policy.CheckPatternCost(text); err != nil { // A controller gets here too, with the text of an API request.
+		return nil, err
+	}
 	expression, err := regexp.Compile(text)
 	switch {
 	case err != nil:
