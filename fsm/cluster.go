@@ -135,7 +135,11 @@ func (m *Machine) raiseLevel(r *logv1.RaiseLevel) (*logv1.Result, error) {
 	if m.s.Level() < level.Launch && r.Level >= level.Launch {
 		m.shareSteps()
 	}
+	hasOlderJobs := m.s.Level() < level.UpgradedJobs && r.Level >= level.UpgradedJobs
 	m.s.SetLevel(r.Level)
+	if hasOlderJobs {
+		m.upgradeOlderJobs()
+	}
 	notify.ExtendChatDefaults(m.tx())
 	return &logv1.Result{}, nil
 }

@@ -50,8 +50,12 @@ type watchedRun struct {
 }
 
 func startWatchedRun(t *testing.T, changes ...func(*apiv1.JobSpec)) *watchedRun {
+	return startWatchedRunAt(t, MaxLevel, changes...)
+}
+
+func startWatchedRunAt(t *testing.T, at uint32, changes ...func(*apiv1.JobSpec)) *watchedRun {
 	r := newRig(t)
-	r.boot()
+	r.bootAt(at)
 	for i := range 3 {
 		r.join(fmt.Sprint("n", i+1), 8, 4)
 	}

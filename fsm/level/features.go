@@ -387,6 +387,8 @@ const (
 	MissedLocalCheckpoints = 12
 	// Policies stores with each job what Muster may do to it, and records what it has done or would have.
 	Policies = 12
+	// UpgradedJobs gives the --auto-resume jobs of earlier levels a policy, and warns those that need a new supervisor.
+	UpgradedJobs = 12
 	// MemoryRules applies a rule for out-of-memory to a script that fails after its step was killed for memory.
 	MemoryRules = 12
 	// CutOffScripts ends a job at its time limit, although its script exits because that limit has ended a step first.

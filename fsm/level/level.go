@@ -634,6 +634,7 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Intervention.KIND_FULL_STORAGE": OutlastedOutages,
 
 	"muster.api.v1.AttemptWarning.KIND_MISSED_LOCAL_CHECKPOINT": MissedLocalCheckpoints,
+	"muster.api.v1.AttemptWarning.KIND_OLDER_SUPERVISOR":        UpgradedJobs,
 
 	"muster.api.v1.RecoveryPolicy.policy":       Policies,
 	"muster.api.v1.RecoveryPolicy.error_rules":  Policies,

@@ -2041,6 +2041,8 @@ const (
 	AttemptWarning_KIND_SLOW_STEPS AttemptWarning_Kind = 9
 	// The attempt did not get the newer local checkpoint that the job had saved (feature level 12).
 	AttemptWarning_KIND_MISSED_LOCAL_CHECKPOINT AttemptWarning_Kind = 10
+	// The attempt may run under a supervisor of an older release, which has a fault that concerns it (feature level 12).
+	AttemptWarning_KIND_OLDER_SUPERVISOR AttemptWarning_Kind = 11
 	// The program may load a checkpoint that is torn or has diverged, which Muster sets aside only in a declared directory.
 	AttemptWarning_KIND_NEEDS_CHECKPOINT_DIR AttemptWarning_Kind = 20
 )
@@ -2059,6 +2061,7 @@ var (
 		8:  "KIND_UNCAUGHT_ERROR",
 		9:  "KIND_SLOW_STEPS",
 		10: "KIND_MISSED_LOCAL_CHECKPOINT",
+		11: "KIND_OLDER_SUPERVISOR",
 		20: "KIND_NEEDS_CHECKPOINT_DIR",
 	}
 	AttemptWarning_Kind_value = map[string]int32{
@@ -2073,6 +2076,7 @@ var (
 		"KIND_UNCAUGHT_ERROR":          8,
 		"KIND_SLOW_STEPS":              9,
 		"KIND_MISSED_LOCAL_CHECKPOINT": 10,
+		"KIND_OLDER_SUPERVISOR":        11,
 		"KIND_NEEDS_CHECKPOINT_DIR":    20,
 	}
 )
@@ -2817,8 +2821,8 @@ type RecoveryPolicy struct {
 	IsPartitionDefault bool `protobuf:"varint,500,opt,name=is_partition_default,json=isPartitionDefault,proto3" json:"is_partition_default,omitempty"`
 	// Rules by exit code, which go before the rule for USER_CODE; at most 16 (feature level 11).
 	ExitRules []*ExitRule `protobuf:"bytes,10,rep,name=exit_rules,json=exitRules,proto3" json:"exit_rules,omitempty"`
-	// What Muster may do under auto_resume, or only observes. Unset in a job that was submitted below feature level 12, which keeps the
-	// defaults of that time.
+	// What Muster may do under auto_resume, or only observes. A job that was submitted below feature level 12 gets one when the cluster
+	// reaches that level. Until then it keeps the defaults of its time.
 	Policy *Policy `protobuf:"bytes,501,opt,name=policy,proto3" json:"policy,omitempty"`
 	// The program's own errors, which go before Settings.error_rules; at most 32 (feature level 12).
 	ErrorRules    []*OwnErrorRule `protobuf:"bytes,502,rep,name=error_rules,json=errorRules,proto3" json:"error_rules,omitempty"`
@@ -16053,10 +16057,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\tLossRange\x12#\n" +
 	"\rlowest_micros\x18\x01 \x01(\x12R\flowestMicros\x12%\n" +
 	"\x0ehighest_micros\x18\x02 \x01(\x12R\rhighestMicros\x12!\n" +
-	"\fhighest_step\x18\x03 \x01(\x04R\vhighestStep\"\xa1\x03\n" +
+	"\fhighest_step\x18\x03 \x01(\x04R\vhighestStep\"\xbc\x03\n" +
 	"\x0eAttemptWarning\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".muster.api.v1.AttemptWarning.KindR\x04kind\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"\xbc\x02\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xd7\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10KIND_FAILED_STEP\x10\x01\x12\x18\n" +
@@ -16069,7 +16073,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x13KIND_UNCAUGHT_ERROR\x10\b\x12\x13\n" +
 	"\x0fKIND_SLOW_STEPS\x10\t\x12 \n" +
 	"\x1cKIND_MISSED_LOCAL_CHECKPOINT\x10\n" +
-	"\x12\x1d\n" +
+	"\x12\x19\n" +
+	"\x15KIND_OLDER_SUPERVISOR\x10\v\x12\x1d\n" +
 	"\x19KIND_NEEDS_CHECKPOINT_DIR\x10\x14\"\xa3\x01\n" +
 	"\tBadOutput\x12\x1b\n" +
 	"\tgood_step\x18\x01 \x01(\x04R\bgoodStep\x127\n" +
