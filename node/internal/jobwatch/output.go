@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/internal/joblog"
@@ -41,6 +42,8 @@ type output struct {
 	// follower is nil if nothing is read.
 	follower *joblog.Follower
 	stop     context.CancelFunc
+	// order is the first one with the highest feature level so far. An attempt can outlast an upgrade by weeks.
+	order atomic.Pointer[nodev1.DesiredAttempt]
 }
 
 // followOutput has the files read that an attempt's steps write on this node, and its progress file.
@@ -134,14 +137,23 @@ func (w *Watcher) followerOf(ctx context.Context, order *nodev1.DesiredAttempt) 
 		w.outputs.attempts = map[string]*output{}
 	}
 	name := nameOf(order)
-	if w.outputs.attempts[name] == nil {
-		ctx, stop := context.WithCancel(ctx)
-		w.outputs.attempts[name] = &output{follower: w.startFollower(ctx, name, order), stop: stop}
+	out := w.outputs.attempts[name]
+	if out == nil {
+		out = &output{}
+		out.order.Store(order)
+		ctx, out.stop = context.WithCancel(ctx)
+		out.follower = w.startFollower(ctx, name, out.order.Load)
+		w.outputs.attempts[name] = out
 	}
-	return w.outputs.attempts[name].follower
+	if order.GetFeatureLevel() > out.order.Load().GetFeatureLevel() {
+		out.order.Store(order)
+	}
+	return out.follower
 }
 
-func (w *Watcher) startFollower(ctx context.Context, name string, order *nodev1.DesiredAttempt) *joblog.Follower {
+// startFollower fixes what is read by the present order. What is reported of it follows the latest one.
+func (w *Watcher) startFollower(ctx context.Context, name string, latest func() *nodev1.DesiredAttempt) *joblog.Follower {
+	order := latest()
 	job := order.GetJob()
 	hang := job.GetSpec().GetRecovery().GetHang()
 	cfg := joblog.Config{
@@ -149,7 +161,7 @@ func (w *Watcher) startFollower(ctx context.Context, name string, order *nodev1.
 		Memory:     w.cfg.NoticeFile(job.GetId(), order.GetFence().GetAttempt()) + OffsetsSuffix,
 		User:       func() (rights.User, error) { return w.cfg.UserOf(job.GetOwner()) },
 		Progressed: func(step uint64, lossMicros *int64) { w.progress.HearOutput(name, step, lossMicros) },
-		Losses:     func(losses *apiv1.LossRange) { w.hearLosses(order, losses) },
+		Losses:     func(losses *apiv1.LossRange) { w.hearLosses(latest(), losses) },
 		Worked:     func() { w.gauges.noteBar(name) },
 		Trained: func(step uint64) {
 			if order.GetFeatureLevel() >= hook.TrainingStepsLevel {
@@ -162,11 +174,11 @@ func (w *Watcher) startFollower(ctx context.Context, name string, order *nodev1.
 			}
 		},
 		Failed: func(ctx context.Context, bad *apiv1.BadOutput) {
-			bad.IsFailureLine = bad.IsFailureLine && order.GetFeatureLevel() >= policiesLevel
+			bad.IsFailureLine = bad.IsFailureLine && latest().GetFeatureLevel() >= policiesLevel
 			w.report(ctx, order, &logv1.TaskReport{Event: &logv1.TaskReport_BadOutput{BadOutput: bad}})
 		},
 		Ended: func(ctx context.Context, end *apiv1.TrainingEnd) {
-			if order.GetFeatureLevel() >= policiesLevel && policy.Applies(job.GetSpec()) {
+			if latest().GetFeatureLevel() >= policiesLevel && policy.Applies(job.GetSpec()) {
 				w.report(ctx, order, &logv1.TaskReport{Event: &logv1.TaskReport_TrainingEnd{TrainingEnd: end}})
 			}
 		},
