@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
@@ -29,11 +30,12 @@ func TestOneUpgradedControllerIsEnoughForABackup(t *testing.T) {
 func TestABackupOfThePreviousReleaseIsRestored(t *testing.T) {
 	site := hosts.OnLoopback(t)
 	c1 := site.Host("c1")
-	c1.Bin = release.Previous(t).Build(t)
+	previous := release.Previous(t)
+	c1.Bin = previous.Build(t)
 	key := c1.Init("").RecoveryKey
 	c1.Must("sacctmgr -i add account lab && scontrol create reservation ReservationName=r StartTime=now+2days Duration=60 Nodes=ALL Users=root")
 	site.Eventually("a job has run", func() bool { return c1.Run("srun -t1 -J done true").Code == 0 })
-	held := c1.Must("sbatch --parsable --hold -t1 -J held --wrap 'echo kept >out'")
+	held := c1.Must("sbatch --parsable --hold --auto-resume -t1 -J held --wrap 'echo kept >out'")
 	const records = "sacct -nXP -j 1,2 -o jobid,jobname,state; sacctmgr -nP show account; sinfo -hT"
 	before := c1.Must(records)
 	c1.Must("muster backup create lab.mbak")
@@ -45,6 +47,9 @@ func TestABackupOfThePreviousReleaseIsRestored(t *testing.T) {
 	if after := c1.Must(records); after != before {
 		t.Errorf("before the backup:\n%s\nafter the restore:\n%s", before, after)
 	}
+	c1.Must(fmt.Sprintf("muster cluster level | grep '^level %d;'", previous.Level))
+	site.Eventually("the upgrade is finalized", func() bool { return c1.Run("muster cluster upgrade finalize").Code == 0 })
+	c1.Must("muster policy show " + held + " | grep 'Limits .*standstill=9m'")
 	c1.Must("scontrol release " + held)
 	site.Eventually("the held job has run", func() bool { return c1.Run("grep -x kept out").Code == 0 })
 }

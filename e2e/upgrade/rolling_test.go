@@ -75,15 +75,12 @@ func followUpgradePage(t *testing.T, from release.Release) {
 	upgrade := pageCommand(t, "muster cluster upgrade run")
 	rollback := rollbackCommand(t, from, old)
 	finalize := pageCommand(t, "muster cluster upgrade finalize\n")
-	versions := "{ sinfo -hN -o %v; muster cluster members | awk 'NR>1 {print $7}'; } | sort -u"
 	s.checkRefusals(old, current, upgrade)
 
 	stop := s.steadyLoad(0)
 	for _, stage := range []struct{ command, version string }{{upgrade, current}, {rollback, old}, {upgrade, current}} {
 		t.Logf("$ %s\n%s", stage.command, s.must(current, stage.command))
-		if got := s.must(old, versions); got != stage.version {
-			t.Fatalf("after %q the members run %q, want %q", stage.command, got, stage.version)
-		}
+		s.expectVersion(old, stage.version)
 	}
 	raisesLevel := from.Level < level.Max
 	if status := s.must(current, pageCommand(t, "muster cluster upgrade\n")); strings.Contains(status, "finalize") != raisesLevel {
@@ -110,6 +107,14 @@ func followUpgradePage(t *testing.T, from release.Release) {
 	s.await(current, "[ $(sacct -nX -j "+jobs+" -o state | grep -c COMPLETED) = 2 ]")
 	if starts := s.must(current, "wc -l <starts"); starts != "4" {
 		t.Errorf("4 ranks were started %s times", starts)
+	}
+}
+
+// expectVersion asks with the commands of one release whether all controllers and agents run another, or the same.
+func (s *site) expectVersion(commands, want string) {
+	s.t.Helper()
+	if got := s.must(commands, "{ sinfo -hN -o %v; muster cluster members | awk 'NR>1 {print $7}'; } | sort -u"); got != want {
+		s.t.Fatalf("the members run %q, want %q", got, want)
 	}
 }
 

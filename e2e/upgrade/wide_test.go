@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/e2e/cluster"
 	"github.com/muster-hpc/muster/e2e/upgrade/release"
+	"github.com/muster-hpc/muster/fsm/level"
 )
 
 // outage is longer than lease and fence window together.
@@ -34,11 +35,16 @@ func TestHeavyAWideTrainingOutlastsAnUpgradeAnOutageAndARollback(t *testing.T) {
 	s.interruptUpgrade(old, current)
 	small.crash()
 	upgrade := pageCommand(t, "muster cluster upgrade run") + " --batch 4"
-	for _, command := range []string{upgrade, rollbackCommand(t, previous, old) + " --batch 4", upgrade} {
-		s.must(current, command)
+	rollback := rollbackCommand(t, previous, old) + " --batch 4"
+	for _, stage := range []struct{ command, version string }{{upgrade, current}, {rollback, old}, {upgrade, current}} {
+		s.must(current, stage.command)
+		s.expectVersion(old, stage.version)
+		wide.awaitSave()
 		wide.expectRestarts(0)
 	}
 	s.must(current, pageCommand(t, "muster cluster upgrade finalize\n"))
+	s.must(old, fmt.Sprintf("muster cluster level | grep '^level %d;'", level.Max))
+	s.must(current, "muster policy show "+wide.job+" | grep 'Limits .*standstill=9m'")
 	stop()
 	s.useClients(old)
 	wide.expectRestarts(0)
@@ -91,6 +97,7 @@ func (s *site) useClients(old string) {
 	s.must(old, `muster token create python --user "$(id -un)" --json >credentials.json && PYTHONPATH=source/rpc/python python3 client.py | grep -x hello`)
 	s.must(old, "sbatch --wait -J hello -o out hello && grep -x hello out && salloc -N2 srun true")
 	s.await(old, "sacct -nX --name hello -o state | grep COMPLETED")
+	s.must(old, "squeue -h -n wide | grep wide && scontrol show node n1 && sacctmgr -n show qos && muster cluster status")
 }
 
 const pythonClient = `import os
