@@ -8,8 +8,10 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 )
 
-// earlyExit logs a step until it is told to finish, and then exits with 0 far from its total.
+// earlyExit logs a step until it is told to finish, and then exits with 0 far from its total. Its handler
+// saves a restart the grace period.
 const earlyExit = `#!/bin/bash
+trap exit TERM
 echo $PPID >>$SLURM_JOB_NAME.supervisors
 for ((step = 1; ; step++)); do
 	echo "step $step/100000 loss 2.5"
