@@ -76,9 +76,11 @@ func (s *Site) writeSystemFile(name, contents string) {
 }
 
 // hostSetup runs in a host's namespaces. An empty /sys/fs/cgroup and /run keep it away from the machine's own.
+// It needs its own /dev/shm too: OpenMP names files there by process ids, which repeat among hosts.
 const hostSetup = `echo %s > /proc/sys/kernel/hostname
 for file in hosts passwd group; do mount --bind '%s'/$file /etc/$file; done
 mount -t tmpfs none /sys/fs/cgroup
+mount -t tmpfs none /dev/shm
 mount -t tmpfs -o mode=755 none /run`
 
 func (n *network) boot(h *Host) *namespaces {
