@@ -32,7 +32,7 @@ const (
 const trainScript = `#!/bin/bash
 #SBATCH --account=frontier --nodes=%d --gpus-per-node=%d --exclusive --output=train.out
 export OMP_NUM_THREADS=1 GLOO_SOCKET_IFNAME=eth0
-srun nice %s ../train.py "$@"
+srun nice %s ../train_experts.py "$@"
 `
 
 // evaluateScript fails if its checkpoint is deleted or changed while it runs.
@@ -46,7 +46,7 @@ test "$before" = "$(cat .metadata __0_*.distcp | sha256sum)"
 test "$(ls | wc -l)" = 1024
 `
 
-// training is a job that runs testdata/train.py.
+// training is a job that runs testdata/train_experts.py.
 type training struct {
 	*site
 	// name is that of its working directory, and of its directory on the slow storage.
@@ -91,7 +91,7 @@ func (j *training) listSaves(pattern string) []string {
 
 func (j *training) record() record { return readRecord(filepath.Join(j.Shared, j.name)) }
 
-// order leaves a file for testdata/probe.py.
+// order leaves a file for testdata/disturbance.py.
 func (j *training) order(format string, args ...any) {
 	name := fmt.Sprintf(format, args...)
 	j.Logf("ordering %s", name)

@@ -8,7 +8,7 @@ import signal
 import sys
 import threading
 
-import probe
+import disturbance
 import torch
 import torch.distributed as dist
 import torch.distributed.checkpoint as dcp
@@ -47,7 +47,7 @@ def collect_state() -> dict[str, object]:
 
 def compute_loss(step: int) -> torch.Tensor:
     data = torch.Generator().manual_seed(step * world_size + rank)
-    inputs = probe.before_step(step) * torch.randn(BATCH, WIDTH, generator=data)
+    inputs = disturbance.before_step(step) * torch.randn(BATCH, WIDTH, generator=data)
     predictions = weights @ torch.tanh(inputs @ shared).T + biases
     return (predictions - inputs @ teacher).square().mean()
 
@@ -57,7 +57,7 @@ def train(step: int) -> None:
         step += 1
         loss = compute_loss(step)
         gradients = torch.autograd.grad(loss, parameters)
-        flags = torch.tensor([loss.item(), terminated.is_set(), probe.is_last_step(step)])
+        flags = torch.tensor([loss.item(), terminated.is_set(), disturbance.is_last_step(step)])
         summed = torch.cat([gradients[0].flatten(), flags])
         dist.all_reduce(summed)
         total_loss, *reasons_to_stop = summed[-len(flags):].tolist()
@@ -67,7 +67,7 @@ def train(step: int) -> None:
                 parameter -= RATE * momentum.mul_(MOMENTUM).add_(gradient)
         if rank == 0:
             print(f"step {step} loss {total_loss / world_size:.4f}")
-        probe.after_step(step)
+        disturbance.after_step(step)
         must_stop = any(reasons_to_stop)
         if step % save_interval == 0 or must_stop:
             writer = dcp.FileSystemWriter(directory / f"step-{step}", thread_count=EXPERTS)

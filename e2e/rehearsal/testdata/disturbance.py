@@ -1,4 +1,4 @@
-"""The test's hand in the training: it records the steps, paces them, and causes the faults that the test orders.
+"""Records and paces the steps of the training, and causes the faults that the test orders.
 
 An order is the file KIND-STEP-RANK in the working directory. It is obeyed once.
 """
