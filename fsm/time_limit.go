@@ -86,10 +86,11 @@ func isCutOffByTimeLimit(v *View, a *apiv1.Attempt, script *apiv1.Step) bool {
 		return false
 	}
 	for step := range v.AttemptSteps(a.JobId, a.Number) {
-		// srun hears of an exit before the controllers do, so the script's end can overtake that of the step.
-		isUnreported := step.EndTime == nil
+		// srun hears of an exit before the controllers do, so the script's end can overtake that of the step. But the
+		// script may also have left the step behind, so less lag is allowed then.
+		isOvertaken := step.EndTime == nil && isOverBy(script.EndTime.AsTime().Add(signalSlack))
 		hasTimedOut := step.State == apiv1.StepState_STEP_STATE_TIMEOUT && isOverBy(step.EndTime.AsTime().Add(signalSlack))
-		if isUnreported || hasTimedOut {
+		if isOvertaken || hasTimedOut {
 			return true
 		}
 	}

@@ -36,6 +36,7 @@ func TestAScriptThatExitsBecauseItsStepReachedTheJobsLimitHasTimedOut(t *testing
 		{name: "a step had a limit of its own", stepTimesOut: true, stepEndMs: tooEarly, want: jobCompleted},
 		{name: "it leaves a step behind just in time", isOvertaken: true, scriptEndMs: -1000, reportMs: -1000, want: jobCompleted},
 		{name: "no controller heard of its end in time", stepTimesOut: true, scriptEndMs: tooEarly, want: jobCompleted},
+		{name: "it leaves a step behind, and is heard late", isOvertaken: true, scriptEndMs: -5000, want: jobCompleted},
 		{name: "the level before", level: level.CutOffScripts - 1, stepTimesOut: true, code: 143, want: failed},
 	} {
 		t.Run(c.name, func(t *testing.T) {

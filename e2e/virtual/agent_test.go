@@ -131,6 +131,7 @@ type result struct {
 	timeLimit, deadline bool
 	exit                *apiv1.TaskExit // of all its tasks; nil if none was executed
 	failedAt            time.Time       // set if a defect has ended them
+	elapsed             time.Duration   // 0 if no supervisor has measured it
 }
 
 func (m *machine) find(job uint32, fence *apiv1.Fence) *attempt {
@@ -699,6 +700,7 @@ func (m *machine) reportEnd(a *attempt, x *step) {
 			exit = &apiv1.TaskExit{Signal: 15, EndedBySupervisor: true}
 		}
 		e := &logv1.StepEnded{StepId: x.id, TimeLimit: x.result.timeLimit, Deadline: x.result.deadline}
+		e.ElapsedMs = uint64(x.result.elapsed.Milliseconds())
 		for _, rank := range x.want.Ranks {
 			one := proto.CloneOf(exit)
 			one.FirstRank, one.Count = rank, 1

@@ -79,6 +79,9 @@ func (p *supervisor) key() processKey {
 // finish puts the result on disk and tells the agent if it is there.
 func (p *supervisor) finish(r result) {
 	p.ended = true
+	if p.started {
+		r.elapsed = p.m.s.now - p.startAt
+	}
 	p.step.result = &r
 	p.leave()
 	m, life := p.m, p.m.life
