@@ -82,6 +82,22 @@ func TestANodeReportsOnlyWhatNoOtherNodeDoes(t *testing.T) {
 	})
 }
 
+func TestAnInspectionGetsTheLastStepOnlyFromTheNodeThatReports(t *testing.T) {
+	for isReporter, want := range map[bool]string{true: "step 1, step 9", false: "step 1"} {
+		play(t, func(s *scene) {
+			s.w.Tend(Attempt{Name: "a", Rules: Rules{Order: &nodev1.DesiredWatch{}}})
+			s.w.HearOutput("a", 1, nil)
+			time.Sleep(5 * time.Second)
+			s.w.Tend(Attempt{Name: "a", Rules: Rules{Order: &nodev1.DesiredWatch{OtherReportsSteps: !isReporter}}})
+			s.w.HearOutput("a", 9, nil)
+			s.expect("step 1")
+			s.w.ReportSigns(t.Context(), "a")
+			s.w.ReportSigns(t.Context(), "a")
+			s.expect(want)
+		})
+	}
+}
+
 func TestThePaceIgnoresAPauseAndFollowsASlowdown(t *testing.T) {
 	p, now := pace{}, time.Duration(0)
 	for _, c := range []struct{ gapS, wantS uint32 }{{9, 0}, {0, 0}, {2, 2}, {2, 2}, {3600, 2}, {2, 2}, {20, 2}, {20, 20}} {
