@@ -146,7 +146,7 @@ func explainUnseen(g *apiv1.JobGoodput, attempts []*apiv1.Attempt, ledger []*api
 	last := attempts[len(attempts)-1]
 	resumed, _ := Resumed(last)
 	if lost := g.GetSplit().GetRecomputedMs(); lost > 0 && g.GetRestarts() > 0 && resumed == nil {
-		remedy := "Save more often, or set --checkpoint-dir to the directory in which the job saves"
+		remedy := "Save more often. If the job did save, check its --checkpoint-dir, or describe its saves in a --policy file"
 		if len(ledger) > 0 {
 			remedy = "See muster checkpoint list for what is wrong with its saves"
 		}

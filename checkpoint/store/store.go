@@ -116,7 +116,7 @@ func Scan(ctx context.Context, r Request) ([]checkpoint.Found, error) {
 func Inspect(ctx context.Context, r Request, path string) ([]checkpoint.Found, error) {
 	a, err := r.run(ctx, order{Verb: verbInspect, Path: filepath.Clean(path), Known: r.known()}, lookLimit)
 	if err == nil && len(a.Found) == 0 {
-		err = fmt.Errorf("there is no checkpoint at %s", path)
+		err = fmt.Errorf("there is no checkpoint at %s in a layout that Muster knows", path)
 	}
 	return a.Found, err
 }

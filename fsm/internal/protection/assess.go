@@ -59,6 +59,9 @@ func (e *evidence) answerAll() []*check {
 		c.Question = saves + question(i)
 		if c.Answer == apiv1.ProtectionCheck_ANSWER_NO && c.Remedy == "" {
 			c.Remedy = findRemedy(e.findFramework(), c.Question)
+			if c.Question == saves && e.view.Level() >= level.Policies {
+				c.Remedy += ", or describe the saves in a --policy file"
+			}
 		}
 	}
 	return checks

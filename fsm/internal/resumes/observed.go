@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -30,8 +31,14 @@ func CompareReported(v *state.View, a *apiv1.Attempt, steps []uint64) *apiv1.Att
 	isPassedOver := func(c *apiv1.Checkpoint) bool {
 		return c.Fence.GetAttempt() < a.Number && named.GetStep() < c.Step && c.Step <= earliest
 	}
-	switch before := v.Attempt(a.JobId, a.Number-1).GetFirstTrainingStep(); {
-	case named == nil && before > 0 && earliest >= before:
+	before := v.Attempt(a.JobId, a.Number-1).GetFirstTrainingStep()
+	hasResumedByItself := named == nil && before > 0 && earliest >= before
+	hasDirectory := len(v.Job(a.JobId).Spec.Checkpoint.GetDirectories()) > 0
+	switch {
+	case hasResumedByItself && hasDirectory && v.Level() >= level.Policies:
+		return resumedLater("Muster found no sound checkpoint in --checkpoint-dir, but the program resumed by itself: "+
+			"its first step was %d; if it saves there, describe the saves in a --policy file", first)
+	case hasResumedByItself:
 		return resumedLater("Muster named no checkpoint, but the program resumed by itself: its first step was %d; "+
 			"with --checkpoint-dir, Muster verifies what it loads", first)
 	case named != nil && !named.Found && slices.ContainsFunc(v.Ledger(a.JobId), isPassedOver):

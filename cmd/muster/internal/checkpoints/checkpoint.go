@@ -54,7 +54,8 @@ func listCheckpoints(ctx context.Context, a *cli.App, api *client.Client, job ui
 	}
 	if len(answer.Checkpoints) == 0 && answer.Local == nil {
 		fmt.Fprintf(a.ErrOut, "muster: job %d has no recorded checkpoints; files count only below --checkpoint-dir, if saved since submission and "+
-			"named like ckpt_step100.pt or last.pt; `muster checkpoint verify DIRECTORY/` gives each file's verdict\n", job)
+			"named like ckpt_step100.pt or last.pt, or as a --policy file describes them; "+
+			"`muster checkpoint verify DIRECTORY/` gives each file's verdict\n", job)
 		return nil
 	}
 	t := cli.Table{Header: []string{"STEP", "STATE", "SIZE", "SAVED", "TOOK", "ATTEMPT", "FORMAT", "PATH"}, Right: map[int]bool{0: true, 2: true, 4: true, 5: true}}

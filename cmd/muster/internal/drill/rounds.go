@@ -52,7 +52,8 @@ func (d *drill) runRound(ctx context.Context, kind apiv1.Drill_Kind) error {
 	say("waiting for a verified checkpoint")
 	explain := sync.OnceFunc(func() {
 		if len(d.job.Job.Spec.Checkpoint.GetDirectories()) > 0 {
-			say("still waiting; if the program has saved, muster checkpoint verify PATH says why that save is not complete")
+			say("still waiting; if the program has saved, muster checkpoint verify PATH says why that save is not complete; " +
+				"if it finds none, describe the saves in a --policy file")
 			return
 		}
 		say("still waiting; a save must stay unchanged for 15 s; "+
