@@ -86,14 +86,15 @@ func (m *Machine) endHopelessTraining(a *apiv1.Attempt, kind apiv1.FindingKind, 
 	if step == nil || step.Divergence != nil {
 		return step != nil
 	}
-	message := fmt.Sprintf("step %d.%d: %s, and a restart does not help", a.JobId, step.Id, d.Output.Message)
+	cause := d.Output.Message + ", and a restart does not help"
+	message := fmt.Sprintf("step %d.%d: %s", a.JobId, step.Id, cause)
 	a, mayEnd := permit.Action(m.tx(), a, policy.RepeatedNaN, message)
 	if !mayEnd {
 		return false
 	}
 	if a.State == attemptRunning && !state.StepEnded(step.State) && !step.Ending {
 		m.orderKill(a, &apiv1.SignalOrder{Step: new(step.Id)})
-		step = m.orderStepEnd(step, apiv1.StepState_STEP_STATE_FAILED, message)
+		step = m.orderStepEnd(step, apiv1.StepState_STEP_STATE_FAILED, cause)
 	}
 	next := state.CopyStep(step)
 	next.Divergence, next.Revision = d.Output, m.rev

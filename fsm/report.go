@@ -60,6 +60,7 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 			m.noteFiniteLoss(m.attemptFrom(n.Number, line), event.Progressed.GetFiniteLoss())
 			m.progressed(n.Number, line, event.Progressed)
 			curve.TakeLosses(m.tx(), m.attemptFrom(n.Number, line), event.Progressed.GetLossRange())
+			m.endLastingDivergence(m.attemptFrom(n.Number, line))
 		case *logv1.TaskReport_LastLosses:
 			curve.TakeLosses(m.tx(), m.attemptFrom(n.Number, line), event.LastLosses)
 		case *logv1.TaskReport_HangInspected:
@@ -68,6 +69,7 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 			m.takeBadOutput(n.Number, line, event.BadOutput)
 		case *logv1.TaskReport_Warning:
 			m.takeWarning(m.attemptFrom(n.Number, line), event.Warning)
+			m.endLastingDivergence(m.attemptFrom(n.Number, line))
 		case *logv1.TaskReport_Finding:
 			permit.TakeReport(m.tx(), m.attemptFrom(n.Number, line), event.Finding)
 		case *logv1.TaskReport_TrainingEnd:

@@ -232,6 +232,86 @@ func TestOtherFirstStepsBesideARejectedSaveStopNothing(t *testing.T) {
 	}
 }
 
+func TestARestartThatStillDivergesIsHeldAlthoughItsSavesAreUnknown(t *testing.T) {
+	const now = level.RejectedSaves
+	diverge := func(s *scriptRun) { s.divergeAfter(57) }
+	warn := func(s *scriptRun) {
+		s.tell(&apiv1.AttemptWarning{Kind: apiv1.AttemptWarning_KIND_LIKELY_DIVERGED, Message: "NaN"})
+	}
+	resumeAt := func(step uint64) func(*scriptRun) { return func(s *scriptRun) { s.logSteps(step, step+1) } }
+	logSoundLoss := func(s *scriptRun) {
+		s.tell(&logv1.Progressed{Step: 62, HasTrained: true, FiniteLoss: &apiv1.FiniteLoss{Step: 62, Time: s.stamp()}})
+	}
+	matchFailure := func(s *scriptRun) { s.tell(&apiv1.BadOutput{GoodStep: 57, Message: "a line", IsFailureLine: true}) }
+	restart := func(s *scriptRun) { s.failAndBegin() }
+	release := func(s *scriptRun) {
+		s.exitScript(1)
+		s.must(alice, &logv1.UpdateJobs{Request: &apiv1.UpdateJobRequest{JobIds: []uint32{s.job}, Change: &apiv1.UpdateJobRequest_Hold{}}})
+		s.begin()
+	}
+	type events = []func(*scriptRun)
+	for name, c := range map[string]struct {
+		level  uint32
+		events events
+		isHeld bool
+	}{
+		"steps, then NaN":          {now, events{diverge, restart, resumeAt(61), warn}, true},
+		"NaN, then steps":          {now, events{diverge, restart, warn, resumeAt(61)}, true},
+		"after another failure":    {now, events{diverge, restart, restart, resumeAt(61), warn}, true},
+		"twice from that save":     {now, events{diverge, restart, resumeAt(61), restart, resumeAt(61), warn}, true},
+		"at the released level":    {now - 1, events{diverge, restart, resumeAt(61), warn}, false},
+		"no NaN":                   {now, events{diverge, restart, resumeAt(61)}, false},
+		"from a sound save":        {now, events{diverge, restart, resumeAt(58), warn}, false},
+		"after a crash":            {now, events{restart, resumeAt(61), warn}, false},
+		"after a failure line":     {now, events{matchFailure, restart, resumeAt(61), warn}, false},
+		"a sound loss came first":  {now, events{diverge, restart, resumeAt(61), logSoundLoss, warn}, false},
+		"a sound attempt between":  {now, events{diverge, restart, logSoundLoss, restart, resumeAt(81), warn}, false},
+		"a person has released it": {now, events{diverge, restart, resumeAt(61), warn, release, resumeAt(61), warn}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startScript(t, c.level)
+			s.logSteps(1, 2)
+			for _, happen := range c.events {
+				happen(s)
+			}
+			if isEnded := s.attempt().State != attemptRunning; isEnded != c.isHeld {
+				t.Fatal(text(s.attempt()))
+			}
+			if !c.isHeld {
+				return
+			}
+			s.exitScript(1)
+			status := s.status(s.job)
+			message := status.Intervention.GetMessage()
+			if status.Held == 0 || !strings.Contains(message, "last good step was 57") || !strings.Contains(message, "--policy") {
+				t.Error(text(status))
+			}
+		})
+	}
+}
+
+func TestASweepGoesOnWithoutATrialThatStillDiverges(t *testing.T) {
+	s := startScript(t, level.RejectedSaves)
+	s.srun("train --lr 1")
+	s.logSteps(1, 2)
+	s.divergeAfter(57)
+	s.failAndBegin()
+
+	diverged := s.srun("train --lr 1")
+	s.logSteps(61, 62)
+	s.tell(&apiv1.AttemptWarning{Kind: apiv1.AttemptWarning_KIND_LIKELY_DIVERGED, Message: "NaN"})
+	isEnding := func(step *apiv1.Step) bool { return s.m.s.Step(s.job, s.fence.Attempt, step.Id).Ending }
+	if !isEnding(diverged) {
+		t.Fatalf("the trial goes on: %s", text(s.attempt()))
+	}
+	s.exit(diverged, 137)
+
+	next := s.srun("train --lr 2")
+	if s.logSteps(61, 62); isEnding(next) || s.attempt().State != attemptRunning {
+		t.Errorf("the next trial was stopped: %s", text(s.attempt()))
+	}
+}
+
 func TestTimeDecidesAboutSavesThatCountSomethingElseThanTheLog(t *testing.T) {
 	for at, wantSkipped := range map[uint32]string{level.EarlierTrainings: "61440", level.EarlierTrainings - 1: "20480 40960 61440"} {
 		s := startScript(t, at)

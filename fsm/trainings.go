@@ -79,6 +79,23 @@ func (m *Machine) noteTraining(a *apiv1.Attempt, p *logv1.Progressed) {
 	}
 }
 
+// endLastingDivergence is for an attempt, which may be nil, of which a node has reported steps or a warning. The two
+// can come in either order.
+func (m *Machine) endLastingDivergence(a *apiv1.Attempt) {
+	if a.GetState() != attemptRunning {
+		return
+	}
+	bad := resumes.JudgeLastingDivergence(&m.s.View, a)
+	if bad == nil {
+		return
+	}
+	// The diagnosis goes by this warning. It is missing if the attempt before has got no further than this one.
+	a = m.warn(a, apiv1.AttemptWarning_KIND_RESUMED_LATER, bad.Message)
+	if !m.endHopelessTraining(a, policy.LoadedBadSave, trainings.Divergence{Output: bad}) {
+		m.endForBadOutput(a, policy.LoadedBadSave, bad)
+	}
+}
+
 // noteSave takes in an entry that an attempt has added to the ledger.
 func (m *Machine) noteSave(a *apiv1.Attempt, saved *apiv1.Checkpoint) {
 	isComplete := saved.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE

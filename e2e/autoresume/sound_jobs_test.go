@@ -47,6 +47,17 @@ while [ $((++step)) -le 600 ]; do
 done
 `
 
+// unknownSaves diverges like ownFormat, but Muster cannot recognise its save.
+const unknownSaves = `#!/bin/bash
+read step loss < notes.txt || step=0 loss=2.5
+while [ $((++step)) -le 600 ]; do
+	[ $step = 29 ] && loss=nan
+	echo "step $step loss $loss"
+	[ $((step % 10)) = 0 ] && echo $step $loss > notes.new && mv notes.new notes.txt
+	[ $step -lt 29 ] || sleep 0.5
+done
+`
+
 // chain trains ten more steps in each job, and exits with 3 while work is left.
 const chain = `#!/bin/bash
 #SBATCH --auto-resume --exclusive --exclude=n1 -o out.%j
@@ -69,6 +80,7 @@ func TestAutoResumeDoesTheseJobsNoHarm(t *testing.T) {
 		"--auto-resume", "--checkpoint-dir=two")
 	back := s.submit("srun ./stage back 40", "--auto-resume", "--checkpoint-dir=back")
 	own := s.submit(s.Script("own-format", ownFormat), "--auto-resume", "--checkpoint-dir=own", "--checkpoint-aside=0")
+	unknown := s.submit(s.Script("unknown-saves", unknownSaves), "--auto-resume")
 	healed := s.submit(`for line in "5  loss: 2.5" "6  loss: nan" "7  loss: 2.4"; do echo "step: $line"; sleep 3; done`, "--auto-resume")
 	first := s.Must(s.Dir, "sbatch", "--parsable", s.Script("chain.sh", chain))
 	awaitCompletion := func(id string) { s.await(id, s.output("sacct", "-XnP", "-oState", "-j", id), "COMPLETED") }
@@ -95,6 +107,9 @@ func TestAutoResumeDoesTheseJobsNoHarm(t *testing.T) {
 
 	t.Log("a program that loads a rejected save that was left in place is held")
 	s.await(own, s.output("muster", "show", "job", own), "step 30, which was rejected", "muster release")
+
+	t.Log("so is one that loads a diverged save which Muster does not know")
+	s.await(unknown, s.output("muster", "show", "job", unknown), "still diverges; the last good step was 28", "muster release")
 
 	t.Log("one NaN that heals restarts nothing")
 	awaitCompletion(healed)

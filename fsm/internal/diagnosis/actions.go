@@ -42,6 +42,10 @@ func (q *inquiry) stopAtBadSave() {
 	q.Action = hold
 	q.ActionMessage = "held, because its program does not load the checkpoint that Muster chooses; " +
 		"make it load $MUSTER_CHECKPOINT_PATH, or remove the later ones with muster checkpoint prune"
+	if knowsNoSave := q.SavedStep == 0; knowsNoSave {
+		q.ActionMessage = "held, because its program loads a bad save that Muster has not set aside; remove the saves " +
+			"since the last good step, and give --checkpoint-dir, or describe their names in a --policy file"
+	}
 }
 
 func (q *inquiry) hasUsedAllTries() bool {

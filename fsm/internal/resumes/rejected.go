@@ -15,8 +15,7 @@ import (
 // JudgeLoadedSave returns the failure of an attempt whose first two steps follow directly on such a save; otherwise nil.
 // isRejected tells a save that is bad from one that is only skipped for a try.
 func JudgeLoadedSave(v *state.View, a *apiv1.Attempt, steps []uint64, isRejected func(*apiv1.Checkpoint) bool) *apiv1.BadOutput {
-	isWatched := v.Level() >= level.RejectedSaves && policy.Watches(v.Job(a.JobId).Spec, policy.LoadedBadSave)
-	if !isWatched || len(steps) < 2 || steps[1] <= steps[0] || !hasResumedLater(a) || wasReleasedAt(v, a, steps[0]) {
+	if len(steps) < 2 || steps[1] <= steps[0] || !hasResumedLater(a) || !isLoadWatched(v, a, steps[0]) {
 		return nil
 	}
 	// A log that counts something else than the saves' names is far from all of them.
@@ -31,6 +30,47 @@ func JudgeLoadedSave(v *state.View, a *apiv1.Attempt, steps []uint64, isRejected
 	return nil
 }
 
+// JudgeLastingDivergence returns the failure of an attempt that has resumed within an earlier divergence, and shows no
+// sound loss either; otherwise nil. Its save may be one that Muster does not recognise. A node only warns of such a log,
+// because some programs print NaN until they have a first loss.
+func JudgeLastingDivergence(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
+	showsOnlyNaN := a.FiniteLoss == nil && hasWarning(a, apiv1.AttemptWarning_KIND_LIKELY_DIVERGED)
+	hasChosenItself := hasResumedLater(a) || a.Resume == nil && a.LocalResume == nil
+	if !showsOnlyNaN || !hasChosenItself || !isLoadWatched(v, a, a.FirstTrainingStep) {
+		return nil
+	}
+	for step := range v.AttemptSteps(a.JobId, a.Number) {
+		if step.Divergence != nil { // That trial is dealt with, and the warning is not about the next one.
+			return nil
+		}
+	}
+	good := findGoodStepOfDivergence(v, a)
+	if good == 0 || a.FirstTrainingStep <= good+1 { // The step after the good one follows on a sound save.
+		return nil
+	}
+	return &apiv1.BadOutput{Message: fmt.Sprintf("its program has resumed at step %d and still diverges; "+
+		"the last good step was %d", a.FirstTrainingStep, good)}
+}
+
+// findGoodStepOfDivergence returns 0 unless an earlier attempt has diverged, and none has had a sound loss since.
+func findGoodStepOfDivergence(v *state.View, a *apiv1.Attempt) uint64 {
+	for a = v.Attempt(a.JobId, a.Number-1); a != nil; a = v.Attempt(a.JobId, a.Number-1) {
+		if bad := a.BadOutput; bad.GetGoodStep() > 0 && !bad.IsFailureLine {
+			return bad.GoodStep
+		}
+		if a.FiniteLoss != nil {
+			break
+		}
+	}
+	return 0
+}
+
+// isLoadWatched reports whether the job's policy cares what the program has loaded, and no person has accepted this start.
+func isLoadWatched(v *state.View, a *apiv1.Attempt, firstStep uint64) bool {
+	isWatched := v.Level() >= level.RejectedSaves && policy.Watches(v.Job(a.JobId).Spec, policy.LoadedBadSave)
+	return isWatched && !wasReleasedAt(v, a, firstStep)
+}
+
 // HasLoadedBadSave reports whether an attempt has failed from a later save than the chosen one, without a sound step.
 func HasLoadedBadSave(v *state.View, a *apiv1.Attempt) bool {
 	hasFailedAtOnce := a.BadOutput != nil && a.BadOutput.GoodStep == 0 && a.BadOutput.GoodTime == nil
@@ -38,7 +78,11 @@ func HasLoadedBadSave(v *state.View, a *apiv1.Attempt) bool {
 }
 
 func hasResumedLater(a *apiv1.Attempt) bool {
-	return slices.ContainsFunc(a.Warnings, func(w *apiv1.AttemptWarning) bool { return w.Kind == apiv1.AttemptWarning_KIND_RESUMED_LATER })
+	return hasWarning(a, apiv1.AttemptWarning_KIND_RESUMED_LATER)
+}
+
+func hasWarning(a *apiv1.Attempt, kind apiv1.AttemptWarning_Kind) bool {
+	return slices.ContainsFunc(a.Warnings, func(w *apiv1.AttemptWarning) bool { return w.Kind == kind })
 }
 
 // wasReleasedAt reports whether a person has let the job go on after it was held for beginning at this very step.
