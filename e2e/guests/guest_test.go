@@ -58,13 +58,14 @@ func (g guest) create() {
 // powerOn starts QEMU, which ends with the sandbox at the latest.
 func (g guest) powerOn(kernelOptions string) {
 	g.t.Helper()
-	machine, console := "qemu-system-x86_64 -cpu qemu64,+rdrand -accel tcg,thread=single", "ttyS0"
-	if g.arch == arm64 { // This guest runs alone, so it may use both cores.
-		machine, console = "qemu-system-aarch64 -machine virt -cpu cortex-a72 -accel tcg,thread=multi", "ttyAMA0"
+	machine, console := "qemu-system-x86_64 -cpu qemu64,+rdrand", "ttyS0"
+	if g.arch == arm64 {
+		machine, console = "qemu-system-aarch64 -machine virt -cpu cortex-a72", "ttyAMA0"
 	} else {
 		kernelOptions += " tsc_early_khz=" + hostTSCKilohertz(g.t)
 	}
-	shell(g.t, machine+` -smp 2 -m 2048 -nodefaults -display none -daemonize "$@"`,
+	// With one thread for both processors, QEMU 7.2's emulated disk can stop answering for good.
+	shell(g.t, machine+` -accel tcg,thread=multi -smp 2 -m 2048 -nodefaults -display none -daemonize "$@"`,
 		"-kernel", filepath.Join(buildImage(g.t, g.arch), "vmlinuz"),
 		"-append", fmt.Sprintf("root=/dev/nvme0n1 rootwait rw quiet console=%s hostname=%s address=%s %s %s",
 			console, g.name, g.address(), fastEmulation, kernelOptions),
