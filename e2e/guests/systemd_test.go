@@ -77,7 +77,8 @@ func checkCgroupV1(l lab) {
 	l.n2.run("sync")
 	l.n2.control(powerOff)
 	l.n2.powerOn("systemd.unified_cgroup_hierarchy=0")
-	l.n2.await("systemctl is-active muster-agent")
+	// A job that is placed before the node has joined again starts only in its second attempt.
+	l.n2.await("journalctl -b -t muster-agent | grep msg=joined")
 	j := l.startLongJob("", l.n2)
 	l.n2.run("systemctl daemon-reload; systemctl restart muster-agent")
 	j.wantUndisturbed("a reload and a restart of the agent")
@@ -86,7 +87,10 @@ func checkCgroupV1(l lab) {
 	j.finish(0)
 }
 
+// checkRemoval leaves n2 without Muster, so it is the last stage that uses that guest.
 func checkRemoval(l lab) {
+	elsewhere := l.startLongJob("", l.n2)
+	l.head.await("pgrep -f 'muster-superviso[r] watch'") // It is idle, but a witness of n2.
 	earlier := l.submit("-w head --wrap true")
 	earlier.wantEnd("COMPLETED", 0)
 	if output := l.head.run(l.procedure("Remove a package")); strings.Contains(output, "may still be running") {
@@ -97,4 +101,7 @@ func checkRemoval(l lab) {
 	l.head.run("cd /srv/current\n" + l.procedure("Install a deb or rpm") + "muster init")
 	earlier.wantEnd("COMPLETED", 0)
 	l.login.want("srun -Q -w head whoami", researcher)
+
+	l.n2.wantParts(l.procedure("Remove a package"), "may still be running")
+	l.n2.run("kill -0 " + elsewhere.pid) // The script cannot be asked for another step, because srun is gone.
 }

@@ -18,10 +18,23 @@ await_idle() {
   return 1
 }
 
+# A node that is a witness for other nodes' jobs keeps its watchdog and its lease keeper for minutes, but runs no job.
+is_only_witness() {
+  holder=$(systemctl show --property=MainPID --value muster-jobs.service)
+  pids=$(find /sys/fs/cgroup -path '*/muster-jobs.service/*' -name cgroup.procs -exec cat {} +) && [ -n "$pids" ] || return 1
+  for pid in $pids; do
+    [ "$pid" != "$holder" ] || continue
+    case "$(cat "/proc/$pid/comm") $(cut -d '' -f 2 "/proc/$pid/cmdline")" in
+    'muster-supervis watch' | 'muster-keeper keeper') ;;
+    *) return 1 ;;
+    esac
+  done
+}
+
 # The unit's file is gone. systemd counts its tasks only before the reload, and lets it be stopped only afterwards.
 unit=inactive
 if systemctl is-active --quiet muster-jobs.service; then
-  if await_idle; then unit=idle; else unit=busy; fi
+  if await_idle || is_only_witness; then unit=idle; else unit=busy; fi
 fi
 systemctl daemon-reload || true
 case $unit in
