@@ -91,8 +91,10 @@ func TestAnInspectionGetsTheLastStepOnlyFromTheNodeThatReports(t *testing.T) {
 			s.w.Tend(Attempt{Name: "a", Rules: Rules{Order: &nodev1.DesiredWatch{OtherReportsSteps: !isReporter}}})
 			s.w.HearOutput("a", 9, nil)
 			s.expect("step 1")
-			s.w.ReportSigns(t.Context(), "a")
-			s.w.ReportSigns(t.Context(), "a")
+			for range 2 {
+				s.w.DescribeRanks("a")
+				time.Sleep(time.Millisecond)
+			}
 			s.expect(want)
 		})
 	}

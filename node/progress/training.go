@@ -71,17 +71,6 @@ func (w *Watch) HearFiniteLoss(name string, loss *apiv1.FiniteLoss) {
 	}
 }
 
-// ReportSigns reports an attempt's last signs now, unless another node does that. A verdict on a silence of less than
-// a minute would otherwise name an older step, and the next attempt would not seem to stop at the same place.
-func (w *Watch) ReportSigns(ctx context.Context, name string) {
-	w.mu.Lock()
-	if a := w.attempts[name]; a != nil && a.untold {
-		a.toldAt = 0
-	}
-	w.mu.Unlock()
-	w.look(ctx)
-}
-
 // Flush reports an attempt's training now, instead of within a minute.
 func (w *Watch) Flush(ctx context.Context, name string) {
 	w.mu.Lock()

@@ -181,7 +181,7 @@ func (w *Watch) HearOutput(name string, step uint64, lossMicros *int64) {
 }
 
 // DescribeRanks returns how far an attempt's ranks on this node have come, and when. During an announced silence,
-// Work has the excuse.
+// Work has the excuse. It also has the last signs reported now, unless another node reports them.
 func (w *Watch) DescribeRanks(name string) *logv1.HangInspected {
 	const maxListed = 16 // as the protocol says
 	w.mu.Lock()
@@ -193,6 +193,11 @@ func (w *Watch) DescribeRanks(name string) *logv1.HangInspected {
 	}
 	if a == nil || a.heardAt == 0 {
 		return part
+	}
+	// A verdict on a silence of under a minute would name an older step, so that a second one would seem to be elsewhere.
+	if a.untold {
+		a.toldAt = 0
+		w.wake.Notify()
 	}
 	zero := clustertime.Now().Add(-w.now())
 	part.LastTime = timestamppb.New(zero.Add(a.heardAt))

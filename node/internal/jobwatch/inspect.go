@@ -44,7 +44,6 @@ func (w *Watcher) inspectHang(ctx context.Context, at hook.Attempt) {
 		return
 	}
 	w.cfg.Spawn(func() {
-		w.progress.ReportSigns(ctx, at.Name)
 		part := w.progress.DescribeRanks(at.Name)
 		part.Number, part.NoStacksMessage = at.Order.GetInspectsHang(), "the job's user is unknown"
 		var measuring sync.WaitGroup // Each part may take most of the time that the controllers wait.
