@@ -249,6 +249,10 @@ func TestARestartThatStillDivergesIsHeldAlthoughItsSavesAreUnknown(t *testing.T)
 		s.must(alice, &logv1.UpdateJobs{Request: &apiv1.UpdateJobRequest{JobIds: []uint32{s.job}, Change: &apiv1.UpdateJobRequest_Hold{}}})
 		s.begin()
 	}
+	respond := func(response apiv1.Response) func(*scriptRun) {
+		rules := []*apiv1.FindingRule{{Finding: policy.LoadedBadSave, Response: response}}
+		return func(s *scriptRun) { s.changePolicy(alice, &apiv1.PolicyChange{Rules: rules}) }
+	}
 	type events = []func(*scriptRun)
 	for name, c := range map[string]struct {
 		level  uint32
@@ -266,6 +270,8 @@ func TestARestartThatStillDivergesIsHeldAlthoughItsSavesAreUnknown(t *testing.T)
 		"after a failure line":     {now, events{matchFailure, restart, resumeAt(61), warn}, false},
 		"a sound loss came first":  {now, events{diverge, restart, resumeAt(61), logSoundLoss, warn}, false},
 		"a sound attempt between":  {now, events{diverge, restart, logSoundLoss, restart, resumeAt(81), warn}, false},
+		"the policy only warns":    {now, events{diverge, restart, respond(policy.Warn), resumeAt(61), warn}, false},
+		"the policy turns it off":  {now, events{diverge, restart, respond(policy.Off), resumeAt(61), warn}, false},
 		"a person has released it": {now, events{diverge, restart, resumeAt(61), warn, release, resumeAt(61), warn}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
