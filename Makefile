@@ -25,8 +25,8 @@ export CGO_CFLAGS  ?= -O2 -g -Wno-deprecated-declarations
 export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
 SLURM   := $(shell cat cmd/internal/slurm/slurmnames/names.txt)
 PKGS    := ./checkpoint/... ./cmd/... ./fsm/... ./rpc/... ./proto/... ./node/... ./sched/... ./ops/... ./examples/...
-# The newest release; the exported Go names and the protos stay compatible with it.
-RELEASE := 1611dde6652fcb37d77dd94d6d93c5e68898b8a8
+# The newest release; the public Go packages and the protos stay compatible with it.
+RELEASE := 177df94687842e1bbd55adb3bbbdd2119012766d
 
 .DEFAULT_GOAL := help
 

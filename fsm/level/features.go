@@ -394,3 +394,25 @@ const (
 	// CutOffScripts ends a job at its time limit, although its script exits because that limit has ended a step first.
 	CutOffScripts = 12
 )
+
+// Level 13.
+const (
+	// FinishedRuns completes an --auto-resume job only if nothing shows that its training was cut short.
+	FinishedRuns = 13
+	// IntendedFailures tells a trial or a gate that fails by design from a training that has crashed.
+	IntendedFailures = 13
+	// OwnEvidence takes errors, losses and silences as evidence only from the process that trains.
+	OwnEvidence = 13
+	// SoundResumes lets no run start over, or from a bad save, on a warning alone.
+	SoundResumes = 13
+	// OwnSaves gives a job only the saves of its own run, and leaves those of other jobs alone.
+	OwnSaves = 13
+	// WholeResults refuses outputs and evaluations that would arrive cut or changed, and keeps final states in a full backlog.
+	WholeResults = 13
+	// BoundedSecrets keeps an environment only while its job may need it, and revoked access revoked.
+	BoundedSecrets = 13
+	// KeptBounds makes drains and reservations end when their last change says.
+	KeptBounds = 13
+	// SlurmDetails follows Slurm in limits on submissions, names of accounts, and preemption within a QOS.
+	SlurmDetails = 13
+)
