@@ -8,29 +8,34 @@ import (
 	"testing"
 )
 
-// The fields of the Faults types stay exported, but only the overlay of e2e/chaos/planted may give them an effect.
+var (
+	faultsType = regexp.MustCompile(`\ntype Faults struct ?\{[^}]*`)
+	fieldName  = regexp.MustCompile(`(\w+)(,| +bool)`)
+)
+
+// Only the overlay of e2e/chaos/planted may give the fields of the Faults types an effect.
 func TestProductCodeReadsNoPlantedBugSwitch(t *testing.T) {
-	listed, err := os.ReadFile(apiFile)
-	if err != nil {
-		t.Fatal(err)
-	}
+	sources := map[string]string{}
 	var switches []string
-	for _, fields := range regexp.MustCompile(`(?m)^\tFaults (.+)$`).FindAllStringSubmatch(string(listed), -1) {
-		switches = append(switches, strings.Fields(fields[1])...)
-	}
-	if len(switches) == 0 {
-		t.Fatalf("%s lists no Faults type", apiFile)
-	}
-	reading := regexp.MustCompile(`\.(` + strings.Join(switches, "|") + `)\b`)
 	for path, p := range packages(t) {
 		for _, name := range p.GoFiles {
 			text, err := os.ReadFile(filepath.Join(p.Dir, name))
 			if err != nil {
 				t.Fatal(err)
 			}
-			if found := reading.Find(text); found != nil {
-				t.Errorf("%s/%s reads Faults%s; plant bugs with `go test -overlay`", path, name, found)
+			sources[path+"/"+name] = string(text)
+			for _, field := range fieldName.FindAllSubmatch(faultsType.Find(text), -1) {
+				switches = append(switches, string(field[1]))
 			}
+		}
+	}
+	if len(switches) == 0 {
+		t.Fatal("no package has a Faults type")
+	}
+	reading := regexp.MustCompile(`\.(` + strings.Join(switches, "|") + `)\b`)
+	for path, text := range sources {
+		if found := reading.FindString(text); found != "" {
+			t.Errorf("%s reads Faults%s; plant bugs with `go test -overlay`", path, found)
 		}
 	}
 }
