@@ -73,6 +73,9 @@ func Parse(name, text string) (*Document, error) {
 	if d.Root == nil {
 		return nil, fmt.Errorf("%s is empty", name)
 	}
+	if err := CheckQuotes(name, d.Root); err != nil {
+		return nil, err
+	}
 	return d, nil
 }
 
