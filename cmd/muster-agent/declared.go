@@ -13,10 +13,12 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
+	"github.com/muster-hpc/muster/cmd/internal/config/textfile"
 	"github.com/muster-hpc/muster/cmd/internal/daemon/agentmetrics"
 	"github.com/muster-hpc/muster/cmd/internal/daemon/hostaddress"
 	"github.com/muster-hpc/muster/node"
 	"github.com/muster-hpc/muster/ops/jobtrace"
+	"github.com/muster-hpc/muster/ops/smallfile"
 	"github.com/muster-hpc/muster/ops/version"
 	"github.com/muster-hpc/muster/proto/outage"
 )
@@ -84,7 +86,7 @@ type declared struct {
 const maxNodes = 4096
 
 func readNodes(path string) ([]declared, error) {
-	data, err := os.ReadFile(path)
+	data, err := smallfile.Read(path, textfile.MaxBytes)
 	if err != nil {
 		return nil, fmt.Errorf("read the declared nodes: %w", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/ops/hostlayout"
+	"github.com/muster-hpc/muster/ops/smallfile"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
 	"github.com/muster-hpc/muster/rpc/internal/jwtform"
 	"github.com/muster-hpc/muster/rpc/tokentext"
@@ -145,7 +146,7 @@ func readVariable(value, fileVariable string) (string, error) {
 	if value != "" || path == "" {
 		return value, nil
 	}
-	content, err := os.ReadFile(path)
+	content, err := smallfile.Read(path, smallfile.MaxCredentialBytes)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", fileVariable, err)
 	}

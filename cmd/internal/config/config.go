@@ -3,11 +3,12 @@ package config
 import (
 	"bytes"
 	"fmt"
-	"os"
 
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/muster-hpc/muster/cmd/internal/config/textfile"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/ops/smallfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -17,7 +18,7 @@ const Unlimited = value.Unlimited
 // Load reads a configuration in JSON: the fields of muster.api.v1.Configuration. An unknown field is an error: a
 // misspelt limit must not be silently no limit.
 func Load(path string) (*apiv1.Configuration, error) {
-	text, err := os.ReadFile(path)
+	text, err := smallfile.Read(path, textfile.MaxBytes)
 	if err != nil {
 		return nil, fmt.Errorf("read the configuration: %w", err)
 	}

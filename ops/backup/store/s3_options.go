@@ -15,6 +15,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/muster-hpc/muster/ops/smallfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -111,7 +112,7 @@ func (o S3Options) newTransport() (*http.Transport, error) {
 	if caFile == "" {
 		return transport, nil
 	}
-	certificates, err := os.ReadFile(caFile)
+	certificates, err := smallfile.Read(caFile, smallfile.MaxCredentialBytes)
 	if err != nil {
 		return nil, fmt.Errorf("read the CA of the S3 server: %w", err)
 	}

@@ -11,6 +11,8 @@ import (
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/unicode"
+
+	"github.com/muster-hpc/muster/ops/smallfile"
 )
 
 // MaxBytes bounds a file. It leaves room for the most accounts and users that a cluster can have.
@@ -28,12 +30,9 @@ func ReadFile(path string) (string, error) {
 
 // Read returns UTF-8 with LF line ends and without a byte order mark. The input may be UTF-8, UTF-16 or Windows-1252.
 func Read(name string, r io.Reader) (string, error) {
-	data, err := io.ReadAll(io.LimitReader(r, MaxBytes+1))
+	data, err := smallfile.ReadFrom(name, r, MaxBytes)
 	if err != nil {
 		return "", err
-	}
-	if len(data) > MaxBytes {
-		return "", fmt.Errorf("%s is larger than %d MiB; check that it is the right file", name, MaxBytes>>20)
 	}
 	data, err = detectEncoding(data).NewDecoder().Bytes(data)
 	if err != nil {

@@ -5,13 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
 
 	"github.com/muster-hpc/muster/cmd/internal/config/textfile"
+	"github.com/muster-hpc/muster/cmd/internal/config/yamlproto"
+	"github.com/muster-hpc/muster/ops/smallfile"
 )
 
 // maxFileBytes is far above a file with every option. It stops a path such as /dev/zero.
@@ -31,7 +32,7 @@ type Entry struct {
 
 // ReadFile returns the options in a file, in order. It checks the syntax but knows no option.
 func ReadFile(path string) ([]Entry, error) {
-	data, err := readBounded(path)
+	data, err := smallfile.Read(path, maxFileBytes)
 	if err != nil {
 		return nil, fmt.Errorf("read the configuration file: %w", err)
 	}
@@ -62,19 +63,6 @@ func Parse(path string, data []byte) ([]Entry, error) {
 	return entries, nil
 }
 
-func readBounded(path string) ([]byte, error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	data, err := io.ReadAll(io.LimitReader(file, maxFileBytes+1))
-	if len(data) > maxFileBytes {
-		return nil, fmt.Errorf("%s is larger than 1 MiB: check the path", path)
-	}
-	return data, err
-}
-
 // parseMapping returns the file's top-level mapping, or nil if the file has only comments.
 func parseMapping(path string, data []byte) (*yaml.Node, error) {
 	var mapping *yaml.Node
@@ -97,6 +85,9 @@ func parseMapping(path string, data []byte) (*yaml.Node, error) {
 		}
 		if mapping != nil {
 			return nil, fmt.Errorf("%s:%d: a second YAML document starts here: remove the `---` above", path, top.Line)
+		}
+		if err := yamlproto.CheckQuotes(path, top); err != nil {
+			return nil, err
 		}
 		mapping = top
 	}

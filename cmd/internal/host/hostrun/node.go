@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
 	"github.com/muster-hpc/muster/ops/enroll"
 	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/smallfile"
 	"github.com/muster-hpc/muster/rpc"
 )
 
@@ -77,7 +78,7 @@ func takeToken(path string) (enroll.Token, error) {
 		return enroll.Token{}, err
 	}
 	if path != "" {
-		content, err := os.ReadFile(path)
+		content, err := smallfile.Read(path, smallfile.MaxCredentialBytes)
 		if err != nil {
 			return enroll.Token{}, fmt.Errorf("--token-file: %w", err)
 		}

@@ -2,8 +2,6 @@ package sbatch
 
 import (
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
+	"github.com/muster-hpc/muster/ops/smallfile"
 )
 
 // exportedEnvironment returns the variables from which --export chooses. With --export-file these are the file's, and of the
@@ -34,16 +33,7 @@ func readExportFile(s *session.Session, name string) ([]byte, error) {
 	if descriptor, err := strconv.ParseUint(name, 10, 31); err == nil {
 		path = fmt.Sprintf("/dev/fd/%d", descriptor)
 	}
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	data, err := io.ReadAll(io.LimitReader(file, submit.MaxEnvironmentBytes+1))
-	if len(data) > submit.MaxEnvironmentBytes {
-		return nil, fmt.Errorf("it has more than %d bytes", submit.MaxEnvironmentBytes)
-	}
-	return data, err
+	return smallfile.Read(path, submit.MaxEnvironmentBytes)
 }
 
 // jobUmask returns SLURM_UMASK, or else the caller's umask.

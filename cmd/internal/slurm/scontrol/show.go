@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/ops/smallfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
@@ -483,7 +483,7 @@ func (c *call) foldHosts(ctx context.Context, word string, sorted bool) error {
 		return nil
 	}
 	if strings.HasPrefix(list, "/") {
-		data, err := os.ReadFile(list)
+		data, err := smallfile.Read(list, submit.MaxHostFileBytes)
 		if err != nil {
 			return err
 		}

@@ -103,7 +103,7 @@ func TestContradictionsAndBadValuesAreRefused(t *testing.T) {
 		"--time-min=soon":                              "Invalid --time-min specification",
 		"--tmp=much":                                   "Invalid --tmp specification",
 		"--gres-flags=bogus":                           "Invalid --gres-flags specification",
-		"--nodefile=/dev/zero":                         "has more than",
+		"--nodefile=/dev/zero":                         "is larger than 16 MiB",
 	} {
 		if _, err := specOf(t, Sbatch, "/work", strings.Fields(line)...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", line, err, want)

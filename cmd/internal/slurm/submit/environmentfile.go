@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
+	"github.com/muster-hpc/muster/ops/smallfile"
 	"github.com/muster-hpc/muster/proto/containerspec"
 )
 
@@ -65,17 +65,12 @@ func (c Caller) findEnvironmentFile(name string) (string, error) {
 }
 
 func readEnvironmentFile(path string) (*environmentFile, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close() // only read
-	data, err := io.ReadAll(io.LimitReader(f, maxEnvironmentFileBytes+1))
-	if err != nil {
-		return nil, err
-	}
-	if len(data) > maxEnvironmentFileBytes {
+	data, err := smallfile.Read(path, maxEnvironmentFileBytes)
+	if errors.Is(err, smallfile.ErrTooLarge) {
 		return nil, fmt.Errorf("%s has more than 1 MiB; name a TOML file, or give an image with --container-image", path)
+	}
+	if err != nil {
+		return nil, err
 	}
 	file := &environmentFile{}
 	err = toml.NewDecoder(bytes.NewReader(bytes.TrimPrefix(data, []byte("\ufeff")))).DisallowUnknownFields().Decode(file)

@@ -2,8 +2,6 @@ package submit
 
 import (
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/ops/smallfile"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
@@ -35,12 +34,12 @@ func hostFile(a argument) ([]string, error) {
 	if a.job.caller.Remote {
 		return nil, refused("--%s cannot read a file through the API; list the nodes in --nodelist or --exclude", a.name)
 	}
-	text, err := readHostFile(Absolute(a.job.caller.Dir, a.text))
+	text, err := smallfile.Read(Absolute(a.job.caller.Dir, a.text), MaxHostFileBytes)
 	if err != nil {
 		return nil, refused("--%s: %v", a.name, err)
 	}
 	var hosts []string
-	for _, line := range strings.FieldsFunc(text, func(c rune) bool { return c == '\n' || c == '\r' }) {
+	for _, line := range strings.FieldsFunc(string(text), func(c rune) bool { return c == '\n' || c == '\r' }) {
 		line, _, _ = strings.Cut(line, "#")
 		for _, item := range hostItems(line) {
 			if hosts, err = appendHosts(hosts, a.name, item); err != nil {
@@ -54,21 +53,8 @@ func hostFile(a argument) ([]string, error) {
 	return hosts, nil
 }
 
-// maxHostFileBytes leaves 16 bytes for each name of the longest host list; see docs/limits.md.
-const maxHostFileBytes = 16 * notation.MaxNames
-
-func readHostFile(path string) (string, error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer file.Close()
-	data, err := io.ReadAll(io.LimitReader(file, maxHostFileBytes+1))
-	if len(data) > maxHostFileBytes {
-		return "", fmt.Errorf("%s has more than %d bytes", path, maxHostFileBytes)
-	}
-	return string(data), err
-}
+// MaxHostFileBytes leaves 16 bytes for each name of the longest host list; see docs/limits.md.
+const MaxHostFileBytes = 16 * notation.MaxNames
 
 // hostItems splits a line at white space, and at commas outside brackets.
 func hostItems(line string) []string {

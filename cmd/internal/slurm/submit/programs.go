@@ -3,11 +3,11 @@ package submit
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/ops/smallfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
@@ -34,14 +34,7 @@ func Programs(path string, tasks uint32, more ...string) ([]*apiv1.RankProgram, 
 	if tasks > notation.MaxIndexes {
 		return nil, fatal("%d tasks are too many: a step has at most %d", tasks, notation.MaxIndexes)
 	}
-	info, err := os.Stat(path)
-	if err == nil && info.Size() > maxProgramsBytes {
-		err = fmt.Errorf("it has %d bytes; at most %d are read", info.Size(), maxProgramsBytes)
-	}
-	var data []byte
-	if err == nil {
-		data, err = os.ReadFile(path)
-	}
+	data, err := smallfile.Read(path, maxProgramsBytes)
 	if err != nil {
 		return nil, fatal("Unable to open configuration file %s: %v", path, err)
 	}

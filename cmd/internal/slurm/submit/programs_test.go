@@ -60,7 +60,7 @@ func TestMistakesInSuchAFileAreSaidWithTheirLine(t *testing.T) {
 	if _, err := Programs("/no/such/file", 1); err == nil || !strings.HasPrefix(err.Error(), "Unable to open configuration file /no/such/file: ") {
 		t.Error(err)
 	}
-	if _, err := Programs(config(t, strings.Repeat("#", maxProgramsBytes+1)), 1); err == nil || !strings.Contains(err.Error(), "at most 1048576 are read") {
+	if _, err := Programs(config(t, strings.Repeat("#", maxProgramsBytes+1)), 1); err == nil || !strings.Contains(err.Error(), "is larger than 1 MiB") {
 		t.Error(err)
 	}
 }

@@ -1,13 +1,13 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net"
 	"os"
@@ -22,6 +22,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/ops/atomicfile"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/smallfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/roles"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -92,7 +93,7 @@ func gatherLogin(ctx context.Context, a *cli.App, args []string, options loginOp
 	switch {
 	case options.caFile != "":
 		var content []byte
-		content, err = os.ReadFile(options.caFile)
+		content, err = smallfile.Read(options.caFile, smallfile.MaxCredentialBytes)
 		given.CAPEM = string(content)
 	case len(options.fingerprints) > 0:
 		given.CAPEM, err = fetchCA(ctx, a, given.Controllers, options.fingerprints)
@@ -117,10 +118,8 @@ func readLoginInput(a *cli.App, path string) (given login.Login, err error) {
 		fmt.Fprint(a.ErrOut, "Token: ")
 		content, err = term.ReadPassword(int(file.Fd()))
 		fmt.Fprintln(a.ErrOut)
-	} else if path == "" || path == "-" {
-		content, err = io.ReadAll(io.LimitReader(a.In, maxLoginInputBytes))
 	} else {
-		content, err = os.ReadFile(path)
+		content, err = smallfile.ReadArgument(cmp.Or(path, "-"), a.In, maxLoginInputBytes)
 	}
 	if err != nil {
 		return given, fmt.Errorf("read the token: %w", err)

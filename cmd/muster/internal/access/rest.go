@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/rest"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	"github.com/muster-hpc/muster/ops/smallfile"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -87,7 +87,7 @@ func locateCluster(ctx context.Context, a *cli.App, options restOptions) (client
 	if options.caFile == "" {
 		return client.Locate(ctx, client.Config{Socket: a.Socket, Timeout: a.Timeout})
 	}
-	ca, err := os.ReadFile(options.caFile)
+	ca, err := smallfile.Read(options.caFile, smallfile.MaxCredentialBytes)
 	if err == nil {
 		_, err = rpc.Roots(ca)
 	}

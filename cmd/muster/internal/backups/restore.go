@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 
 	"github.com/spf13/cobra"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/hosts"
 	"github.com/muster-hpc/muster/ops/backup"
 	"github.com/muster-hpc/muster/ops/backup/store"
+	"github.com/muster-hpc/muster/ops/smallfile"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -56,7 +56,7 @@ func backupRestoreCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if *caKey != "" {
-			if o.CAKeyPEM, err = os.ReadFile(*caKey); err != nil {
+			if o.CAKeyPEM, err = smallfile.Read(*caKey, smallfile.MaxCredentialBytes); err != nil {
 				return fmt.Errorf("--ca-key: %w", err)
 			}
 		}

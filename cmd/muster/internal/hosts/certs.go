@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
+	"github.com/muster-hpc/muster/ops/smallfile"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -110,23 +109,14 @@ func certsImportKeyCommand(a *cli.App) *cobra.Command {
 }
 
 func readPEMFile(a *cli.App, path string) ([]byte, error) {
-	source := a.In
-	if path != "-" {
-		file, err := os.Open(path)
-		if err != nil {
-			return nil, err
-		}
-		defer file.Close()
-		source = file
-	}
-	data, err := io.ReadAll(io.LimitReader(source, maxPEMBytes+1))
+	data, err := smallfile.ReadArgument(path, a.In, maxPEMBytes)
 	switch {
+	case errors.Is(err, smallfile.ErrTooLarge):
+		return nil, fmt.Errorf("%s has more than %d bytes; give a certificate or key in PEM format", path, maxPEMBytes)
 	case err != nil:
 		return nil, err
 	case len(data) == 0:
 		return nil, fmt.Errorf("%s is empty; give a file in PEM format", path)
-	case len(data) > maxPEMBytes:
-		return nil, fmt.Errorf("%s has more than %d bytes; give a certificate or key in PEM format", path, maxPEMBytes)
 	}
 	return data, nil
 }

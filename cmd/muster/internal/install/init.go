@@ -19,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/ops/backup"
 	"github.com/muster-hpc/muster/ops/enroll"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/smallfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -104,11 +105,11 @@ func loadSiteCA(certFile, keyFile string) (*pki.CA, error) {
 	if certFile == "" || keyFile == "" {
 		return nil, cli.Usagef("--ca-cert and --ca-key go together: the controllers sign the hosts' certificates with that key")
 	}
-	certPEM, err := os.ReadFile(certFile)
+	certPEM, err := smallfile.Read(certFile, smallfile.MaxCredentialBytes)
 	if err != nil {
 		return nil, fmt.Errorf("--ca-cert: %w", err)
 	}
-	keyPEM, err := os.ReadFile(keyFile)
+	keyPEM, err := smallfile.Read(keyFile, smallfile.MaxCredentialBytes)
 	if err != nil {
 		return nil, fmt.Errorf("--ca-key: %w", err)
 	}

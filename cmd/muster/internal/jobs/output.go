@@ -3,8 +3,8 @@ package jobs
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
-	"io"
 	"os"
 	"strconv"
 	"strings"
@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
+	"github.com/muster-hpc/muster/ops/smallfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -87,18 +88,12 @@ func outputsOf(words []string) ([]byte, error) {
 }
 
 func readOutputs(a *cli.App, file string) ([]byte, error) {
-	var data []byte
-	var err error
-	if file == "-" {
-		data, err = io.ReadAll(io.LimitReader(a.In, 2*maxOutputsRead))
-	} else {
-		data, err = os.ReadFile(file)
+	data, err := smallfile.ReadArgument(file, a.In, maxOutputsRead)
+	if errors.Is(err, smallfile.ErrTooLarge) {
+		return nil, fmt.Errorf("%s has more than %d bytes; a job publishes at most 1 MiB. Write large results to a file and publish its path", file, maxOutputsRead)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the outputs: %w", err)
-	}
-	if len(data) > maxOutputsRead {
-		return nil, fmt.Errorf("%s has more than %d bytes; a job publishes at most 1 MiB. Write large results to a file and publish its path", file, maxOutputsRead)
 	}
 	return data, nil
 }

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,6 +18,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
+	"github.com/muster-hpc/muster/ops/smallfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -77,16 +76,13 @@ func readScript(a *cli.App, wrap string, args []string) (script []byte, name str
 	name = filepath.Base(args[0])
 	if args[0] == "-" {
 		name = "stdin"
-		script, err = io.ReadAll(io.LimitReader(a.In, rpc.MaxScriptBytes+1))
-	} else {
-		script, err = os.ReadFile(args[0])
 	}
-	if err != nil {
-		return nil, "", fmt.Errorf("read the script: %w", err)
-	}
+	script, err = smallfile.ReadArgument(args[0], a.In, rpc.MaxScriptBytes)
 	switch {
-	case len(script) > rpc.MaxScriptBytes:
+	case errors.Is(err, smallfile.ErrTooLarge):
 		return nil, "", fmt.Errorf("%s has more than %d bytes: submit a small script that starts the large one", args[0], rpc.MaxScriptBytes)
+	case err != nil:
+		return nil, "", fmt.Errorf("read the script: %w", err)
 	case !strings.HasPrefix(string(script), "#!"):
 		return nil, "", fmt.Errorf("%s does not begin with #! and a shell: write, for example, #!/bin/bash as its first line", args[0])
 	}
