@@ -271,19 +271,27 @@ func (c *candidate) partitions(prefix string) *doubt {
 	if n, ok := content.NumberAfter(end, "global_steps"); ok && !c.stepKnown {
 		c.step, c.stepKnown = n, true
 	}
-	states, optimizers := gridOf(prefix, models, modelPart), gridOf(prefix, c.matching(prefix, optimizerPart), optimizerPart)
+	optimizerFiles := c.matching(prefix, optimizerPart)
+	states, optimizers := gridOf(prefix, models, modelPart), gridOf(prefix, optimizerFiles, optimizerPart)
 	if len(optimizers.there) == 0 && !c.hasUnpartitionedOptimizer(prefix, models[0]) {
 		return torn("%szero_pp_rank_0_mp_rank_00_optim_states.pt is missing, and no other file has the state of the optimizer", prefix)
 	}
-	shards := max(states.model, optimizers.model)
-	if n, ok := content.NumberAfter(end, "mp_world_size"); ok {
-		shards = max(shards, int(min(n, maxFiles)))
+	modelRanks, hasModelRanks := content.NumberAfter(end, "mp_world_size")
+	if !hasModelRanks && optimizers.mayNumberSequenceRanks() {
+		return unsure("%s does not say whether mp_rank counts parts of the model or of the sequence", models[0].path)
 	}
+	if modelRanks == 1 { // With Ulysses, DeepSpeed up to 0.19.5 writes the sequence rank as mp_rank.
+		states, optimizers = states.byDataRank(), optimizers.byDataRank()
+	}
+	shards := max(states.model, optimizers.model, int(min(modelRanks, maxFiles)))
 	ranks := optimizers.data
 	if n, ok := content.NumberAfter(end, "dp_world_size"); ok && ranks > 0 {
 		ranks = max(ranks, int(min(n, maxFiles)))
 	} else if c.look.o.Ranks > 0 && ranks > 0 {
 		ranks = max(ranks, c.look.o.Ranks/shards)
+	}
+	if states.partitioned && optimizers.data < ranks {
+		ranks = max(optimizers.data, min(ranks, c.countWriters(end, optimizerFiles[0])))
 	}
 	if data, model, ok := optimizers.gap(ranks, shards); ok {
 		return torn("%szero_pp_rank_%d_mp_rank_%02d_optim_states.pt is missing: %d of %d parts of the optimizer are there",
@@ -301,6 +309,17 @@ func (c *candidate) partitions(prefix string) *doubt {
 		return d
 	}
 	return c.checkAgainstPrevious(prefix, layerPart)
+}
+
+// countWriters returns how many data-parallel ranks save with the third stage of ZeRO; maxFiles if the files do not say. With MiCS, only
+// the first shard group saves. The model's state has its size unless the configuration was given as a path.
+func (c *candidate) countWriters(modelState []byte, optimizer file) int {
+	n, _ := content.NumberAfter(modelState, "mics_shard_size")
+	if n == 0 {
+		head, _ := c.structure(optimizer, 64<<10)
+		n, _ = content.NumberAfter(head, "partition_count")
+	}
+	return int(min(cmp.Or(n, maxFiles), maxFiles))
 }
 
 // hasUnpartitionedOptimizer tells whether the optimizer was saved without ZeRO: in the state of the model, or with experts in
@@ -331,6 +350,20 @@ func gridOf(prefix string, files []file, re *regexp.Regexp) grid {
 		g.data, g.model, g.partitioned = max(g.data, data+1), max(g.model, model+1), g.partitioned || err == nil
 	}
 	return g
+}
+
+// mayNumberSequenceRanks reports whether every data-parallel rank has one part, although there are several model-parallel ranks.
+func (g grid) mayNumberSequenceRanks() bool {
+	return g.model > 1 && len(g.there) == g.data && len(g.byDataRank().there) == g.data
+}
+
+// byDataRank returns the grid without its model-parallel ranks.
+func (g grid) byDataRank() grid {
+	merged := grid{there: map[[2]int]bool{}, data: g.data, model: min(g.model, 1), partitioned: g.partitioned}
+	for ranks := range g.there {
+		merged.there[[2]int{ranks[0], 0}] = true
+	}
+	return merged
 }
 
 // gap returns the first rank whose part is missing.
