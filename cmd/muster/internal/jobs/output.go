@@ -2,12 +2,11 @@ package jobs
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
-	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -35,8 +34,9 @@ func outputSet(a *cli.App) *cobra.Command {
 		Use: "set KEY=VALUE… | --json FILE", Short: "Publish results from inside a job",
 		Long: `Publish results of the current job. New keys are added to the results published so far; existing keys are replaced.
 
-A VALUE that is a JSON number, true or false keeps that type; any other VALUE is a string. To publish lists or objects,
-pass a JSON object with --json FILE ("-" reads stdin). A null value in that object deletes the key.`,
+true and false keep their type, and so does a number that reads back as the same text. Any other VALUE, such as 1.10 or
+1234e56, is a string. KEY:=JSON publishes a value of any type, as in accuracy:=0.90. So does a JSON object with --json FILE
+("-" reads stdin). A null value deletes the key.`,
 		Example: "  muster output set checkpoint=/data/run7/final loss=0.25\n  echo '{\"layers\": [1, 2]}' | muster output set --json -",
 		RunE: func(c *cobra.Command, args []string) error {
 			if (len(args) == 0) == (file == "") {
@@ -46,7 +46,7 @@ pass a JSON object with --json FILE ("-" reads stdin). A null value in that obje
 			if in.Attempt == 0 {
 				return cli.Usagef("output set must run inside a job: MUSTER_JOB_ID and MUSTER_ATTEMPT are not set")
 			}
-			object, err := outputsOf(args)
+			object, err := outputsOf(args, a.ErrOut)
 			if file != "" {
 				object, err = readOutputs(a, file)
 			}
@@ -64,27 +64,6 @@ pass a JSON object with --json FILE ("-" reads stdin). A null value in that obje
 	// It takes the place of the flag of all commands, which prints JSON: this one prints nothing.
 	c.Flags().StringVar(&file, "json", "", "`file` with a JSON object; - means stdin")
 	return c
-}
-
-// outputsOf makes an object of words KEY=VALUE.
-func outputsOf(words []string) ([]byte, error) {
-	object := map[string]json.RawMessage{}
-	for _, word := range words {
-		key, value, ok := strings.Cut(word, "=")
-		if !ok || key == "" {
-			return nil, cli.Usagef("%q is not of the form KEY=VALUE", word)
-		}
-		raw := json.RawMessage(value)
-		if _, err := strconv.ParseFloat(value, 64); value != "true" && value != "false" && (err != nil || !json.Valid(raw)) {
-			text, err := json.Marshal(value)
-			if err != nil {
-				return nil, fmt.Errorf("write %s: %w", key, err)
-			}
-			raw = text
-		}
-		object[key] = raw
-	}
-	return json.Marshal(object)
 }
 
 func readOutputs(a *cli.App, file string) ([]byte, error) {
@@ -114,9 +93,17 @@ func outputGet(a *cli.App) *cobra.Command {
 				return err
 			}
 			return a.WithClient(c.Context(), func(api *client.Client) error {
-				answer, err := api.Jobs().GetOutputs(c.Context(), &apiv1.GetOutputsRequest{JobId: id, ArrayIndex: element, Unfinished: unfinished})
+				request := &apiv1.GetOutputsRequest{JobId: id, ArrayIndex: element, Unfinished: unfinished}
+				answer, err := api.Jobs().GetOutputs(c.Context(), request)
 				if err != nil {
 					return err
+				}
+				if len(answer.Json) == 0 && !unfinished && hasUnfinishedOutputs(c.Context(), api, request) {
+					message := fmt.Sprintf("job %s has not ended, and its outputs appear when it completes; to read them now, add --unfinished", args[0])
+					if len(args) == 2 {
+						return errors.New(message)
+					}
+					fmt.Fprintln(a.ErrOut, "muster:", message)
 				}
 				return printOutputs(a, args, answer.Json)
 			})
@@ -124,6 +111,12 @@ func outputGet(a *cli.App) *cobra.Command {
 	}
 	c.Flags().BoolVar(&unfinished, "unfinished", false, "include results of a running job, which are final only if the job succeeds")
 	return c
+}
+
+// hasUnfinishedOutputs reports whether the running attempt of a job has published something.
+func hasUnfinishedOutputs(ctx context.Context, api *client.Client, job *apiv1.GetOutputsRequest) bool {
+	answer, err := api.Jobs().GetOutputs(ctx, &apiv1.GetOutputsRequest{JobId: job.JobId, ArrayIndex: job.ArrayIndex, Unfinished: true})
+	return err == nil && len(answer.Json) > 0
 }
 
 // printOutputs prints an object, or the value that args[1] names: text as it is, everything else as JSON.

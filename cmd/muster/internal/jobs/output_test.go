@@ -2,19 +2,20 @@ package jobs
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 )
 
 func TestOutputsOfWords(t *testing.T) {
-	got, err := outputsOf([]string{"loss=0.250", "name=a<b & c", "ok=true", "id=007", "none=null", "inf=Inf", "eq=a=b", "empty="})
+	got, err := outputsOf([]string{"loss:=0.250", "name=a<b & c", "ok=true", "id=007", "none=null", "inf=Inf", "eq=a=b", "empty="}, t.Output())
 	want := `{"empty":"","eq":"a=b","id":"007","inf":"Inf","loss":0.250,"name":"a\u003cb \u0026 c","none":"null","ok":true}`
 	if err != nil || string(got) != want {
 		t.Errorf("%s, %v; want %s", got, err, want)
 	}
-	for _, bad := range []string{"a", "=1"} {
-		if _, err := outputsOf([]string{bad}); err == nil {
+	for _, bad := range []string{"a", "=1", ":=1", "a:=x", "a=\xff"} {
+		if _, err := outputsOf([]string{bad}, t.Output()); err == nil {
 			t.Errorf("%q was taken", bad)
 		}
 	}
@@ -25,5 +26,19 @@ func TestOutputsOfWords(t *testing.T) {
 	}
 	if err := printOutputs(a, []string{"17", "nosuch"}, nil); err == nil {
 		t.Error("a value that is not there was printed")
+	}
+}
+
+func TestAWordIsANumberOnlyIfItReadsBackTheSame(t *testing.T) {
+	for quote, values := range map[string][]string{
+		"":  {"0", "-3", "3.0", "0.25", "0.00001", "1e-05", "2.5e+20", "0.30000000000000004", "9007199254740991"},
+		`"`: {"1234e56", "1E3", "1.10", "0.250", "-0", "1e999", "9007199254740993", "100000000000000000000", "0.1234567890123456789", " 1", "1\n"},
+	} {
+		for _, value := range values {
+			got, err := outputsOf([]string{"v=" + value}, t.Output())
+			if want := `{"v":` + quote + strings.ReplaceAll(value, "\n", `\n`) + quote + "}"; err != nil || string(got) != want {
+				t.Errorf("%s, %v; want %s", got, err, want)
+			}
+		}
 	}
 }
