@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -100,6 +99,7 @@ func printLogs(ctx context.Context, a *cli.App, c *client.Client, r logRequest) 
 	if r.attempt == 0 {
 		r.attempt = max(job.Status.Attempt, 1)
 	}
+	hasFoundStep := !r.stepGiven
 	for ; ; r.attempt++ {
 		job, err := awaitAttempt(ctx, c, r.job, r.attempt, func(j *apiv1.Job) {
 			fmt.Fprintf(a.ErrOut, "muster: job %d is pending: %s\n", j.Id, describe.JobReason(j))
@@ -107,42 +107,79 @@ func printLogs(ctx context.Context, a *cli.App, c *client.Client, r logRequest) 
 		if err != nil {
 			return err
 		}
-		if job.Status.Attempt >= r.attempt {
-			if err := followAttempt(ctx, a, c, r, job, printer); err != nil {
-				return err
-			}
+		hasStep, err := awaitStep(ctx, c, r)
+		if hasStep {
+			hasFoundStep = true
+			err = followAttempt(ctx, a, c, r, job, printer)
+		}
+		isCut := errors.Is(err, errOutputCut) // Another attempt may follow.
+		if err != nil && !isCut {
+			return err
 		}
 		if job, err = awaitDecision(ctx, c, r.job, r.attempt); err != nil {
 			return err
 		}
-		if only || describe.HasEnded(job) && job.Status.Attempt <= r.attempt {
+		switch isLast := only || describe.HasEnded(job) && job.Status.Attempt <= r.attempt; {
+		case !isLast:
+			fmt.Fprintln(a.ErrOut, "muster:", recovery.Again(r.job, describe.JobReason(job)))
+		case isCut:
+			return &cli.ExitError{Code: cli.ExitFailed}
+		case !hasFoundStep:
+			return fmt.Errorf("there is no step %s; `sacct -j %d` lists the job's steps", r.word, r.job)
+		default:
 			return nil
 		}
-		fmt.Fprintln(a.ErrOut, "muster:", recovery.Again(r.job, describe.JobReason(job)))
 	}
 }
 
-// followAttempt prints the output of one attempt until its step has ended. An attempt that ended before the step was
-// made has no output.
+// errOutputCut says that output of an attempt is out of reach, which the user has been told.
+var errOutputCut = errors.New("output is missing")
+
+// stepWaitMs is how late the end of an attempt is noticed that has not made the step.
+const stepWaitMs = 1000
+
+// awaitStep waits until an attempt has made the step, or has ended without it. A script makes its steps when it gets to them.
+func awaitStep(ctx context.Context, c *client.Client, r logRequest) (exists bool, _ error) {
+	for {
+		answer, err := c.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: r.job})
+		if err != nil {
+			return false, err
+		}
+		request := &apiv1.GetStepRequest{JobId: r.job, StepId: r.step, Attempt: r.attempt}
+		isOver := isDecided(answer.Job, r.attempt)
+		if !isOver {
+			request.WaitBeginMs = stepWaitMs
+		}
+		_, err = c.Jobs().GetStep(ctx, request)
+		if rpc.Reason(err) != "STEP_UNKNOWN" {
+			return err == nil, err
+		}
+		if isOver {
+			return false, nil
+		}
+	}
+}
+
+// isDecided reports whether it is known what follows an attempt: the job's end, or another attempt.
+func isDecided(job *apiv1.Job, attempt uint32) bool {
+	return describe.HasEnded(job) || job.Status.Attempt > attempt || job.Status.State == apiv1.JobState_JOB_STATE_PENDING
+}
+
+// followAttempt prints the output of one attempt until its step has ended.
 func followAttempt(ctx context.Context, a *cli.App, c *client.Client, r logRequest, job *apiv1.Job, printer *joblogs.Printer) error {
 	// Within the cluster, the tasks of a running step stream from their nodes: that does not load the controllers.
 	if !c.IsRemote() && r.step != record.BatchStep && !describe.HasEnded(job) {
 		return followOnNodes(ctx, a, c, r)
 	}
 	err := printer.Follow(ctx, r.attempt)
-	neverRan := errors.Is(err, joblogs.ErrNotStarted) || rpc.Reason(err) == "STEP_UNKNOWN"
 	switch {
 	case joblogs.IsUnsupported(err):
 		return followOnNodes(ctx, a, c, r)
-	case neverRan && !r.stepGiven:
+	case errors.Is(err, joblogs.ErrNotStarted):
 		return nil
 	case rpc.Reason(err) == rpc.ReasonLogUnavailable:
-		// The output of this attempt is out of reach, but another attempt may follow.
 		fmt.Fprintln(a.ErrOut, "muster:", rpc.Sentence(err))
-		job, err = awaitDecision(ctx, c, r.job, r.attempt)
-		if err == nil && describe.HasEnded(job) && job.Status.Attempt <= r.attempt {
-			return &cli.ExitError{Code: cli.ExitFailed}
-		}
+		return errOutputCut
 	}
 	return err
 }
@@ -157,13 +194,7 @@ func followOnNodes(ctx context.Context, a *cli.App, c *client.Client, r logReque
 	}
 	outcome, err := launch.Attach(ctx, c, o)
 	if err == nil && outcome.Cut {
-		return &cli.ExitError{Code: cli.ExitFailed}
-	}
-	if err != nil && !r.stepGiven {
-		job, lookErr := c.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: r.job})
-		if lookErr == nil && !slices.ContainsFunc(job.Steps, func(s *apiv1.Step) bool { return s.Attempt == r.attempt && s.Id == r.step }) {
-			return nil
-		}
+		return errOutputCut
 	}
 	return err
 }
