@@ -29,6 +29,7 @@ func TestWhatTasksWriteReachesTheUser(t *testing.T) {
 	}{
 		{"many short steps at once lose no output", manyShort},
 		{"muster run and muster logs print the output of all ranks", musterCommands},
+		{"muster logs follows a rank of a step across a restart", followedStep},
 		{"labels are those of the ranks", labels},
 		{"a hundred megabytes of four ranks arrive unchanged", large},
 		{"a slow reader gets every byte, in bounded memory", slowReader},
@@ -76,6 +77,30 @@ func musterCommands(t *testing.T, c *cluster.Cluster) {
 	}
 	if out := c.Run(c.Dir, "muster", "logs", id); out.Code != 0 || out.Stdout != "begin\nend\nbegin\nend\n" {
 		t.Errorf("muster logs: exit %d, %q, %q", out.Code, out.Stdout, out.Stderr)
+	}
+	if kept, err := os.ReadFile(filepath.Join(c.Dir, "muster-"+id, "run0-task1.out")); string(kept) != "begin\nend\n" {
+		t.Errorf("the file of the detached job has %q, %v", kept, err)
+	}
+}
+
+func followedStep(t *testing.T, c *cluster.Cluster) {
+	c.Script("restarts", `#!/bin/bash
+muster output set try=${SLURM_RESTART_COUNT:-0}
+until [ -e following ]; do sleep 0.1; done
+sleep 1
+srun sh -c 'echo rank $SLURM_PROCID, try ${SLURM_RESTART_COUNT:-0}'
+[ -n "$SLURM_RESTART_COUNT" ] || { scontrol requeue $SLURM_JOB_ID; sleep 600; }
+`)
+	id := c.Must(c.Dir, "sbatch", "--parsable", "-N2", "restarts")
+	c.Eventually(cluster.Slack(time.Minute), "an output of the running job is explained", func() bool {
+		return strings.Contains(c.Run(c.Dir, "muster", "output", "get", id, "try").Stderr, "appear when it completes")
+	})
+	c.Script("following", "")
+	if out := c.Run(c.Dir, "muster", "logs", "-f", "--rank=1", id+".0"); out.Code != 0 || out.Stdout != "rank 1, try 0\nrank 1, try 1\n" {
+		t.Errorf("exit %d, %q, %q", out.Code, out.Stdout, out.Stderr)
+	}
+	if out := c.Run(c.Dir, "muster", "logs", "-f", id+".7"); out.Code != 1 || !strings.Contains(out.Stderr, "there is no step") {
+		t.Errorf("a step that never was: exit %d, %q", out.Code, out.Stderr)
 	}
 }
 

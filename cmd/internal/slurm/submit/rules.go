@@ -42,6 +42,7 @@ var jobRules = []rule{
 	{Sbatch, refuseRemoteExportFile},
 	{slurmCommands, finishArbitraryDistribution},
 	{Sbatch, makeFilePatternsAbsolute},
+	{MusterRun, nameDetachedFiles},
 	{allCommands, bindGPUsPerTask},
 	{allCommands, warnOfEarlySignal},
 	{allCommands, fillRecovery},
@@ -183,6 +184,20 @@ func makeFilePatternsAbsolute(j *job) error {
 	j.StdoutPath = Pattern(j.WorkDir, discardNone(j.StdoutPath))
 	j.StderrPath = Pattern(j.WorkDir, discardNone(j.StderrPath))
 	j.StdinPath = Pattern(j.WorkDir, discardNone(j.StdinPath))
+	return nil
+}
+
+// detachedFiles keeps the output of each task and restart apart, as a node's spool does.
+const detachedFiles = "muster-%j/run%r-task%t"
+
+// nameDetachedFiles gives output files to a job that no terminal follows. A node keeps spooled output only for a while.
+func nameDetachedFiles(j *job) error {
+	switch isDetached := j.options.Has("detach"); {
+	case !isDetached && j.StdoutPath != "":
+		return refused("--output needs --detach; without it, redirect the command's output")
+	case isDetached && j.StdoutPath == "":
+		j.StdoutPath, j.StderrPath = detachedFiles+".out", detachedFiles+".err"
+	}
 	return nil
 }
 

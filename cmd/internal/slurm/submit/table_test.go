@@ -116,6 +116,9 @@ func exampleOf(c Command, r *row) (word string, prerequisites []string) {
 	if r.name == "no-requeue" && c == MusterRun {
 		prerequisites = []string{"--detach"} // an attached job does not restart anyway
 	}
+	if r.name == "output" && c == MusterRun {
+		prerequisites = []string{"--detach"}
+	}
 	if r.arity() == option.Required || r.example != "" {
 		return "--" + r.name + "=" + cmp.Or(r.example, "2"), prerequisites
 	}
