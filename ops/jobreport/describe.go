@@ -3,27 +3,11 @@ package jobreport
 import (
 	"cmp"
 	"fmt"
-	"strconv"
 	"strings"
 
-	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 )
-
-// Name returns a job's id as people write it: "17", "17_3", "17_[5-999]". width bounds the list of indexes.
-func Name(j *apiv1.Job, width int) string {
-	array := j.GetStatus().GetArrayJobId()
-	set, err := indexes.Read(j.GetStatus().GetArrayIndexes())
-	switch {
-	case array == 0 || err != nil:
-		return strconv.Itoa(int(j.GetId()))
-	case set.Count() == 1:
-		return strconv.Itoa(int(array)) + "_" + set.String()
-	default:
-		return strconv.Itoa(int(array)) + "_[" + set.List(width) + "]"
-	}
-}
 
 // StepEnd sums up the exits of a step that are not 0.
 func StepEnd(s *apiv1.Step) string {

@@ -1,6 +1,7 @@
 package jobreport
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -36,15 +37,8 @@ func Loss(attempt *apiv1.Attempt, resume *apiv1.ResumePoint) (steps, seconds uin
 	if attempt.StartTime == nil {
 		return 0, 0
 	}
-	from, until := attempt.StartTime.AsTime(), attempt.EndTime
-	if attempt.FaultTime != nil {
-		until = attempt.FaultTime
-	}
-	if resume.GetAttempt() == attempt.Number && resume.SaveTime != nil {
-		from = resume.SaveTime.AsTime()
-	}
-	if until != nil && until.AsTime().After(from) {
-		seconds = uint64(until.AsTime().Sub(from) / time.Second)
+	if until := cmp.Or(attempt.FaultTime, attempt.EndTime); until != nil {
+		seconds = uint64(checkpoint.LostWork([]*apiv1.Attempt{attempt}, resume, until.AsTime()) / time.Second)
 	}
 	if reached := attempt.Progress.GetStep(); reached > resume.GetStep() && areStepsComparable(attempt, resume) {
 		steps = reached - resume.GetStep()

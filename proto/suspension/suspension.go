@@ -30,7 +30,12 @@ func Total(s *apiv1.Suspension, until time.Time) time.Duration {
 
 // Ran returns for how long an attempt that was started has run until a time: what counts against its time limit, and as use.
 func Ran(a *apiv1.Attempt, until time.Time) time.Duration {
-	return until.Sub(a.GetStartTime().AsTime()) - Total(a.GetSuspension(), until)
+	return Elapsed(a.GetStartTime().AsTime(), until, a.GetSuspension())
+}
+
+// Elapsed is Ran for callers that have only the times and the suspension.
+func Elapsed(start, until time.Time, s *apiv1.Suspension) time.Duration {
+	return until.Sub(start) - Total(s, until)
 }
 
 // LimitNotice returns the notice of an attempt's time limit, which holds from its time on. It is nil if the attempt gets none, or is

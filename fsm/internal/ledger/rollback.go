@@ -19,21 +19,6 @@ import (
 // maxListedSteps bounds the steps in a refusal.
 const maxListedSteps = 10
 
-// possibleTargets returns copies of the entries that a job can be rolled back to: those of its present branch, and then the others.
-func possibleTargets(v *state.View, job *apiv1.Job) []*apiv1.Checkpoint {
-	var all []*apiv1.Checkpoint
-	for _, c := range v.Ledger(job.Id) {
-		c = state.CopyCheckpoint(c)
-		c.Skipped, c.Abandoned = false, false
-		all = append(all, c)
-	}
-	targets := slices.Concat(checkpoint.Candidates(v.Ledger(job.Id), job.Spec.Checkpoint), checkpoint.Candidates(all, job.Spec.Checkpoint))
-	if slices.ContainsFunc(targets, func(c *apiv1.Checkpoint) bool { return !c.WeightsOnly }) { // A full training state always goes first.
-		targets = slices.DeleteFunc(targets, (*apiv1.Checkpoint).GetWeightsOnly)
-	}
-	return targets
-}
-
 func findStep(entries []*apiv1.Checkpoint, step uint64) *apiv1.Checkpoint {
 	if i := slices.IndexFunc(entries, func(c *apiv1.Checkpoint) bool { return c.Step == step }); i >= 0 {
 		return entries[i]
@@ -43,12 +28,12 @@ func findStep(entries []*apiv1.Checkpoint, step uint64) *apiv1.Checkpoint {
 
 // RollbackTarget returns the checkpoint of a step that a rollback would resume from; nil if there is none.
 func RollbackTarget(v *state.View, job *apiv1.Job, step uint64) *apiv1.Checkpoint {
-	return findStep(possibleTargets(v, job), step)
+	return findStep(checkpoint.RollbackTargets(v.Ledger(job.Id), job.Spec.Checkpoint), step)
 }
 
 // CheckRollback refuses a step that has no checkpoint to resume from.
 func CheckRollback(v *state.View, job *apiv1.Job, step uint64) *apiv1.ErrorDetail {
-	targets := possibleTargets(v, job)
+	targets := checkpoint.RollbackTargets(v.Ledger(job.Id), job.Spec.Checkpoint)
 	if findStep(targets, step) != nil {
 		return nil
 	}

@@ -222,7 +222,7 @@ func (r *Row) Used() int64 {
 	if value.Ended(status.GetState()) {
 		end = At(status.GetEndTime())
 	}
-	return max(0, int64((end.Sub(start)-r.Suspended())/time.Second))
+	return max(0, int64(suspension.Elapsed(start, end, status.GetSuspension())/time.Second))
 }
 
 // TimeLimit writes the limit with the given form of durations.

@@ -19,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
+	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 	"github.com/muster-hpc/muster/rpc/errdetail"
@@ -110,52 +111,8 @@ func checkpointRow(e *apiv1.Checkpoint, resume bool) []string {
 	}
 }
 
-// checkpointState is whether a checkpoint can be resumed from, what else is to be known of it, and why it is not complete.
 func checkpointState(e *apiv1.Checkpoint, resume bool) string {
-	words := []string{strings.ToLower(strings.TrimPrefix(e.Verdict.String(), "CHECKPOINT_VERDICT_"))}
-	if isEarlierSave(e) {
-		words = []string{"replaced"}
-	}
-	for _, mark := range []struct {
-		set  bool
-		word string
-	}{{e.Torn, "torn"}, {e.Pruned, "removed"}, {e.Pinned, "pinned"}, {e.Regressed, "older step again"},
-		{e.WeightsOnly, "weights only"}, {e.Excluded, "not resumed from"}, {e.Skipped, "skipped"}, {e.Abandoned, "abandoned"},
-		{e.AsidePath != "", "set aside"}, {e.Restored, "restored"}, {resume, "resume"}} {
-		if mark.set {
-			words = append(words, mark.word)
-		}
-	}
-	words = append(words, describeWeights(e)...)
-	if e.Evaluation != nil {
-		words = append(words, describeEvaluation(e.Evaluation))
-	}
-	if origin := originText(e); origin != "" {
-		words = append(words, origin)
-	}
-	text := strings.Join(words, ", ")
-	for _, why := range []string{e.SkipMessage, e.Reason, e.AsideMessage} {
-		if why != "" {
-			text += " (" + value.Safe(why) + ")"
-		}
-	}
-	return text
-}
-
-// originText says which other job has to do with a checkpoint; "" if none has.
-func originText(e *apiv1.Checkpoint) string {
-	isForeign := e.Origin == apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_FOREIGN
-	switch {
-	case isForeign && e.OtherJobId == 0:
-		return "older than the job"
-	case isForeign:
-		return fmt.Sprintf("of job %d", e.OtherJobId)
-	case e.Shared:
-		return fmt.Sprintf("shared with job %d", e.OtherJobId)
-	case e.Excluded && e.OtherJobId != 0:
-		return fmt.Sprintf("possibly of job %d", e.OtherJobId)
-	}
-	return ""
+	return value.Safe(jobreport.SaveState(e, resume))
 }
 
 // size writes bytes with one decimal place.
@@ -461,20 +418,6 @@ func inspectPath(ctx context.Context, a *cli.App, path string) error {
 		err = &cli.ExitError{Code: cli.ExitFailed}
 	}
 	return err
-}
-
-// describeWeights says what is known about a divergence before a checkpoint, if anything.
-func describeWeights(e *apiv1.Checkpoint) []string {
-	switch {
-	case e.Pruned || e.Torn:
-	case e.Weights == apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_NAN:
-		return []string{"diverged"}
-	case e.Weights == apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_FINITE:
-		return []string{"weights sampled"}
-	case e.FiniteLossFollowed:
-		return []string{"finite loss"}
-	}
-	return nil
 }
 
 // commitSampled commits an entry, without its weights if the controllers are too old to know that field.

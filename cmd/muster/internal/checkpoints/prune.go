@@ -17,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
+	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -141,7 +142,7 @@ func pruneNamed(ctx context.Context, a *cli.App, api *client.Client, of *chosen,
 		return err
 	}
 	for _, e := range of.allSaves() {
-		if path, _ := filepath.Abs(name); isEarlierSave(e) && path == e.AsidePath {
+		if path, _ := filepath.Abs(name); jobreport.IsEarlierSave(e) && path == e.AsidePath {
 			decision := &apiv1.RetentionDecision{Checkpoint: e, Remove: true, Message: "the earlier save that was set aside"}
 			return carryOutPrune(ctx, a, api, of, []*apiv1.RetentionDecision{decision}, dry)
 		}
@@ -161,7 +162,8 @@ func pruneNamed(ctx context.Context, a *cli.App, api *client.Client, of *chosen,
 		return fmt.Errorf("%s is, or contains, a --checkpoint-dir of job %d and is not removed: name a checkpoint inside it", entry.Path, of.job.Id)
 	}
 	if checkpoint.AwaitsEvaluation(entry) {
-		return fmt.Errorf("%s is %s: wait for the evaluation, or cancel its job", entry.Path, describeEvaluation(entry.Evaluation))
+		return fmt.Errorf("%s is %s: wait for the evaluation, or cancel its job", entry.Path,
+			value.Safe(jobreport.EvaluationState(entry.Evaluation)))
 	}
 	if entry.Pinned {
 		return fmt.Errorf("%s is pinned: run `muster checkpoint unpin %d %s` first", entry.Path, of.job.Id, name)
@@ -207,7 +209,7 @@ func updateCheckpoint(ctx context.Context, api *client.Client, request *apiv1.Up
 }
 
 func recordPruned(ctx context.Context, api *client.Client, job uint32, entry *apiv1.Checkpoint) error {
-	if isEarlierSave(entry) {
+	if jobreport.IsEarlierSave(entry) {
 		return forgetAside(ctx, api, entry)
 	}
 	return updateCheckpoint(ctx, api, &apiv1.UpdateCheckpointRequest{

@@ -15,6 +15,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
+	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -46,10 +47,6 @@ func earlierSaves(e *apiv1.Checkpoint) (saves []*apiv1.Checkpoint) {
 		})
 	}
 	return saves
-}
-
-func isEarlierSave(e *apiv1.Checkpoint) bool {
-	return e.AsidePath != "" && e.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNSPECIFIED
 }
 
 // allSaves returns the ledger with each entry's earlier saves before it.
@@ -118,7 +115,7 @@ func (c *chosen) restore(ctx context.Context, api *client.Client, e *apiv1.Check
 // forgetAside records that a save is no longer set aside.
 func forgetAside(ctx context.Context, api *client.Client, e *apiv1.Checkpoint) error {
 	request := &apiv1.UpdateCheckpointRequest{JobId: e.JobId, Path: e.Path, Change: &apiv1.UpdateCheckpointRequest_Restored{Restored: true}}
-	if isEarlierSave(e) {
+	if jobreport.IsEarlierSave(e) {
 		request.Path = e.AsidePath
 	}
 	return updateCheckpoint(ctx, api, request)

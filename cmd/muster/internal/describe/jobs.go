@@ -6,8 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/ops/jobreport"
@@ -75,14 +73,14 @@ func RunTime(st *apiv1.JobStatus, now time.Time) string {
 	if st.StartTime == nil || st.State == apiv1.JobState_JOB_STATE_PENDING {
 		return ""
 	}
-	return Elapsed(timestamppb.New(st.StartTime.AsTime().Add(suspension.Total(st.Suspension, now))), st.EndTime, now)
+	if st.EndTime != nil && !st.EndTime.AsTime().Before(st.StartTime.AsTime()) {
+		now = st.EndTime.AsTime()
+	}
+	return Duration(suspension.Elapsed(st.StartTime.AsTime(), now, st.Suspension))
 }
 
-// elementsShown is how long a list of elements in a table may be.
-const elementsShown = 24
-
 // JobName is a job's id as people write it: "17", "17_3", "17_[5-999]".
-func JobName(j *apiv1.Job) string { return jobreport.Name(j, elementsShown) }
+func JobName(j *apiv1.Job) string { return jobreport.Name(j) }
 
 // NoticeTimeLeft is the time until the end that was announced, at least 0.
 func NoticeTimeLeft(n *apiv1.Notice, now time.Time) time.Duration {

@@ -22,7 +22,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
 	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/policy"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
 	"github.com/muster-hpc/muster/rpc/errdetail"
 )
@@ -142,6 +142,10 @@ func (r *restart) send(ctx context.Context, api *client.Client, id uint32) error
 			return err
 		}
 	}
+	var saves *apiv1.ListCheckpointsResponse
+	if r.request.FromStep != nil { // The rollback removes the marks of its save. Without them it goes on all the same.
+		saves, _ = api.Checkpoints().ListCheckpoints(ctx, &apiv1.ListCheckpointsRequest{JobId: id})
+	}
 	attempt := recovery.Find(os.Getenv).AttemptOf(id)
 	if attempt != 0 {
 		ctx = recovery.OutlastOwnEnd(ctx)
@@ -157,7 +161,7 @@ func (r *restart) send(ctx context.Context, api *client.Client, id uint32) error
 	}
 	return r.app.ReportChange(answer, answer.Refusals, func() {
 		if len(answer.Refusals) == 0 {
-			r.describeResult(ctx, api, before, spec)
+			r.describeResult(ctx, api, before, spec, saves.GetCheckpoints())
 		}
 	})
 }
@@ -254,19 +258,8 @@ func changedDirectives(table *option.Table, name string, oldScript, newScript []
 	return changed, ignored, nil
 }
 
-// describeWait promises a save only if the running code has made one at an earlier notice.
-func describeWait(protection *apiv1.Protection, left time.Duration) string {
-	switch check := jobreport.FindCheck(protection, apiv1.ProtectionCheck_QUESTION_NOTICE); check.GetAnswer() {
-	case apiv1.ProtectionCheck_ANSWER_YES:
-		return fmt.Sprintf(" when it has saved, or in %s", left)
-	case apiv1.ProtectionCheck_ANSWER_NO:
-		return fmt.Sprintf(" within %s; it did not save and exit at its last notice, so it may lose work; %s", left, check.Remedy)
-	default:
-		return fmt.Sprintf(" when it exits, or in %s; it has not yet been seen to save at a notice", left)
-	}
-}
-
-func (r *restart) describeResult(ctx context.Context, api *client.Client, before *apiv1.GetJobResponse, spec *apiv1.JobSpec) {
+func (r *restart) describeResult(ctx context.Context, api *client.Client, before *apiv1.GetJobResponse, spec *apiv1.JobSpec,
+	ledger []*apiv1.Checkpoint) {
 	id, out := before.Job.Id, r.app.Out
 	if r.isRepeated(before) {
 		fmt.Fprintf(out, "Job %d has had this request already\n", id)
@@ -282,12 +275,22 @@ func (r *restart) describeResult(ctx context.Context, api *client.Client, before
 			continue
 		}
 		if left := describe.NoticeTimeLeft(at.Notice, time.Now()); left > time.Second {
-			text += describeWait(before.Protection, left.Round(time.Second))
+			text += jobreport.RestartWait(before.Protection, left.Round(time.Second).String())
 		}
 	}
 	fmt.Fprintln(out, text)
-	setsAside := len(spec.Checkpoint.GetDirectories()) > 0 && policy.Acts(spec, policy.BadSave)
-	if r.request.FromStep != nil && len(spec.Checkpoint.GetResumeArgs()) == 0 && !setsAside {
-		fmt.Fprintln(r.app.ErrOut, "muster: note: the job has no --resume-args; its program must load $MUSTER_CHECKPOINT_PATH, not the newest checkpoint that it finds")
+	if r.request.FromStep != nil {
+		r.describeRollback(before, spec, ledger)
+	}
+}
+
+func (r *restart) describeRollback(before *apiv1.GetJobResponse, spec *apiv1.JobSpec, ledger []*apiv1.Checkpoint) {
+	for _, choice := range jobreport.Rollbacks(before, ledger, time.Now()) {
+		if doubt := choice.Doubt(); choice.Save.Step == r.fromStep && doubt != "" {
+			fmt.Fprintf(r.app.ErrOut, "muster: warning: step %d may be a bad choice: %s\n", r.fromStep, notation.Printable(doubt))
+		}
+	}
+	if caveat := jobreport.RollbackCaveat(spec); caveat != "" {
+		fmt.Fprintln(r.app.ErrOut, "muster: note: "+caveat)
 	}
 }

@@ -346,7 +346,7 @@ func jobFields(j *apiv1.Job, now time.Time) *cli.Fields {
 	f.Add("Command", "%s", strings.TrimSpace(strings.TrimPrefix(sp.CommandLine, "(null)")))
 	f.Add("Site options", "%s", value.SiteOptions(sp.TaskOptions))
 	f.Add("Directory", "%s", sp.WorkDir)
-	f.Add("Output", "%s", sp.StdoutPath)
+	f.Add("Output", "%s", jobreport.OutputFile(j))
 	f.Add("Comment", "%s", sp.Comment)
 	return f
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
+	"github.com/muster-hpc/muster/ops/jobreport"
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -102,22 +103,10 @@ func parseJobs(args []string) ([]uint32, error) {
 
 // ParseElement reads a job id, or an element of an array as "17_4".
 func ParseElement(word string) (id uint32, element *uint32, err error) {
-	job, index, found := strings.Cut(word, "_")
-	if found {
-		n, err := strconv.ParseUint(index, 10, 32)
-		if err != nil {
-			return 0, nil, cli.Usagef("invalid job id %q: use 17, or 17_4 for an array element", word)
-		}
-		element = new(uint32(n))
+	if id, element, err = jobreport.ParseName(word); err != nil {
+		return 0, nil, cli.Usagef("%v", err)
 	}
-	ids, err := parseJobs([]string{job})
-	if err == nil && len(ids) != 1 {
-		err = cli.Usagef("%q names %d jobs; give exactly one", word, len(ids))
-	}
-	if err != nil {
-		return 0, nil, err
-	}
-	return ids[0], element, nil
+	return id, element, nil
 }
 
 // FindStep reads "17.0", "17.batch", "17_4.0".

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/ops/console/internal/page"
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
+	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -31,7 +32,7 @@ type action struct {
 	consequence func(*record) string
 	// stopsJob marks a change that ends a running attempt.
 	stopsJob bool
-	// fields returns further inputs of the form. It may be nil.
+	// fields returns further inputs of the form, with the work that each choice loses. It may be nil.
 	fields func(*page.Request, *record) g.Node
 	send   page.JobChange
 }
@@ -126,15 +127,13 @@ func (a action) confirm(r *page.Request) (page.Response, error) {
 	if !a.applies(job, r.Viewer) {
 		return page.Redirect(job.path), nil
 	}
-	losesWork := a.stopsJob && job.isRunning()
 	details := g.Group{ui.Facts(textFact("Name", job.Job.Spec.Name), textFact("User", job.Job.Owner.GetUser()), textFact("Array elements", job.elements)),
 		h.P(g.Text(a.consequence(job))), job.arrayNotice()}
-	if losesWork {
-		details = append(details, ui.Notice(ui.Warning, g.Text(describeUnsavedWork(r, job))))
-	}
 	verb, fields := ui.Capitalize(a.verb), g.Group{ui.HiddenField(elementsField, job.elements)}
 	if a.fields != nil {
 		fields = append(fields, a.fields(r, job))
+	} else if a.stopsJob && job.isRunning() {
+		details = append(details, ui.Notice(ui.Warning, g.Text(describeUnsavedWork(r, job, false))))
 	}
 	return r.Confirm(page.Confirmation{
 		Title: verb + " job " + job.name + "?", Details: details, Fields: fields,
@@ -142,20 +141,23 @@ func (a action) confirm(r *page.Request) (page.Response, error) {
 	}), nil
 }
 
-func describeUnsavedWork(r *page.Request, job *record) string {
+// describeUnsavedWork counts a local checkpoint only for a job that keeps its nodes.
+func describeUnsavedWork(r *page.Request, job *record, keepsNodes bool) string {
 	ledger, err := listCheckpoints(r, job)
 	if err != nil {
 		return "Work since the job's last checkpoint is lost."
 	}
-	since := job.Job.Status.StartTime.AsTime()
-	if ledger.Resume == nil {
-		return fmt.Sprintf("No checkpoint is recorded: up to %s of work is lost.", ui.Duration(r.Clock.Now.Sub(since)))
+	var save *apiv1.ResumePoint
+	if keepsNodes && ledger.Local != nil && ledger.LocalSkipMessage == "" {
+		save = ledger.Local
+	} else if ledger.Resume != nil {
+		save = checkpoint.Point(ledger.Resume)
 	}
-	if saved := checkpoint.Point(ledger.Resume).SaveTime.AsTime(); saved.After(since) {
-		since = saved
+	lost := ui.Duration(jobreport.WorkSince(job.Attempts, save, r.Clock.Now))
+	if save == nil {
+		return fmt.Sprintf("No checkpoint is recorded: up to %s of work is lost.", lost)
 	}
-	return fmt.Sprintf("The last checkpoint is of %s. Unless the job saves when it is stopped, %s of work is lost.",
-		describeSavedStep(ledger.Resume.Step), ui.Duration(r.Clock.Now.Sub(since)))
+	return fmt.Sprintf("The last checkpoint is of %s. Unless the job saves when it is stopped, %s of work is lost.", describeSavedStep(save.Step), lost)
 }
 
 func (a action) perform(r *page.Request) (page.Response, error) {

@@ -11,6 +11,9 @@ import (
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
 	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
+	"github.com/muster-hpc/muster/proto/muster/query/v1/queryv1connect"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // banner is what the person on call should know first: why the job does not train, its first error, and what helps.
@@ -30,6 +33,8 @@ func (v *view) banner() g.Node {
 	case status.Intervention != nil:
 		return renderBanner(ui.Bad, "This job needs a person. "+sentence(status.Intervention.Message),
 			v.interventionError(), v.interventionHelp())
+	case status.Completing && !v.isPending() && last != nil:
+		return v.cleanupBanner(last)
 	case v.isPending() && last != nil && jobreport.Failed(last):
 		message := fmt.Sprintf("The job has not restarted yet. Attempt %d ended %s ago: %s", last.Number,
 			ui.Duration(v.clock.Now.Sub(v.clock.OrNow(last.EndTime))), cmp.Or(last.EndSentence, failureName(last.Failure)))
@@ -40,6 +45,36 @@ func (v *view) banner() g.Node {
 		return renderBanner(ui.Warning, message, nil, nil)
 	}
 	return nil
+}
+
+// cleanupBanner is for an attempt that has ended, but not yet on all its nodes.
+func (v *view) cleanupBanner(last *apiv1.Attempt) g.Node {
+	message := sentence(cmp.Or(last.EndSentence, "the job's tasks are being stopped"))
+	silent := v.findSilentNodes()
+	if silent == "" && !jobreport.Failed(last) {
+		return nil
+	}
+	if silent == "" {
+		return renderBanner(ui.Warning, message+" The job waits for its nodes to confirm that its tasks have ended.", v.firstError(last), nil)
+	}
+	message += fmt.Sprintf(" The job waits for %[1]s to confirm that its tasks have ended there. If %[1]s does not come back, "+
+		"an operator must reboot it, or power it off and run: muster nodes fenced %[1]s --reason TEXT", silent)
+	return renderBanner(ui.Bad, message, v.firstError(last), ui.ButtonLink(ui.WithQuery(ui.NodesPath, nil, "nodes", silent), "Show the nodes"))
+}
+
+// findSilentNodes returns a host list of the nodes that still have the job and do not answer; empty if none is known.
+func (v *view) findSilentNodes() string {
+	answer, _ := queryv1connect.NewNodeMapServiceClient(v.request.API).GetNodeMap(v.request.Context(), &queryv1.GetNodeMapRequest{
+		JobId: v.Job.Id, Statuses: []queryv1.NodeStatus{queryv1.NodeStatus_NODE_STATUS_DOWN, queryv1.NodeStatus_NODE_STATUS_NOT_RESPONDING},
+	})
+	var names []string
+	for _, node := range answer.GetNodes() {
+		if slices.Contains(node.JobIds, v.Job.Id) {
+			names = append(names, node.Name)
+		}
+	}
+	notation.Sort(names)
+	return notation.Fold(names)
 }
 
 func renderBanner(tone ui.Tone, message string, firstError, help g.Node) g.Node {

@@ -69,7 +69,7 @@ func (v *view) details() g.Node {
 		textFact("Capped, because", status.Cap.GetMessage()), textFact("Ends soon", status.EndWarning.GetMessage()),
 		textFact("Recovery", jobreport.Recovery(spec, formatLimit)), images,
 		codeFact("Command", strings.TrimSpace(strings.TrimPrefix(spec.CommandLine, "(null)"))), codeFact("Directory", spec.WorkDir),
-		codeFact("Output", spec.StdoutPath), codeFact("Checkpoints", strings.Join(spec.Checkpoint.GetDirectories(), ", ")))
+		codeFact("Output", jobreport.OutputFile(v.Job)), codeFact("Checkpoints", strings.Join(spec.Checkpoint.GetDirectories(), ", ")))
 	return ui.Columns(h.ID("details"), ui.Section("Job", job), ui.Section("Request", request))
 }
 

@@ -1,9 +1,7 @@
 package jobdetail
 
 import (
-	"fmt"
 	"strconv"
-	"strings"
 
 	g "maragu.dev/gomponents"
 
@@ -33,27 +31,12 @@ type record struct {
 	isPaused bool
 }
 
-// maxNameIndexes bounds the characters of an index list in a job's name.
-const maxNameIndexes = 24
-
 // loadRecord reads the job that the URL names by its id, or as an element of an array.
 func loadRecord(r *page.Request) (*record, error) {
 	word := r.PathValue("id")
-	idText, indexText, isElement := strings.Cut(word, "_")
-	id, err := parseNumber(idText)
-	if _, indexErr := parseNumber(indexText); err != nil || (isElement && indexErr != nil) {
-		return nil, page.NotFound(fmt.Sprintf("%q is not a job id: use a number, or 12_3 for an element of an array", word))
-	}
-	if isElement {
-		filter := &apiv1.JobFilter{Elements: []*apiv1.ArrayElements{{JobId: id, Indexes: indexText}}}
-		list, err := apiv1connect.NewJobServiceClient(r.API).ListJobs(r.Context(), &apiv1.ListJobsRequest{Filter: filter, Brief: true})
-		if err != nil {
-			return nil, err
-		}
-		if len(list.Jobs) == 0 {
-			return nil, page.NotFound(fmt.Sprintf("there is no array %d with an element %s", id, indexText))
-		}
-		id = list.Jobs[0].Id
+	id, indexText, err := r.FindJob(word)
+	if err != nil {
+		return nil, err
 	}
 	request := &queryv1.GetJobDetailRequest{JobId: id}
 	if attempt, err := parseNumber(r.Query().Get(attemptParameter)); err == nil {
@@ -68,8 +51,8 @@ func loadRecord(r *page.Request) (*record, error) {
 		name: word, path: ui.JobsPath + "/" + word, elements: indexText,
 	}
 	job.isPaused = job.Job.Status.NotBefore.AsTime().After(r.Clock.Now)
-	if !isElement {
-		job.name, job.elements = jobreport.Name(job.Job, maxNameIndexes), job.Job.Status.ArrayIndexes
+	if indexText == "" {
+		job.name, job.elements = jobreport.Name(job.Job), job.Job.Status.ArrayIndexes
 	}
 	return job, nil
 }

@@ -58,7 +58,7 @@ func (l listing) filterForm() g.Node {
 		field("Node", "node"), field("Reservation", "reservation"),
 		g.If(l.tab.includes(pending) || l.params.Has("reason"), l.reasonField()),
 		field("Since", "since", h.Placeholder("24h, 7d"), h.Title("Leave out jobs that ended before this age or date")),
-		field("Until", "until", h.Placeholder("YYYY-MM-DD"), h.Title("Leave out jobs that were submitted from this age or date on")))
+		field("Until", "until", h.Placeholder("YYYY-MM-DD"), h.Title("Leave out jobs that were submitted after this age or date")))
 	clearLink := g.If(l.hasFilters(), ui.Link(l.linkWithoutFilters(), "Clear"))
 	return h.Div(h.Class("job-filters"), ui.Filters(ui.JobsPath, fields...), clearLink)
 }

@@ -3,6 +3,7 @@ package joblist
 import (
 	_ "embed"
 	"fmt"
+	"net/http"
 	"strings"
 
 	g "maragu.dev/gomponents"
@@ -41,11 +42,14 @@ type listing struct {
 func showJobs(r *page.Request) (page.Response, error) {
 	v, err := parseView(r.Query(), r.Clock)
 	if err != nil {
-		return page.Response{}, err
+		return showInvalidFilter(v, err), nil
 	}
 	// Only stale reads share scans, and every open console polls.
 	v.request.Read = &apiv1.ReadOptions{Consistency: apiv1.ReadConsistency_READ_CONSISTENCY_STALE}
 	answer, err := queryv1connect.NewJobSearchServiceClient(r.API).SearchJobs(r.Context(), v.request)
+	if page.IsInvalid(err) {
+		return showInvalidFilter(v, err), nil
+	}
 	if err != nil {
 		return page.Response{}, err
 	}
@@ -56,6 +60,13 @@ func showJobs(r *page.Request) (page.Response, error) {
 		}
 	}
 	return page.Response{Title: l.title(), Body: g.Group{l.heading(), l.tabBar(), l.filterForm(), l.historyNote(), l.summary(), l.results()}}, nil
+}
+
+// showInvalidFilter keeps the form, so that the viewer can correct what was typed.
+func showInvalidFilter(v view, err error) page.Response {
+	l := listing{view: v, answer: &queryv1.SearchJobsResponse{}}
+	hint := ui.Notice(ui.Bad, h.ID("error"), g.Text(ui.Capitalize(page.Message(err))+" "), ui.Link(ui.JobsPath, "Show all active jobs"))
+	return page.Response{Title: "Jobs", Status: http.StatusBadRequest, Static: true, Body: g.Group{ui.Heading("Jobs"), l.filterForm(), hint}}
 }
 
 func (l listing) title() string {

@@ -95,7 +95,7 @@ func TestTheAddressBecomesTheRequest(t *testing.T) {
 		"state=timeout&sort=name&before=90&mine=1": `filter {states: JOB_STATE_TIMEOUT mine: true} sort: JOB_SORT_KEY_NAME history_before: 90`,
 		"state=all&sort=id&user=ann,+bob&account=a&partition=p&node=n1&reservation=r&name=+x+y": `filter {users: ["ann", "bob"] accounts: "a"
 			partitions: "p" node: "n1" reservation: "r" name_contains: "x y"}`,
-		"state=all&sort=id&since=2h&until=1970-01-02": `filter {ended_since {seconds: 1799992800} submitted_before {seconds: 82800}}`,
+		"state=all&sort=id&since=2h&until=1970-01-01": `filter {ended_since {seconds: 1799992800} submitted_before {seconds: 82800}}`,
 	} {
 		params, _ := url.ParseQuery(query)
 		expected := &queryv1.SearchJobsRequest{}
@@ -116,8 +116,8 @@ func TestABadParameterIsNamedWithItsRemedy(t *testing.T) {
 		"sort=--id":         `sort cannot be "--id". Use one of end, gpus`,
 		"page=0":            `page cannot be "0". Use a whole number from 1`,
 		"page=4000000000":   `Use a number up to 10,000,000`,
-		"array=17_4":        `array cannot be "17_4"`,
-		"since=yesterday":   `Use an age such as 30m`,
+		"array=17_x":        `array cannot be "17_x"`,
+		"since=lately":   `Use an age such as 30m`,
 		"until=d":           `until cannot be "d"`,
 		"reason=luck":       `Use a pending reason`,
 		"mine=no":           `Use 1, or leave it out`,

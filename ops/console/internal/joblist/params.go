@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/console/internal/page"
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
+	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 )
@@ -105,7 +106,7 @@ func parseView(query url.Values, clock ui.Clock) (view, error) {
 	filter := &queryv1.JobSearchFilter{
 		Mine: p.flag("mine"), Users: p.list("user"), Accounts: p.list("account"), Partitions: p.list("partition"), Reasons: p.reasons(),
 		Node: p.params.Get("node"), Reservation: p.params.Get("reservation"), NameContains: p.params.Get("name"),
-		EndedSince: p.time("since"), SubmittedBefore: p.time("until"), ArrayJobId: p.number("array"),
+		EndedSince: p.time("since", 0), SubmittedBefore: p.time("until", 1), ArrayJobId: p.array(),
 	}
 	v := view{params: p.params, tab: p.tab(), page: max(1, p.number("page"))}
 	if v.page > maxPage {
@@ -161,6 +162,15 @@ func (p *parser) number(name string) uint32 {
 	return uint32(number)
 }
 
+// array takes the name of an element for its array. It returns 0 for a parameter that is missing.
+func (p *parser) array() uint32 {
+	id, _, err := jobreport.ParseName(p.params.Get("array"))
+	if err != nil && p.params.Has("array") {
+		p.refuse("array", "the id of an array, such as 17")
+	}
+	return id
+}
+
 func (p *parser) tab() tab {
 	name := cmp.Or(p.params.Get("state"), defaultTab(p.params))
 	if i := slices.IndexFunc(tabs, func(t tab) bool { return t.name == name }); i >= 0 {
@@ -205,12 +215,13 @@ func (p *parser) order(t tab) (key queryv1.JobSortKey, descending bool) {
 }
 
 var (
-	ageUnits    = map[byte]time.Duration{'m': time.Minute, 'h': time.Hour, 'd': 24 * time.Hour}
-	timeLayouts = []string{time.DateOnly, "2006-01-02 15:04", "2006-01-02T15:04", time.RFC3339}
+	ageUnits    = map[byte]time.Duration{'m': time.Minute, 'h': time.Hour, 'd': 24 * time.Hour, 'w': 7 * 24 * time.Hour}
+	dayWords    = map[string]int{"today": 0, "yesterday": 1}
+	timeLayouts = []string{"2006-01-02 15:04", "2006-01-02T15:04", time.RFC3339}
 )
 
-// time reads an age such as 24h, or a date in the viewer's zone.
-func (p *parser) time(name string) *timestamppb.Timestamp {
+// time reads an age such as 24h, or a date in the viewer's zone. A day stands for the midnight that is daysLater after its start.
+func (p *parser) time(name string, daysLater int) *timestamppb.Timestamp {
 	text := p.params.Get(name)
 	if text == "" {
 		return nil
@@ -220,12 +231,18 @@ func (p *parser) time(name string) *timestamppb.Timestamp {
 		// Whole minutes keep the request equal between live updates, so that its answer is shared.
 		return timestamppb.New(p.clock.Now.Truncate(time.Minute).Add(-time.Duration(count) * unit))
 	}
+	if daysAgo, isWord := dayWords[strings.ToLower(text)]; isWord {
+		text = p.clock.Now.In(p.clock.Zone).AddDate(0, 0, -daysAgo).Format(time.DateOnly)
+	}
+	if day, err := time.ParseInLocation(time.DateOnly, text, p.clock.Zone); err == nil {
+		return timestamppb.New(day.AddDate(0, 0, daysLater))
+	}
 	for _, layout := range timeLayouts {
 		if t, err := time.ParseInLocation(layout, text, p.clock.Zone); err == nil {
 			return timestamppb.New(t)
 		}
 	}
-	p.refuse(name, "an age such as 30m, 24h or 7d, or a date such as 2026-01-31 or 2026-01-31 14:00")
+	p.refuse(name, "an age such as 30m, 24h, 7d or 2w, today, yesterday, or a date such as 2026-01-31 or 2026-01-31 14:00")
 	return nil
 }
 

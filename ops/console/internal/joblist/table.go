@@ -74,40 +74,18 @@ func (l listing) table() g.Node {
 	}))
 }
 
-func isArray(row *queryv1.JobRow) bool { return len(row.Elements) > 0 }
-
-// addressOf returns the job's page, or for an array the list of its elements.
-func addressOf(row *queryv1.JobRow) string {
-	if isArray(row) {
-		return ui.ArrayURL(row.JobId)
-	}
-	return ui.JobURL(row.JobId)
-}
-
-// idCell names array elements as squeue does.
-func idCell(row *queryv1.JobRow) g.Node {
-	id := formatID(row.JobId)
-	switch {
-	case isArray(row):
-		id += " (array)"
-	case strings.ContainsAny(row.ArrayIndexes, ",-"):
-		id = fmt.Sprintf("%d_[%s]", row.ArrayJobId, row.ArrayIndexes)
-	case row.ArrayJobId != 0:
-		id = fmt.Sprintf("%d_%s", row.ArrayJobId, row.ArrayIndexes)
-	}
-	return h.Td(h.Class("job-id"), ui.Link(addressOf(row), id))
-}
+func idCell(row *queryv1.JobRow) g.Node { return h.Td(h.Class("job-id"), ui.RowLink(row)) }
 
 // nameCell repeats the link of the id for the mouse. The keyboard skips it.
 func nameCell(row *queryv1.JobRow) g.Node {
 	if row.Name == "" {
 		return ui.TextCell(ui.None)
 	}
-	return h.Td(h.Class("job-name"), h.A(h.Href(addressOf(row)), h.TabIndex("-1"), h.Title(row.Name), g.Text(row.Name)))
+	return h.Td(h.Class("job-name"), h.A(h.Href(ui.RowURL(row)), h.TabIndex("-1"), h.Title(row.Name), g.Text(row.Name)))
 }
 
 func stateCell(row *queryv1.JobRow) g.Node {
-	if isArray(row) {
+	if ui.IsArray(row) {
 		return arrayCell(row)
 	}
 	badge := ui.JobBadge(row.State)

@@ -175,7 +175,7 @@ func renderJobs(r *page.Request, node *apiv1.Node) g.Node {
 	}
 	var rows []g.Node
 	for _, job := range found.Rows {
-		rows = append(rows, h.Tr(h.Td(ui.JobLink(job.JobId)), ui.TextCell(job.Name), ui.TextCell(job.User), h.Td(ui.JobBadge(job.State)),
+		rows = append(rows, h.Tr(h.Td(ui.RowLink(job)), ui.TextCell(job.Name), ui.TextCell(job.User), h.Td(ui.JobBadge(job.State)),
 			h.Td(r.Clock.Time(job.StartTime)), h.Td(r.Clock.Time(job.EndTime))))
 	}
 	recent := ui.Empty("No recent jobs that you can see")

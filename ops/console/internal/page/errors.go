@@ -18,6 +18,9 @@ func IsDenied(err error) bool { return hasCode(err, connect.CodePermissionDenied
 // IsNotFound reports whether the API does not know what a call named.
 func IsNotFound(err error) bool { return hasCode(err, connect.CodeNotFound) }
 
+// IsInvalid reports whether the API refused the arguments of a call.
+func IsInvalid(err error) bool { return hasCode(err, connect.CodeInvalidArgument) }
+
 func hasCode(err error, code connect.Code) bool { return err != nil && connect.CodeOf(err) == code }
 
 // Message returns the text of an error for the viewer.

@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/ops/console/internal/page"
+	"github.com/muster-hpc/muster/ops/console/internal/site"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc/tokentext"
@@ -84,6 +85,8 @@ func (s *Guard) requireLogin(pages http.Handler) http.Handler {
 		case connect.CodeOf(err) == connect.CodeUnauthenticated:
 			removeCookie(w, loginCookie)
 			s.writeLogin(w, r, http.StatusUnauthorized, "Your login has ended.")
+		case err != nil && r.Method == http.MethodPost:
+			writeUnavailable(w, r, err, "Nothing was changed by this request, and it is not retried. You stay logged in.", site.RenderResend(r))
 		case err != nil:
 			writeUnavailable(w, r, err, "You stay logged in. This page tries again every few seconds.")
 		default:

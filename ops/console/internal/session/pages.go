@@ -3,6 +3,7 @@ package session
 import (
 	"net/http"
 	"net/url"
+	"strings"
 
 	"connectrpc.com/connect/v2"
 	g "maragu.dev/gomponents"
@@ -21,6 +22,8 @@ func (s *Guard) writeLogin(w http.ResponseWriter, r *http.Request, status int, p
 	next := "/"
 	if r.Method == http.MethodGet {
 		next = localTarget(r.URL.RequestURI())
+	} else if isChange := r.Method == http.MethodPost && !strings.HasPrefix(r.URL.Path, loginPath); isChange {
+		problem = strings.TrimSpace(problem + " Nothing was changed: log in, and confirm it again.")
 	}
 	site.WritePlain(w, r, status, "Log in", g.Group{
 		g.If(problem != "", ui.Notice(ui.Warning, g.Text(problem))),
@@ -58,7 +61,7 @@ func (s *Guard) writeLoginFailure(w http.ResponseWriter, r *http.Request, err er
 	}
 }
 
-func writeUnavailable(w http.ResponseWriter, r *http.Request, err error, advice string) {
+func writeUnavailable(w http.ResponseWriter, r *http.Request, err error, advice string, buttons ...g.Node) {
 	status, title := "unavailable", "The cluster does not answer"
 	if errdetail.Reason(err) == errdetail.ReasonNoQuorum {
 		status, title = "no-quorum", "The cluster has no quorum"
@@ -66,7 +69,7 @@ func writeUnavailable(w http.ResponseWriter, r *http.Request, err error, advice 
 	w.Header().Set(statusHeader, status)
 	site.WritePlain(w, r, http.StatusServiceUnavailable, title, g.Group{
 		ui.Notice(ui.Bad, h.Span(h.ID("error"), g.Text(ui.Capitalize(errdetail.Sentence(err))+"."))),
-		h.P(g.Text(advice)),
+		h.P(g.Text(advice)), g.Group(buttons),
 	})
 }
 

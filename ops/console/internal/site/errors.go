@@ -19,6 +19,14 @@ func errorPage(err error) page.Response {
 	return page.Response{Title: title, Status: status, Body: body}
 }
 
+// unknownOutcomePage is for a change whose answer is missing: the cluster may have made it.
+func unknownOutcomePage(err error, r *http.Request) page.Response {
+	status, title := describeCode(connect.CodeOf(err))
+	body := h.Div(h.Class("card confirmation"), h.H1(g.Text(title)), h.P(h.ID("error"), g.Text(ui.Capitalize(page.Message(err)))),
+		h.P(g.Text("It is unknown whether the change was made. Sending it again does not make it twice.")), RenderResend(r))
+	return page.Response{Title: title, Status: status, Body: body}
+}
+
 // explainDenial replaces the API's refusal of a read-only login's change, which speaks of procedures and tokens.
 func explainDenial(err error, viewer page.Viewer, method string) error {
 	if !page.IsDenied(err) || viewer.MayChange() || method != http.MethodPost {

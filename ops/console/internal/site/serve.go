@@ -23,10 +23,14 @@ func (s *site) handlePage(serve page.Func) http.Handler {
 			s.write(w, r, frame{}, errorPage(connect.NewError(connect.CodeUnauthenticated, "you are not logged in")))
 			return
 		}
+		_ = r.ParseForm() // The page gets a copy of the request, which would use the body up. A malformed form has no fields.
 		request := page.Request{Login: login, HTTP: r, Clock: ui.Clock{Now: time.Now(), Zone: zoneOf(r)}}
 		response, err := runPage(serve, request)
 		if err != nil {
 			response = errorPage(explainDenial(err, login.Viewer, r.Method))
+			if response.Status == http.StatusServiceUnavailable && r.Method == http.MethodPost {
+				response = unknownOutcomePage(err, request.HTTP)
+			}
 			if response.Status == http.StatusInternalServerError && r.Context().Err() == nil {
 				s.Log.Warn("console page failed", "path", r.URL.Path, "error", err)
 			}

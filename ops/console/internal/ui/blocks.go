@@ -30,7 +30,7 @@ func Muted(text string) g.Node { return h.Span(h.Class("muted"), g.Text(text)) }
 // Code is a command or a path.
 func Code(text string) g.Node { return h.Code(g.Text(text)) }
 
-// Notice is a message that stands out.
+// Notice is a message that stands out. It is hidden with the attribute "hidden" among its children.
 func Notice(tone Tone, children ...g.Node) g.Node {
 	return h.Div(h.Class("notice "+tone.Class()), h.Div(children...))
 }

@@ -31,3 +31,6 @@ func SelectField(label, name, value string, options ...Option) g.Node {
 func HiddenField(name, value string) g.Node {
 	return h.Input(h.Type("hidden"), h.Name(name), h.Value(value))
 }
+
+// ShownFor is the attribute of a Notice that the script shows only while a SelectField has a value.
+func ShownFor(field, value string) g.Node { return h.Data("shown-for", field+"="+value) }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"github.com/muster-hpc/muster/proto/notation"
-	"path"
 	"strconv"
 	"strings"
 	"unicode"
@@ -124,8 +123,8 @@ func variables(m *logv1.Mail, cluster string) []string {
 	env.set("SLURM_JOB_WORK_DIR", spec.WorkDir)
 	if spec.Kind == apiv1.JobKind_JOB_KIND_BATCH {
 		env.set("SLURM_JOB_STDIN", cmp.Or(spec.StdinPath, "/dev/null"))
-		env.set("SLURM_JOB_STDOUT", outputFile(job, spec.StdoutPath))
-		env.set("SLURM_JOB_STDERR", outputFile(job, cmp.Or(spec.StderrPath, spec.StdoutPath)))
+		env.set("SLURM_JOB_STDOUT", filepattern.BatchOutput(job, spec.StdoutPath))
+		env.set("SLURM_JOB_STDERR", filepattern.BatchOutput(job, cmp.Or(spec.StderrPath, spec.StdoutPath)))
 	}
 	if status.ArrayJobId != 0 {
 		env.setNumber("SLURM_ARRAY_JOB_ID", status.ArrayJobId)
@@ -155,24 +154,6 @@ func (e *environment) setExitCodes(m *logv1.Mail) {
 	e.setNumber("SLURM_JOB_EXIT_CODE_MIN", m.Array.MinExitCode)
 	e.setNumber("SLURM_JOB_EXIT_CODE_MAX", m.Array.MaxExitCode)
 	e.setNumber("SLURM_JOB_TERM_SIGNAL_MAX", m.Array.MaxSignal)
-}
-
-// outputFile expands the filename pattern of a batch job's output. Letters that differ between nodes or elements stay.
-func outputFile(job *apiv1.Job, pattern string) string {
-	values := filepattern.Values{JobID: job.Id, IsBatchStep: true, JobName: job.Spec.Name, User: job.Owner.User, Restarts: job.Status.Restarts}
-	if array := job.Status.ArrayJobId; array != 0 {
-		pattern = cmp.Or(pattern, "slurm-%A_%a.out")
-		index, err := strconv.ParseUint(job.Status.ArrayIndexes, 10, 32)
-		if err != nil {
-			pattern = strings.ReplaceAll(pattern, "%a", "%%a")
-		}
-		values.ArrayJob, values.ArrayTask = array, uint32(index)
-	}
-	file := values.Expand(cmp.Or(pattern, "slurm-%j.out"))
-	if path.IsAbs(file) {
-		return file
-	}
-	return path.Join(job.Spec.WorkDir, file)
 }
 
 func queuedTime(m *logv1.Mail) string {

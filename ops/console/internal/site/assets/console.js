@@ -232,6 +232,14 @@ function submitFragment() {
   form.submit();
 }
 
+// showChoices shows an element with data-shown-for="FIELD=VALUE" only while that is chosen in its form.
+function showChoices() {
+  for (const element of document.querySelectorAll("form [data-shown-for]")) {
+    const [field, value] = element.dataset.shownFor.split("=");
+    element.hidden = element.closest("form").elements[field].value !== value;
+  }
+}
+
 function handleKey(event) {
   const box = byId("jump");
   const isTyping = event.target.closest?.("input, textarea, select");
@@ -251,6 +259,9 @@ if (document.prerendering) document.addEventListener("prerenderingchange", submi
 else submitFragment();
 addEventListener("hashchange", submitFragment);
 document.addEventListener("keydown", handleKey);
+document.addEventListener("change", showChoices);
+// The browser may restore a choice when it goes back.
+addEventListener("pageshow", showChoices);
 followLogs();
 if (main?.hasAttribute("data-live")) {
   byId("live").addEventListener("click", () => {

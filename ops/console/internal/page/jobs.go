@@ -1,0 +1,30 @@
+package page
+
+import (
+	"fmt"
+
+	"github.com/muster-hpc/muster/ops/jobreport"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
+)
+
+// FindJob returns the id of the record that a viewer has named, and the index if that was an element of an array.
+func (r *Request) FindJob(name string) (id uint32, index string, err error) {
+	id, element, err := jobreport.ParseName(name)
+	if err != nil {
+		return 0, "", NotFound(err.Error())
+	}
+	if element == nil {
+		return id, "", nil
+	}
+	index = fmt.Sprint(*element)
+	filter := &apiv1.JobFilter{Elements: []*apiv1.ArrayElements{{JobId: id, Indexes: index}}}
+	list, err := apiv1connect.NewJobServiceClient(r.API).ListJobs(r.Context(), &apiv1.ListJobsRequest{Filter: filter, Brief: true})
+	if err != nil {
+		return 0, "", err
+	}
+	if len(list.Jobs) == 0 {
+		return 0, "", NotFound(fmt.Sprintf("there is no array %d with an element %s", id, index))
+	}
+	return list.Jobs[0].Id, index, nil
+}
