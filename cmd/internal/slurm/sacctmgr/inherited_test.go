@@ -33,3 +33,14 @@ func TestQosNormalCanBeListedAndModifiedWithoutBeingAdded(t *testing.T) {
 		t.Errorf("after normal is modified:\n%s", got)
 	}
 }
+
+func TestTimesOfPreemptionAreKeptToTheSecond(t *testing.T) {
+	c := slurmtest.Recorded(t)
+	mustRun(t, c, "-i add qos low")
+	for _, span := range []string{"00:00:20", "00:00:00", "1-00:01:01"} {
+		mustRun(t, c, "-i modify qos low set GraceTime="+span+" PreemptExemptTime="+span)
+		if got := mustRun(t, c, "-nP show qos low format=gracetime,preemptexempttime"); got != span+"|"+span+"\n" {
+			t.Errorf("%s has become %s", span, got)
+		}
+	}
+}

@@ -299,7 +299,7 @@ func (t *target) setQuality(a assignment) (bool, error) {
 		if n, err := number(a.value); err == nil {
 			return n, nil // Slurm reads a plain number as seconds here.
 		}
-		s, err := value.TimeLimit(a.value)
+		s, err := value.Seconds(a.value)
 		return &s, err
 	}
 	var err error
