@@ -43,6 +43,7 @@ func TestSlurmREST(t *testing.T) {
 		{"ListingsAreTheDocumentsOfTheCommands", listingsAreTheDocumentsOfTheCommands},
 		{"AccountsAreListed", accountsAreListed},
 		{"ASignalDoesNotCancel", aSignalDoesNotCancel},
+		{"ANodeIsDrainedAndResumed", aNodeIsDrainedAndResumed},
 		{"MistakesHaveSlurmsStatusesAndNumbers", mistakesHaveSlurmsStatusesAndNumbers},
 		{"CallersHaveOnlyTheirTokensRights", callersHaveOnlyTheirTokensRights},
 		{"ATokenIsAJWTWhoseClaimsGrantNothing", aTokenIsAJWTWhoseClaimsGrantNothing},
@@ -212,6 +213,16 @@ func aSignalDoesNotCancel(_ *testing.T, s site) {
 	s.WaitState(patience, id, "CANCELLED")
 }
 
+func aNodeIsDrainedAndResumed(t *testing.T, s site) {
+	for _, test := range []struct{ body, want string }{
+		{`{"state": ["DRAIN"], "reason": "link errors", "comment": null}`, "drained|link errors"},
+		{`{"state": "RESUME"}`, "idle|none"},
+	} {
+		s.owner.call(200, "POST", slurm+"/node/n1", test.body)
+		s.Eventually(patience, "the node is "+test.want, func() bool { return s.Must(s.Dir, "sinfo", "-h", "-n", "n1", "-o", "%T|%E") == test.want })
+	}
+}
+
 func mistakesHaveSlurmsStatusesAndNumbers(t *testing.T, s site) {
 	for _, test := range []struct {
 		method, path, body string
@@ -224,6 +235,9 @@ func mistakesHaveSlurmsStatusesAndNumbers(t *testing.T, s site) {
 		{"DELETE", slurm + "/job/1?signal=LOUD", "", 400, 9000},
 		{"DELETE", slurm + "/job/1?signal=", "", 400, 9000},
 		{"GET", slurm + "/node/--help", "", 404, 2018},
+		{"POST", slurm + "/node/nosuch", `{"state": ["RESUME"]}`, 404, 2018},
+		{"POST", slurm + "/node/n1", `{"state": ["DRAIN"]}`, 400, 9001},
+		{"POST", slurm + "/node/n1", `{"state": ["DRAIN"], "reason": "x", "gres": "gpu:1"}`, 400, 9001},
 		{"GET", slurm + "/node/%20", "", 400, 9000},
 		{"GET", slurm + "/reservation/%ff", "", 400, 9000},
 		{"GET", slurmdb + "/jobs?cluster=other", "", 400, 9000},
@@ -256,6 +270,7 @@ func callersHaveOnlyTheirTokensRights(t *testing.T, s site) {
 	s.owner.with("-H", "X-SLURM-USER-NAME: nobody").call(401, "GET", job, "")
 	s.owner.with("-H", "Authorization: Bearer "+token).call(401, "GET", job, "")
 	guest.call(403, "DELETE", job, "")
+	guest.call(403, "POST", slurm+"/node/n1", `{"state": ["DRAIN"], "reason": "mine"}`)
 	s.anonymous.withToken(s.createToken(t, "reader", "--role", "read-only").Token).call(403, "DELETE", job, "")
 	s.WaitState(patience, id, "PENDING")
 

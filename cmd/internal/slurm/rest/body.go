@@ -2,7 +2,10 @@ package rest
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
+	"net/http"
 
 	"github.com/muster-hpc/muster/rpc"
 )
@@ -33,4 +36,19 @@ func (b *pacedBody) releaseSlot() {
 	if b.release != nil {
 		b.release()
 	}
+}
+
+func (c *call) readBody() ([]byte, *failure) {
+	body, err := io.ReadAll(c.request.Body)
+	if _, isTooLarge := errors.AsType[*http.MaxBytesError](err); isTooLarge {
+		return nil, newFailure(http.StatusRequestEntityTooLarge,
+			parsingError("request", fmt.Sprintf("the request has more than %d bytes; keep data out of the script", maxBodyBytes)))
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return nil, refusalOf("BUSY", "request", "the server is busy with other large requests; try again later")
+	}
+	if err != nil {
+		return nil, newFailure(http.StatusBadRequest, parsingError("request", err.Error()))
+	}
+	return body, nil
 }

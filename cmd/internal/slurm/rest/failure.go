@@ -101,7 +101,7 @@ func translateError(code connect.Code, reason, source, description string) *fail
 		status, number = http.StatusBadGateway, errnoConnection
 	case code == connect.CodeInternal, code == connect.CodeUnknown:
 		status = http.StatusInternalServerError
-	case reason == "JOB_UNKNOWN":
+	case reason == "JOB_UNKNOWN", reason == "NODE_UNKNOWN" && source == "node":
 		status = http.StatusNotFound
 	}
 	return newFailure(status, slurmError{

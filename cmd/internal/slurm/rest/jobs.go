@@ -2,9 +2,7 @@ package rest
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"syscall"
@@ -20,16 +18,9 @@ import (
 
 func submitJob(ctx context.Context, c *call) *failure {
 	c.warnOfParameters()
-	body, err := io.ReadAll(c.request.Body)
-	if _, isTooLarge := errors.AsType[*http.MaxBytesError](err); isTooLarge {
-		return newFailure(http.StatusRequestEntityTooLarge,
-			parsingError("request", fmt.Sprintf("the request has more than %d bytes; keep data out of the script", maxBodyBytes)))
-	}
-	if errors.Is(err, context.DeadlineExceeded) {
-		return refusalOf("BUSY", "request", "the server is busy with other large requests; try again later")
-	}
-	if err != nil {
-		return newFailure(http.StatusBadRequest, parsingError("request", err.Error()))
+	body, failed := c.readBody()
+	if failed != nil {
+		return failed
 	}
 	parsed := jobdesc.Parse(body, c.caller, time.Now())
 	for _, remark := range parsed.Warnings {

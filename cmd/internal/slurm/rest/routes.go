@@ -34,6 +34,7 @@ func routesOf(version string) []route {
 		{"DELETE", slurm + "/job/{name}", cancelJob},
 		{"GET", slurm + "/nodes", show("node", "")},
 		{"GET", slurm + "/node/{name}", show("node", "NODE_UNKNOWN")},
+		{"POST", slurm + "/node/{name}", updateNode},
 		{"GET", slurm + "/partitions", show("partition", "")},
 		{"GET", slurm + "/partition/{name}", show("partition", "PARTITION_UNKNOWN")},
 		{"GET", slurm + "/reservations", show("reservation", "")},
