@@ -82,7 +82,7 @@ func TestEachLineIsCarriedOrNamed(t *testing.T) {
 		{conf: "NodeName=n1 CPUs=8 CoresPerSocket=4 ThreadsPerCore=2", inReport: "ThreadsPerCore=2: Slurm rounds"},
 		{conf: "MaxMemPerCPU=4096\nPartitionName=p Nodes=ALL", inFile: "max_memory_per_cpu: "},
 		{conf: "JobRequeue=0", inFile: "requeue_on_request: true"},
-		{conf: "KillOnBadExit=1", inFile: "kill_on_bad_exit: true", inReport: "login hosts"},
+		{conf: "KillOnBadExit=1", inFile: "kill_on_bad_exit: true"},
 		{conf: "Epilog=/a\nEpilog=/epilog.d/*", inFile: "/epilog.d/*", inReport: ":1: Epilog=/a: recent releases"},
 		{conf: "HealthCheckProgram=/usr/sbin/nhc\nHealthCheckInterval=60", inFile: "interval: 1m", inReport: "exit code"},
 		{conf: "HealthCheckProgram=/usr/sbin/nhc\nHealthCheckNodeState=START_ONLY", inFile: "muster-boot-check", inReport: "after each boot"},

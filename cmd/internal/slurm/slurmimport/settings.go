@@ -55,9 +55,9 @@ func (im *importer) convertJobDefaults() {
 		im.takeSetting("JobRequeue", "requeue_on_request")
 		im.cluster.Settings.RequeueOnRequest = true
 	}
-	if f := im.globals.find("KillOnBadExit"); f.text() == "1" {
+	if im.globals.find("KillOnBadExit").text() == "1" {
+		im.takeSetting("KillOnBadExit", "kill_on_bad_exit")
 		im.cluster.Settings.KillOnBadExit = true
-		im.note(Changed, f, "it holds for srun in batch scripts; for srun and salloc on login hosts, export SLURM_KILL_BAD_EXIT=1 in the profile")
 	}
 }
 

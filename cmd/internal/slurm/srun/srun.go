@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/job/launch"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/request"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
@@ -87,6 +88,10 @@ func (r *run) connect(ctx context.Context) int {
 		r.heard = heard
 	}
 	r.trace.Mark("vouched")
+	if err := r.killAsTheSiteSays(ctx, cluster); err != nil {
+		submit.Explain(s, string(request.Allocation), err)
+		return request.ErrorCode(s)
+	}
 	r.env = append(r.env, launchAddress(cluster.Controllers())...)
 	if r.options.Has("unbuffered") {
 		r.env = append(r.env, "SLURM_UNBUFFEREDIO=1\x00"...)
@@ -101,6 +106,18 @@ func (r *run) connect(ctx context.Context) int {
 		return r.together(ctx, cluster)
 	}
 	return r.allocate(ctx, cluster)
+}
+
+// killAsTheSiteSays applies the setting kill_on_bad_exit. An srun that runs on a node has it from SLURM_KILL_BAD_EXIT, and need not ask.
+func (r *run) killAsTheSiteSays(ctx context.Context, cluster session.Cluster) error {
+	if r.options.Has("kill-on-bad-exit") || r.s.Get("SLURMD_NODENAME") != "" {
+		return nil
+	}
+	settings, err := fetch.Settings(ctx, cluster, nil)
+	if settings.GetKillOnBadExit() {
+		r.spec.TaskOptions.KillOnBadExit = true
+	}
+	return err
 }
 
 // launchVariable is environ.LaunchVariable of the agents, which make SLURM_LAUNCH_NODE_IPADDR and SLURM_SRUN_COMM_HOST of it.

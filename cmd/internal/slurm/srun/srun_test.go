@@ -62,6 +62,22 @@ func TestAStepInTheEnclosingJob(t *testing.T) {
 	})
 }
 
+func TestTheSitesKillOnBadExitHoldsOutsideScripts(t *testing.T) {
+	for _, test := range []struct {
+		isSet, want bool
+		words       string
+	}{{true, true, "hostname"}, {true, false, "-K0 hostname"}, {false, false, "hostname"}} {
+		synctest.Test(t, func(t *testing.T) {
+			c := twoAgents(t, &slurmtest.Agent{Exits: slurmtest.Ends(0, 1, 0, 0)}, &slurmtest.Agent{Exits: slurmtest.Ends(1, 1, 0, 0)})
+			c.Settings = &apiv1.Settings{KillOnBadExit: test.isSet}
+			got := try(t, c, inside, strings.Fields("--gres=none "+test.words)...)
+			if got.Code != 0 || c.Created[0].GetSpec().GetTaskOptions().GetKillOnBadExit() != test.want {
+				t.Errorf("%+v: %+v created %v", test, got, c.Created)
+			}
+		})
+	}
+}
+
 func TestTheShapeOfStepsWithinAJob(t *testing.T) {
 	for _, test := range []struct {
 		env    string

@@ -119,6 +119,11 @@ func runJob(ctx context.Context, a *cli.App, r *request, spec *apiv1.JobSpec, o 
 }
 
 func submitAndFollow(ctx context.Context, a *cli.App, c *client.Client, r *request, job *apiv1.JobSubmission, o launch.Options, wait time.Duration) error {
+	if !r.Has("kill-on-bad-exit") {
+		if err := killAsTheSiteSays(ctx, c, job.Spec); err != nil {
+			return err
+		}
+	}
 	answer, err := submitJobs(ctx, c, job, 1)
 	if err != nil {
 		return err

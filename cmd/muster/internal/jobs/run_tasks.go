@@ -22,6 +22,15 @@ func killByDefault(spec *apiv1.JobSpec) {
 	spec.TaskOptions.KillOnBadExit = spec.Resources.NodesMin > 1 && submit.RequestsGPUs(spec.Resources)
 }
 
+// killAsTheSiteSays applies the setting kill_on_bad_exit.
+func killAsTheSiteSays(ctx context.Context, c *client.Client, spec *apiv1.JobSpec) error {
+	cluster, err := c.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
+	if cluster.GetConfiguration().GetSettings().GetKillOnBadExit() {
+		spec.TaskOptions.KillOnBadExit = true
+	}
+	return err
+}
+
 // programs reads the programs of the ranks from a file.
 func programs(spec *apiv1.JobSpec, path string) error {
 	tasks, fixed := submit.RankCount(spec.Resources)
