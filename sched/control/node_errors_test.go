@@ -61,3 +61,16 @@ func TestAnErrorInAUsersOutputKeepsANodeOnlyFromThatUserForAnHour(t *testing.T) 
 		r.eventually(time.Minute, "it takes one after an hour", r.running(own))
 	})
 }
+
+func TestAComponentMayNameANodeThatItsUserAvoids(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil, Faults{})
+		defer r.end()
+		agents := r.cluster(3)
+		agents[0].failWithNodeError()
+		job := spec(1)
+		job.Resources = &apiv1.ResourceRequest{Components: []*apiv1.ResourceRequest{spec(1).Resources, spec(1).Resources}}
+		job.Resources.Components[1].NodeList = []string{agents[0].name}
+		r.eventually(time.Minute, "the job runs", r.running(r.submit(job)))
+	})
+}

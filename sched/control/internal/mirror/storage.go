@@ -103,7 +103,7 @@ func fitsWithout(v *fsm.View, j *apiv1.Job, partitions []string, affected []*api
 	asked := j.Spec.Resources
 	unusable := map[uint32]bool{}
 	for _, n := range affected {
-		if slices.Contains(asked.GetNodeList(), n.Spec.Name) {
+		if namesNode(asked, n.Spec.Name) {
 			return false
 		}
 		unusable[n.Number] = true
@@ -123,4 +123,9 @@ func fitsWithout(v *fsm.View, j *apiv1.Job, partitions []string, affected []*api
 		}
 		return left >= int(shape.Of(asked).NodesMin)
 	})
+}
+
+// namesNode reports whether a request, or one of its components, asks for a node by name.
+func namesNode(asked *apiv1.ResourceRequest, node string) bool {
+	return slices.ContainsFunc(shape.Components(asked), func(c *apiv1.ResourceRequest) bool { return slices.Contains(c.GetNodeList(), node) })
 }

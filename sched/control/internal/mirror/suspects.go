@@ -77,7 +77,8 @@ func avoidSuspects(v *fsm.View, j *apiv1.Job, job *sched.Job, needed int) {
 	var names []string
 	for _, avoided := range j.Status.AvoidedNodes {
 		for _, n := range pools.NodesOfSuspect(v, avoided) {
-			if isInService(n) && !isLastResort(v, j, job.Keep, n) && !slices.Contains(names, n.Spec.Name) {
+			isAvoidable := isInService(n) && !namesNode(j.Spec.Resources, n.Spec.Name)
+			if isAvoidable && !isLastResort(v, j, job.Keep, n) && !slices.Contains(names, n.Spec.Name) {
 				names = append(names, n.Spec.Name)
 			}
 		}
