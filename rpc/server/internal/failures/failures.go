@@ -95,21 +95,39 @@ func setOf(names []string) map[string]bool {
 	return set
 }
 
+// findRecoveries returns, by node, times at which it was sound again. records are sorted by time.
+//
+// A node gets a record of its own only when a fault is new. So a second record of one cause shows that it has recovered in between.
+func findRecoveries(records []*apiv1.Incident) map[string][]time.Time {
+	recoveries := map[string][]time.Time{}
+	type fault struct{ node, cause string }
+	lastSeen := map[fault]time.Time{}
+	for _, i := range records {
+		at := i.Time.AsTime()
+		switch {
+		case i.Kind == apiv1.Incident_KIND_REPAIRED || i.Kind == apiv1.Incident_KIND_REPAIRED_BY_PERSON:
+			recoveries[i.Nodes[0]] = append(recoveries[i.Nodes[0]], at)
+		case i.Kind == failure && len(i.JobIds) == 0 && len(i.Nodes) == 1:
+			f := fault{i.Nodes[0], i.Cause}
+			if before, isRepeated := lastSeen[f]; isRepeated { // The record of a job may come a little before that of its node.
+				recoveries[f.node] = append(recoveries[f.node], at.Add(-min(togetherWithin, at.Sub(before)/2)))
+			}
+			lastSeen[f] = at
+		}
+	}
+	return recoveries
+}
+
 // merge makes one incident of the records that a failure has left for its nodes and for each of its jobs. A job that fails twice has
 // met two incidents.
 func merge(records []*apiv1.Incident) (incidents []*apiv1.Incident) {
 	byNode := map[string][]*apiv1.Incident{}
-	repairs := map[string][]time.Time{}
-	for _, i := range records {
-		if i.Kind == apiv1.Incident_KIND_REPAIRED || i.Kind == apiv1.Incident_KIND_REPAIRED_BY_PERSON {
-			repairs[i.Nodes[0]] = append(repairs[i.Nodes[0]], i.Time.AsTime())
-		}
-	}
+	recoveries := findRecoveries(records)
 	isNear := func(node string, a, b *apiv1.Incident) bool {
 		first, second := a.Time.AsTime(), b.Time.AsTime()
 		isBetween := func(t time.Time) bool { return t.After(first) != t.After(second) }
 		apart := first.Sub(second).Abs()
-		return (apart <= togetherWithin || apart <= sameWithin && a.Cause == b.Cause) && !slices.ContainsFunc(repairs[node], isBetween)
+		return (apart <= togetherWithin || apart <= sameWithin && a.Cause == b.Cause) && !slices.ContainsFunc(recoveries[node], isBetween)
 	}
 	findSame := func(i *apiv1.Incident) *apiv1.Incident {
 		for _, node := range i.Nodes {

@@ -42,7 +42,7 @@ func TestAFailureCountsOnceAndTheWorstNodesComeFirst(t *testing.T) {
 	}
 }
 
-func TestAnotherCauseOrARepairSeparatesFailures(t *testing.T) {
+func TestAnotherCauseARepairOrARelapseSeparatesFailures(t *testing.T) {
 	record := func(seconds int64, kind apiv1.Incident_Kind, cause string) *apiv1.Incident {
 		return &apiv1.Incident{Kind: kind, Time: &timestamppb.Timestamp{Seconds: seconds}, Cause: cause, Nodes: []string{"n1"}}
 	}
@@ -53,7 +53,22 @@ func TestAnotherCauseOrARepairSeparatesFailures(t *testing.T) {
 	}) {
 		times = append(times, i.Time.Seconds)
 	}
-	if fmt.Sprint(times) != "[0 100 300 310]" {
+	if fmt.Sprint(times) != "[0 100 200 300 310]" {
 		t.Errorf("the incidents are at %v", times)
+	}
+}
+
+func TestTwoDeathsOfANodeAreTwoFailuresEachWithItsJob(t *testing.T) {
+	record := func(seconds int64, jobs ...uint32) *apiv1.Incident {
+		return &apiv1.Incident{Kind: failure, Time: &timestamppb.Timestamp{Seconds: seconds}, Cause: "node/DOWN", Nodes: []string{"n2"}, JobIds: jobs}
+	}
+	for _, later := range []int64{25, 540} {
+		var jobs [][]uint32
+		for _, i := range merge([]*apiv1.Incident{record(0), record(5, 1), record(later-2, 2), record(later)}) {
+			jobs = append(jobs, i.JobIds)
+		}
+		if fmt.Sprint(jobs) != "[[1] [2]]" {
+			t.Errorf("deaths %d s apart have interrupted %v", later, jobs)
+		}
 	}
 }
