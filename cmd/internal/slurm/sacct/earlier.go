@@ -21,7 +21,12 @@ func (q *query) readsEarlier() bool {
 	if !q.filtersStates() {
 		return false
 	}
-	return q.states.Requeued || q.states.States[apiv1.JobState_JOB_STATE_PREEMPTED] || q.states.States[apiv1.JobState_JOB_STATE_NODE_FAIL]
+	return q.states.Requeued || q.findsEarlier(apiv1.JobState_JOB_STATE_PREEMPTED) || q.findsEarlier(apiv1.JobState_JOB_STATE_NODE_FAIL)
+}
+
+// findsEarlier reports whether --state finds an earlier attempt that ended in a state, even without --duplicates.
+func (q *query) findsEarlier(state apiv1.JobState) bool {
+	return q.states.States[state] && (state == apiv1.JobState_JOB_STATE_PREEMPTED || state == apiv1.JobState_JOB_STATE_NODE_FAIL)
 }
 
 // mayMatch reports whether the job's own record or one of an earlier attempt may be in the wanted states.
@@ -91,8 +96,9 @@ func (q *query) earlierInState(l *line) bool {
 	if end.Before(q.from) {
 		return false
 	}
-	if _, failed := pastStates[l.attempt.GetFailure()]; !failed {
+	state, failed := pastStates[l.attempt.GetFailure()]
+	if !failed {
 		return q.states.Requeued && !end.After(q.to)
 	}
-	return q.inState(l.Row)
+	return (q.options.Has("duplicates") || q.findsEarlier(state)) && q.inState(l.Row)
 }

@@ -254,6 +254,29 @@ func TestAnEarlierAttemptShowsTheExitCodeOfItsScript(t *testing.T) {
 	}
 }
 
+func TestAStateFindsAnEarlierAttemptOnlyIfItWasPreemptedOrLostANode(t *testing.T) {
+	for _, test := range []struct {
+		failure     apiv1.FailureClass
+		words, want string
+	}{
+		{apiv1.FailureClass_FAILURE_CLASS_USER_CODE, "-s F,TO,NF,OOM", ""},
+		{apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT, "-s TO,PR", ""},
+		{apiv1.FailureClass_FAILURE_CLASS_USER_CODE, "-s F,NF -D", "FAILED\n"},
+		{apiv1.FailureClass_FAILURE_CLASS_HARDWARE, "-s F,NF", "NODE_FAIL\n"},
+		{apiv1.FailureClass_FAILURE_CLASS_PREEMPTION, "-s PR", "PREEMPTED\n"},
+	} {
+		c := accounted(t)
+		status := c.JobList[slices.IndexFunc(c.JobList, func(j *apiv1.Job) bool { return j.Id == 6 })].Status
+		status.Attempt, status.Restarts = 2, 1
+		start, end := timestamppb.New(slurmtest.Day("14:09:52")), timestamppb.New(slurmtest.Day("14:09:53"))
+		c.Attempts[6] = []*apiv1.Attempt{{Number: 1, Failure: test.failure, StartTime: start, EndTime: end}, {Number: 2}}
+		got := c.Run(t, Run, strings.Fields("sacct -nPX -o state -j 6 -S now-1hour -E now "+test.words)...)
+		if got.Stdout != test.want || got.Code != 0 {
+			t.Errorf("%s after %v: got %+v, want %q", test.words, test.failure, got, test.want)
+		}
+	}
+}
+
 func TestGPUUsageIsShownWithTheAllocationAndItsFirstStep(t *testing.T) {
 	for words, want := range map[string]string{
 		"-o jobid,consumedenergy,consumedenergyraw": "1|1.23M|1234567\n1.batch|1.23M|1234567\n1.0|0|0\n",
