@@ -224,9 +224,14 @@ func TestComponentsHaveTheirOwnRecordsInEveryListing(t *testing.T) {
 		"sacct -nP -j 40 -o totalcpu":              "00:00:00 00:00:00 00:01.500 00:01.500",
 		"sacct -nPX -j 40+1 -o jobid,ncpus,nnodes": "40+1|4|2",
 		"scontrol show job 40+1":                   "…HetJobOffset=1…HetJobIdSet=40 UserId=",
-		"sstat -n -j 40+1.7":                       "…step 40.7",
+		"sstat -n -j 40+1.7":                       "…no step 40+1.7",
 		"sacct -nP -j 40+1.0 -o jobid":             "40+1.0",
+		"scontrol show step 40+1.0":                "…StepId=40.0 ",
+		"scancel 40+1.1":                           "…no step 40+1.1",
 	})
+	if got := runListing(t, c, "scancel 40+1.0"); got.Code != 0 || len(c.Cancelled) != 1 || c.Cancelled[0].Step == nil || c.Cancelled[0].GetStep() != 0 {
+		t.Errorf("scancel must end only the component's step: %+v, %v", got, c.Cancelled)
+	}
 	for line, want := range map[string]string{
 		"squeue --json -j 40": "[n1 n[2-3]]", "scontrol --json show job 40": "[n1 n[2-3]]", "sacct --json -j 40": "[n1 n[2-3]]",
 		"squeue --json -j 40+1": "[n[2-3]]", "scontrol --json show job 40+1": "[n[2-3]]", "sacct --json -j 40+1": "[n[2-3]]",

@@ -112,7 +112,7 @@ func identity(r *record.Row) Object {
 		{"mail_user", r.MailUser()},
 		{"name", spec.GetName()},
 		{"partition", r.PartitionName()},
-		{"qos", spec.GetQos()},
+		{"qos", r.Qos()},
 		{"hold", status.GetHeld() != 0},
 		{"priority", Number(r.Priority())},
 		{"nice", spec.GetNice()},

@@ -165,16 +165,29 @@ func (n *Named) Choose(jobs []*apiv1.Job) *apiv1.JobFilter {
 	return filter
 }
 
-// OwnID returns a word in which an element of an array ("17_3", "17_3.0") is named by the id of its own; others stay as they are.
+// OwnID returns a word in which an element of an array ("17_3", "17_3.0") is named by the id of its own, and a component's step
+// ("17+1.0") by that of its job. Others stay as they are.
 func OwnID(ctx context.Context, s *session.Session, word string) (string, error) {
 	head, step, dotted := strings.Cut(word, ".")
 	named := &Named{}
-	if !strings.Contains(head, "_") || named.Add(head) != nil || len(named.Elements) != 1 {
+	if named.Add(head) != nil {
+		return word, nil
+	}
+	isStepOfComponent := dotted && named.Components != nil
+	if !isStepOfComponent && len(named.Elements) != 1 {
 		return word, nil
 	}
 	cluster, err := s.Cluster(ctx)
 	if err != nil {
 		return word, err
+	}
+	if isStepOfComponent {
+		own := fmt.Sprintf("%d.%s", named.Listed()[0], step)
+		job, number, _, err := Step(own)
+		if err != nil {
+			return word, err
+		}
+		return own, checkComponentStep(ctx, cluster, job, named.Components[job][0], number)
 	}
 	listing, err := Jobs(ctx, cluster, &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{Elements: named.Elements}, Brief: true})
 	if err != nil {

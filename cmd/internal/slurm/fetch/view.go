@@ -19,22 +19,6 @@ func Settings(ctx context.Context, cluster session.Cluster, read *apiv1.ReadOpti
 	return answer.GetConfiguration().GetSettings(), err
 }
 
-// Qos reads a list of qualities of service as jobs have them: "normal" is having none, until one is called so.
-func Qos(ctx context.Context, cluster session.Cluster, list string, read *apiv1.ReadOptions) ([]string, error) {
-	names := value.WithLowerCase(strings.Split(list, ","))
-	if !slices.Contains(names, "normal") {
-		return names, nil
-	}
-	answer, err := cluster.Accounts().ListAccounts(ctx, &apiv1.ListAccountsRequest{Read: read})
-	if err != nil {
-		return nil, err
-	}
-	if !slices.ContainsFunc(answer.GetQos(), func(q *apiv1.Qos) bool { return q.GetName() == "normal" }) {
-		names = append(names, "")
-	}
-	return names, nil
-}
-
 // Complete adds to a view what the records of its jobs do not tell: the bound of their wait for switches, and the reservation of those that
 // named several, or none and may be in a magnetic one. Only such jobs are asked for one by one.
 func Complete(ctx context.Context, cluster session.Cluster, view *record.View, jobs []*apiv1.Job, read *apiv1.ReadOptions) error {

@@ -286,7 +286,7 @@ var fields = []field{
 	{"PlannedCPU", 10, jobOnly(func(l *line) string { return value.Padded(l.planned() * int64(l.CPUs())) })},
 	{"PlannedCPURAW", 13, jobOnly(func(l *line) string { return strconv.FormatInt(l.planned()*int64(l.CPUs()), 10) })},
 	{"Priority", 10, jobOnly(func(l *line) string { return number(l.Priority()) })},
-	{"QOS", 10, jobOnly(func(l *line) string { return cmp.Or(l.Job.GetSpec().GetQos(), "normal") })},
+	{"QOS", 10, jobOnly(func(l *line) string { return l.Qos() })},
 	{"QOSRAW", 10, jobOnly(func(*line) string { return "0" })},
 	{"QOSREQ", 10, jobOnly(spec((*apiv1.JobSpec).GetQos))},
 	{"Reason", 22, jobOnly(func(l *line) string { return l.Reason() })},

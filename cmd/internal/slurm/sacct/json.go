@@ -173,7 +173,7 @@ func jobObject(l *line, steps []object) object {
 		{Key: "nodes", Value: l.hosts()},
 		{Key: "partition", Value: l.PartitionName()},
 		{Key: "priority", Value: document.Number(l.Priority())},
-		{Key: "qos", Value: spec.GetQos()},
+		{Key: "qos", Value: cmp.Or(spec.GetQos(), record.NormalQos)},
 		{Key: "required", Value: object{
 			{Key: "CPUs", Value: l.CPUs()}, {Key: "memory_per_cpu", Value: document.Counted(ask.GetMemoryPerCpuMb())},
 			{Key: "memory_per_node", Value: document.Counted(ask.GetMemoryPerNodeMb())},

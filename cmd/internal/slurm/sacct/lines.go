@@ -83,15 +83,8 @@ func (q *query) lines(ctx context.Context, s *session.Session, cluster session.C
 	return lines, view, nil
 }
 
-// complete asks for what --qos and reservations need besides the jobs.
+// complete asks for what reservations need besides the jobs.
 func (q *query) complete(ctx context.Context, cluster session.Cluster, view *record.View, jobs []*apiv1.Job) error {
-	if list := q.options.Text("qos"); list != "" {
-		names, err := fetch.Qos(ctx, cluster, list, nil)
-		if err != nil {
-			return err
-		}
-		q.checks = append(q.checks, func(r *record.Row) bool { return slices.Contains(names, r.Job.GetSpec().GetQos()) })
-	}
 	if q.options.Has("json") || slices.ContainsFunc(strings.Split(q.options.Text("format"), ","), showsReservation) {
 		return fetch.Complete(ctx, cluster, view, jobs, nil)
 	}

@@ -166,7 +166,7 @@ func (q *query) readWho(s *session.Session) error {
 			q.checks = append(q.checks, func(r *record.Row) bool { return slices.Contains(r.FeatureNames(), name) })
 		}
 	}
-	q.checks = append(q.checks, func(r *record.Row) bool { return r.InPartition(q.filter.GetPartitions()) })
+	q.checks = append(q.checks, func(r *record.Row) bool { return r.InPartition(q.filter.GetPartitions()) && r.HasQos(o.Text("qos")) })
 	for name, of := range map[string]func(*record.Row) []string{
 		"wckeys": func(r *record.Row) []string { return []string{r.Job.GetSpec().GetWckey()} },
 		"reason": func(r *record.Row) []string { return []string{r.Reason()} },

@@ -189,7 +189,7 @@ func (r *request) readFilters(s *session.Session) error {
 	return nil
 }
 
-// readID reads "7", "7.0", "7.batch", "7-9" or "[7-9]".
+// readID reads "7", "7.0", "7+1.0", "7.batch", "7-9" or "[7-9]".
 func (r *request) readID(word string) error {
 	if word == "" {
 		return nil
@@ -223,8 +223,8 @@ func (r *request) readID(word string) error {
 	if err != nil {
 		return fmt.Errorf("Invalid job id %s", word)
 	}
-	if job.Empty() {
-		return fmt.Errorf("Invalid job id %s: a step is named as JOB.STEP, without a component", word)
+	if job.Count == 0 {
+		return fmt.Errorf("Invalid job id %s", word)
 	}
 	r.steps = append(r.steps, target{job, head, step})
 	return nil
@@ -238,7 +238,7 @@ func (r *request) send(ctx context.Context, s *session.Session, cluster session.
 		code = 1
 	}
 	for _, step := range r.steps {
-		filter, err := r.jobOf(ctx, cluster, step)
+		filter, err := r.jobOf(ctx, s, cluster, step)
 		if err != nil {
 			failed(err)
 		} else if filter != nil && (!r.options.Has("interactive") || r.ask(s, fmt.Sprintf("Cancel step_id=%s.%s", step.name, record.StepName(step.step)))) {
@@ -273,8 +273,13 @@ func (r *request) send(ctx context.Context, s *session.Session, cluster session.
 }
 
 // jobOf names the job of a step; nil if the filters leave it out.
-func (r *request) jobOf(ctx context.Context, cluster session.Cluster, step target) (*apiv1.JobFilter, error) {
-	own := &apiv1.JobFilter{JobIds: step.job.IDs, Elements: step.job.Elements}
+func (r *request) jobOf(ctx context.Context, s *session.Session, cluster session.Cluster, step target) (*apiv1.JobFilter, error) {
+	if step.job.Components != nil {
+		if _, err := fetch.OwnID(ctx, s, step.name+"."+record.StepName(step.step)); err != nil {
+			return nil, err
+		}
+	}
+	own := &apiv1.JobFilter{JobIds: step.job.Listed(), Elements: step.job.Elements}
 	if !r.filters {
 		return own, nil
 	}
@@ -364,15 +369,11 @@ func (r *request) passing(ctx context.Context, cluster session.Cluster, filter *
 	if err != nil {
 		return nil, err
 	}
-	qos, err := fetch.Qos(ctx, cluster, o.Text("qos"), nil)
-	if err != nil {
-		return nil, err
-	}
 	return slices.DeleteFunc(listing.Jobs, func(job *apiv1.Job) bool {
 		row := &record.Row{Job: job, View: view}
 		return !row.InPartition(filter.GetPartitions()) || !row.OnNodes(filter.GetNodes()) ||
 			len(filter.GetNodes()) > 0 && row.Pending() || // it is leaving them, to begin again elsewhere
-			o.Has("qos") && !slices.Contains(qos, job.GetSpec().GetQos()) ||
+			o.Has("qos") && !row.HasQos(o.Text("qos")) ||
 			o.Has("reservation") && !row.InReservation(strings.Split(o.Text("reservation"), ",")) ||
 			o.Has("wckey") && o.Text("wckey") != job.GetSpec().GetWckey() ||
 			r.states != nil && !r.states.Match(job.GetStatus())

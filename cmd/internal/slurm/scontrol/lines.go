@@ -32,7 +32,7 @@ func jobLines(r *record.Row, shares []*apiv1.NodeShare, details bool) []string {
 	lines := []string{
 		fmt.Sprintf("JobId=%d %sJobName=%s", r.Job.GetId(), arrayFields(r)+hetFields(r), spec.GetName()),
 		fmt.Sprintf("   UserId=%s(%d) GroupId=%s(%d) MCS_label=N/A", r.User(), r.Job.GetOwner().GetUid(), r.Group(), r.Job.GetOwner().GetGid()),
-		fmt.Sprintf("   Priority=%d Nice=%d Account=%s QOS=%s", r.Priority(), spec.GetNice(), value.Null(spec.GetAccount()), value.Null(spec.GetQos())),
+		fmt.Sprintf("   Priority=%d Nice=%d Account=%s QOS=%s", r.Priority(), spec.GetNice(), value.Null(spec.GetAccount()), r.Qos()),
 	}
 	if spec.GetWckey() != "" {
 		lines[2] += " WCKey=" + spec.GetWckey()

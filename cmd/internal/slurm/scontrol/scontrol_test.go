@@ -25,7 +25,7 @@ func newer(t *testing.T, name string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return hide(string(data))
+	return strings.ReplaceAll(hide(string(data)), "QOS=(null)", "QOS=normal") // The recorded Slurm had no accounting.
 }
 
 var hidden = []struct{ pattern, with string }{

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/format"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -99,7 +100,7 @@ var fields = map[byte]format.Field[*row]{
 	'o': {Header: "ACCOUNT", Value: text(func(r *row) string { return r.Account })},
 	'p': {Header: "PARTITION", Value: part(3)}, 'P': {Header: "PARTITION", Value: points((*apiv1.PriorityFactors).GetPartition)},
 	'q': {Header: "QOS", Value: part(4)}, 'Q': {Header: "QOS", Value: points((*apiv1.PriorityFactors).GetQos)},
-	'n': {Header: "QOSNAME", Value: text(func(r *row) string { return r.QosName })},
+	'n': {Header: "QOSNAME", Value: text(func(r *row) string { return cmp.Or(r.QosName, record.NormalQos) })},
 	'r': {Header: "PARTITION", Value: text(func(r *row) string { return r.PartitionName })},
 	'u': {Header: "USER", Value: text(func(r *row) string { return r.User })},
 	'y': {Header: "PRIORITY", Value: text(func(r *row) string { return fmt.Sprintf("%.14f", float64(r.Priority)/float64(^uint32(0))) })},

@@ -79,7 +79,7 @@ var letters = map[byte]field{
 		return strconv.FormatFloat(float64(r.Priority())/math.MaxUint32, 'f', 14, 64)
 	}},
 	'P': {Header: "PARTITION", Value: (*row).PartitionName},
-	'q': {Header: "QOS", Value: spec((*apiv1.JobSpec).GetQos)},
+	'q': {Header: "QOS", Value: func(r *row) string { return r.Qos() }},
 	'Q': {Header: "PRIORITY", Value: num((*row).Priority)},
 	'r': {Header: "REASON", Value: (*row).DetailedReason},
 	'R': {Header: "NODELIST(REASON)", Value: (*row).Where},

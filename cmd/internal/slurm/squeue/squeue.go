@@ -44,7 +44,6 @@ type query struct {
 	ids     *fetch.Named
 	stepIDs map[[2]uint32]bool
 	steps   bool
-	qos     []string
 	// reservations are those that jobs may ask for; nil for all jobs.
 	reservations []string
 	licenses     []string
@@ -420,9 +419,6 @@ func (q *query) rows(ctx context.Context, s *session.Session, cluster session.Cl
 	if err == nil && q.options.Has("json") && !q.steps {
 		err = fetch.AddRunningSteps(ctx, cluster, view, listing.Jobs, request.Read)
 	}
-	if list := q.options.Text("qos"); err == nil && list != "" {
-		q.qos, err = fetch.Qos(ctx, cluster, list, request.Read)
-	}
 	if err != nil {
 		return nil, nil, err
 	}
@@ -476,7 +472,7 @@ func (q *query) exists(ctx context.Context, cluster session.Cluster) (bool, erro
 func (q *query) wanted(r *row) bool {
 	job := r.Job
 	return r.InReservation(q.reservations) && r.InPartition(q.filter.GetPartitions()) && r.OnNodes(q.filter.GetNodes()) &&
-		(q.qos == nil || slices.Contains(q.qos, job.GetSpec().GetQos())) && (q.licenses == nil || r.HasLicense(q.licenses)) &&
+		r.HasQos(q.options.Text("qos")) && (q.licenses == nil || r.HasLicense(q.licenses)) &&
 		(q.notUser == nil || job.GetOwner().GetUid() != *q.notUser) && (q.ids.Components == nil || q.ids.Has(job)) && q.states.Match(job.GetStatus())
 }
 

@@ -36,6 +36,8 @@ func recorded(t *testing.T, name string, id *regexp.Regexp, translate ...string)
 var (
 	byColumn = regexp.MustCompile(`^ *(\d[^ ]*) `)
 	byField9 = regexp.MustCompile(`^\(null\)\|(?:[^|]*\|){7}([^|]*)\|`)
+	// qosField matches the QOS of the recorded Slurm, which had no accounting.
+	qosField = regexp.MustCompile(`(?m)^((?:[^|\n]*\|){16})\(null\)`)
 	byStep   = regexp.MustCompile(`^ *(\d+(?:_\d+)?)\.batch`)
 )
 
@@ -60,7 +62,8 @@ func TestListingsEqualTheRecordedOnes(t *testing.T) {
 			cluster := slurmtest.Related(t)
 			cluster.PageSize = 4 // several pages
 			got := cluster.Run(t, Run, append([]string{"squeue"}, c.words...)...)
-			if want := recorded(t, c.file, c.id, c.translate...); got.Stdout != want || got.Code != 0 {
+			want := qosField.ReplaceAllString(recorded(t, c.file, c.id, c.translate...), "${1}normal")
+			if got.Stdout != want || got.Code != 0 {
 				t.Errorf("code %d, stderr %q\ngot:\n%s\nwant:\n%s", got.Code, got.Stderr, got.Stdout, want)
 			}
 		})
@@ -228,23 +231,24 @@ func TestWithoutAQuorumTheListingIsOldAndSaysSo(t *testing.T) {
 
 func TestWhatTheSchedulerKnowsIsTold(t *testing.T) {
 	slurmtest.Expect(t, Run, "squeue -h -o %i", map[string]string{
-		"-L idl,other":         "30",
-		"-L cad -o %i/%W":      "33+0/cad:2 33+1/(null)",
-		"-j 3,6 -S i":          "3_1 3_2 3_[3-6%2] 6",
-		"-j 3 -r -S -K":        "3_6 3_5 3_4 3_3 3_2 3_1",
-		"-j 3,6 -S -F,K":       "6 3_1 3_2 3_[3-6%2]",
-		"-j 33 -S -D":          "33+1 33+0",
-		"-j 33+1,7+0":          "33+1",
-		"-p low -S i":          "30 32",
-		"-P -p low -o %P":      "low low",
-		"-w n3":                "31",
-		"-R a":                 "30",
-		"-R b,pull -S i -o %v": "a,b b pull",
-		"-q normal -j 30,31":   "31",
-		"-s -w n2":             "",
-		"-s -t PD":             "",
-		"-s --json":            `…"id": "6.batch"`,
-		"-j 30 -o %J/%z/%C":    "1/*:*:1/8",
+		"-L idl,other":          "30",
+		"-L cad -o %i/%W":       "33+0/cad:2 33+1/(null)",
+		"-j 3,6 -S i":           "3_1 3_2 3_[3-6%2] 6",
+		"-j 3 -r -S -K":         "3_6 3_5 3_4 3_3 3_2 3_1",
+		"-j 3,6 -S -F,K":        "6 3_1 3_2 3_[3-6%2]",
+		"-j 33 -S -D":           "33+1 33+0",
+		"-j 33+1,7+0":           "33+1",
+		"-p low -S i":           "30 32",
+		"-P -p low -o %P":       "low low",
+		"-w n3":                 "31",
+		"-R a":                  "30",
+		"-R b,pull -S i -o %v":  "a,b b pull",
+		"-q normal -j 30,31":    "31",
+		"-q NORMAL -j 31 -o %q": "normal",
+		"-s -w n2":              "",
+		"-s -t PD":              "",
+		"-s --json":             `…"id": "6.batch"`,
+		"-j 30 -o %J/%z/%C":     "1/*:*:1/8",
 		"-j 30 -O deadline,reqswitch,wait4switch":      "2026-11-30T18:00:00 1 600",
 		"-j 30 -O cpus-per-tres,mem-per-tres,numtasks": "gres/gpu:4 gres/gpu:1024 6",
 		"-j 33 -O hetjobid,hetjoboffset,hetjobidset":   "33 0 33 33 1 33",

@@ -106,7 +106,7 @@ func parse(o *option.Set, own func(string) (string, error)) (*query, error) {
 		if word = strings.TrimSpace(word); word == "" {
 			continue
 		}
-		word, err := own(withoutComponent(word))
+		word, err := own(word)
 		if err != nil {
 			return nil, err
 		}
@@ -119,16 +119,6 @@ func parse(o *option.Set, own func(string) (string, error)) (*query, error) {
 	var err error
 	q.layout, err = newLayout(o)
 	return q, err
-}
-
-// withoutComponent turns "288+1.0", as sacct names a step, into "288.0": the components of a job share its step numbers.
-func withoutComponent(word string) string {
-	head, step, dotted := strings.Cut(word, ".")
-	if !dotted {
-		return word
-	}
-	job, _, _ := strings.Cut(head, "+")
-	return job + "." + step
 }
 
 // run prints a line for each step.
