@@ -415,4 +415,6 @@ const (
 	KeptBounds = 13
 	// SlurmDetails follows Slurm in limits on submissions, names of accounts, and preemption within a QOS.
 	SlurmDetails = 13
+	// TrueFigures keeps small losses, and the largest rise of the loss.
+	TrueFigures = 13
 )

@@ -674,6 +674,51 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.FailureStreak.successful_searches": PairSearches,
 	"muster.api.v1.FailureStreak.fruitless_searches":  PairSearches,
 	"muster.log.v1.TaskReport.pair_answer":            PairSearches,
+
+	"muster.api.v1.Membership.group_jobs":      SlurmDetails,
+	"muster.api.v1.Membership.group_submitted": SlurmDetails,
+	"muster.api.v1.Qos.preempt_within":         SlurmDetails,
+
+	"muster.api.v1.Node.stop_deadline": KeptBounds,
+
+	"muster.api.v1.ProgressSample.loss_femtos": TrueFigures,
+	"muster.api.v1.LossRange.lowest_femtos":    TrueFigures,
+	"muster.api.v1.LossRange.highest_femtos":   TrueFigures,
+	"muster.api.v1.LossRange.rise":             TrueFigures,
+	"muster.log.v1.Progressed.loss_femtos":     TrueFigures,
+
+	"muster.api.v1.JobStatus.inputs_withheld":     WholeResults,
+	"muster.api.v1.Attempt.evaluated_replaced":    WholeResults,
+	"muster.log.v1.TaskReport.evaluated_replaced": WholeResults,
+
+	"muster.api.v1.FINDING_KIND_INTERRUPTED_RUN": FinishedRuns,
+	"muster.api.v1.Attempt.notice_sight":         FinishedRuns,
+	"muster.log.v1.StepEnded.notice_sight":       FinishedRuns,
+	"muster.api.v1.SignalOrder.time":             FinishedRuns,
+	"muster.api.v1.TrainingEnd.logged_step":      FinishedRuns,
+	"muster.api.v1.TrainingEnd.nan_lines":        FinishedRuns,
+	"muster.api.v1.TrainingEnd.step_id":          FinishedRuns,
+	"muster.api.v1.ProgramError.ends_output":     FinishedRuns,
+
+	"muster.log.v1.ArchivedBlob.expire_ns":                BoundedSecrets,
+	"muster.api.v1.JoinToken.suspended":                   BoundedSecrets,
+	"muster.api.v1.ReinstateTokensRequest.join_token_ids": BoundedSecrets,
+	"muster.api.v1.ServiceToken.user_resolved":            BoundedSecrets,
+	"muster.log.v1.ChangeTokens.user_resolves":            BoundedSecrets,
+	"muster.log.v1.Inventory.revocations":                 BoundedSecrets,
+	"muster.log.v1.SettleRestore.revoke":                  BoundedSecrets,
+
+	"muster.api.v1.Checkpoint.kept_copy":  SoundResumes,
+	"muster.log.v1.CheckpointSeen.copied": SoundResumes,
+	"muster.api.v1.Checkpoint.has_backup": SoundResumes,
+
+	"muster.api.v1.Checkpoint.write_evidence": OwnSaves,
+	"muster.api.v1.Checkpoint.rival_job_id":   OwnSaves,
+	"muster.api.v1.Checkpoint.rival_declares": OwnSaves,
+
+	"muster.api.v1.WorkSigns.training_steps":               OwnEvidence,
+	"muster.api.v1.WorkSigns.has_finished_script_training": OwnEvidence,
+	"muster.api.v1.Step.end_order_time":                    OwnEvidence,
 }
 
 func must(l *Ladder, err error) *Ladder {

@@ -100,6 +100,7 @@ func copyJobStatusInto(to, from *apiv1.JobStatus) {
 		VerifiedCheckpoints:   from.VerifiedCheckpoints,
 		EvaluatedJobId:        from.EvaluatedJobId,
 		FailedNode:            from.FailedNode,
+		InputsWithheld:        from.InputsWithheld,
 	}
 }
 
@@ -236,6 +237,8 @@ func CopyAttempt(from *apiv1.Attempt) *apiv1.Attempt {
 		Findings:             from.Findings,
 		TrainingEnd:          from.TrainingEnd,
 		IsSelfRequeued:       from.IsSelfRequeued,
+		EvaluatedReplaced:    from.EvaluatedReplaced,
+		NoticeSight:          from.NoticeSight,
 	}
 }
 
@@ -288,6 +291,7 @@ func CopyStep(from *apiv1.Step) *apiv1.Step {
 		Progress:        from.Progress,
 		FirstError:      from.FirstError,
 		Divergence:      from.Divergence,
+		EndOrderTime:    from.EndOrderTime,
 	}
 }
 
@@ -339,6 +343,7 @@ func CopyNode(from *apiv1.Node) *apiv1.Node {
 		Repair:              from.Repair,
 		Repairs:             from.Repairs,
 		DelaysFencingSince:  from.DelaysFencingSince,
+		StopDeadline:        from.StopDeadline,
 	}
 }
 
@@ -393,5 +398,10 @@ func CopyCheckpoint(from *apiv1.Checkpoint) *apiv1.Checkpoint {
 		LacksStandIn:       from.LacksStandIn,
 		VerifiedNumber:     from.VerifiedNumber,
 		Evaluation:         from.Evaluation,
+		KeptCopy:           from.KeptCopy,
+		WriteEvidence:      from.WriteEvidence,
+		RivalJobId:         from.RivalJobId,
+		RivalDeclares:      from.RivalDeclares,
+		HasBackup:          from.HasBackup,
 	}
 }

@@ -470,9 +470,13 @@ type Membership struct {
 	// QOS that this user may use in the account; empty means the account's list.
 	Qos []string `protobuf:"bytes,4,rep,name=qos,proto3" json:"qos,omitempty"`
 	// QOS of this user's jobs that name none; empty means the account's.
-	DefaultQos    string `protobuf:"bytes,5,opt,name=default_qos,json=defaultQos,proto3" json:"default_qos,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DefaultQos string `protobuf:"bytes,5,opt,name=default_qos,json=defaultQos,proto3" json:"default_qos,omitempty"`
+	// Most running jobs of this user in the account (GrpJobs). It holds beside limits.jobs, which is MaxJobs (feature level 13).
+	GroupJobs *uint32 `protobuf:"varint,6,opt,name=group_jobs,json=groupJobs,proto3,oneof" json:"group_jobs,omitempty"`
+	// Most pending and running jobs (GrpSubmitJobs). It holds beside limits.submitted, which is MaxSubmitJobs (feature level 13).
+	GroupSubmitted *uint32 `protobuf:"varint,7,opt,name=group_submitted,json=groupSubmitted,proto3,oneof" json:"group_submitted,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Membership) Reset() {
@@ -539,6 +543,20 @@ func (x *Membership) GetDefaultQos() string {
 		return x.DefaultQos
 	}
 	return ""
+}
+
+func (x *Membership) GetGroupJobs() uint32 {
+	if x != nil && x.GroupJobs != nil {
+		return *x.GroupJobs
+	}
+	return 0
+}
+
+func (x *Membership) GetGroupSubmitted() uint32 {
+	if x != nil && x.GroupSubmitted != nil {
+		return *x.GroupSubmitted
+	}
+	return 0
 }
 
 // User holds a user's defaults and privileges.
@@ -633,7 +651,10 @@ type Qos struct {
 	// Multiplier of charged usage, in thousandths; unset means 1000.
 	UsageFactor *uint32 `protobuf:"varint,11,opt,name=usage_factor,json=usageFactor,proto3,oneof" json:"usage_factor,omitempty"`
 	// Refuse at submission a job that by itself exceeds a limit, instead of leaving it pending (DenyOnLimit).
-	DenyOnLimit   bool `protobuf:"varint,12,opt,name=deny_on_limit,json=denyOnLimit,proto3" json:"deny_on_limit,omitempty"`
+	DenyOnLimit bool `protobuf:"varint,12,opt,name=deny_on_limit,json=denyOnLimit,proto3" json:"deny_on_limit,omitempty"`
+	// Its jobs also preempt each other, those of a higher JobStatus.priority those of a lower one, as with PreemptMode=WITHIN (feature
+	// level 13).
+	PreemptWithin bool `protobuf:"varint,13,opt,name=preempt_within,json=preemptWithin,proto3" json:"preempt_within,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -749,6 +770,13 @@ func (x *Qos) GetUsageFactor() uint32 {
 func (x *Qos) GetDenyOnLimit() bool {
 	if x != nil {
 		return x.DenyOnLimit
+	}
+	return false
+}
+
+func (x *Qos) GetPreemptWithin() bool {
+	if x != nil {
+		return x.PreemptWithin
 	}
 	return false
 }
@@ -1890,7 +1918,7 @@ const file_muster_api_v1_account_proto_rawDesc = "" +
 	"defaultQos\x12/\n" +
 	"\x05users\x18\n" +
 	" \x03(\v2\x19.muster.api.v1.MembershipR\x05users\x12#\n" +
-	"\fcoordinators\x18\xdc\x01 \x03(\tR\fcoordinators\"\x9a\x01\n" +
+	"\fcoordinators\x18\xdc\x01 \x03(\tR\fcoordinators\"\x8f\x02\n" +
 	"\n" +
 	"Membership\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x16\n" +
@@ -1898,12 +1926,17 @@ const file_muster_api_v1_account_proto_rawDesc = "" +
 	"\x06limits\x18\x03 \x01(\v2\x15.muster.api.v1.LimitsR\x06limits\x12\x10\n" +
 	"\x03qos\x18\x04 \x03(\tR\x03qos\x12\x1f\n" +
 	"\vdefault_qos\x18\x05 \x01(\tR\n" +
-	"defaultQos\"\x7f\n" +
+	"defaultQos\x12\"\n" +
+	"\n" +
+	"group_jobs\x18\x06 \x01(\rH\x00R\tgroupJobs\x88\x01\x01\x12,\n" +
+	"\x0fgroup_submitted\x18\a \x01(\rH\x01R\x0egroupSubmitted\x88\x01\x01B\r\n" +
+	"\v_group_jobsB\x12\n" +
+	"\x10_group_submitted\"\x7f\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x0fdefault_account\x18\x02 \x01(\tR\x0edefaultAccount\x12:\n" +
 	"\vadmin_level\x18\x03 \x01(\x0e2\x19.muster.api.v1.AdminLevelR\n" +
-	"adminLevel\"\x84\x04\n" +
+	"adminLevel\"\xab\x04\n" +
 	"\x03Qos\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x1a\n" +
@@ -1918,7 +1951,8 @@ const file_muster_api_v1_account_proto_rawDesc = "" +
 	"\x10preempt_exempt_s\x18\n" +
 	" \x01(\rH\x00R\x0epreemptExemptS\x88\x01\x01\x12&\n" +
 	"\fusage_factor\x18\v \x01(\rH\x01R\vusageFactor\x88\x01\x01\x12\"\n" +
-	"\rdeny_on_limit\x18\f \x01(\bR\vdenyOnLimitB\x13\n" +
+	"\rdeny_on_limit\x18\f \x01(\bR\vdenyOnLimit\x12%\n" +
+	"\x0epreempt_within\x18\r \x01(\bR\rpreemptWithinB\x13\n" +
 	"\x11_preempt_exempt_sB\x0f\n" +
 	"\r_usage_factor\"\xd0\x01\n" +
 	"\x05Usage\x12\x18\n" +
@@ -2110,6 +2144,7 @@ func file_muster_api_v1_account_proto_init() {
 	}
 	file_muster_api_v1_common_proto_init()
 	file_muster_api_v1_account_proto_msgTypes[0].OneofWrappers = []any{}
+	file_muster_api_v1_account_proto_msgTypes[2].OneofWrappers = []any{}
 	file_muster_api_v1_account_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

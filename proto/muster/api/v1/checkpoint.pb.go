@@ -300,6 +300,73 @@ func (CheckpointWeights) EnumDescriptor() ([]byte, []int) {
 	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{3}
 }
 
+// WriteEvidence says what the processes on an attempt's first node did when a checkpoint was saved, weakest first (feature level 13).
+type WriteEvidence int32
+
+const (
+	// They were not watched, or another node of the job may have written it.
+	WriteEvidence_WRITE_EVIDENCE_UNSPECIFIED WriteEvidence = 0
+	// The job has one node, and wrote far too little.
+	WriteEvidence_WRITE_EVIDENCE_NONE WriteEvidence = 1
+	// They wrote enough within seconds, but not at that moment.
+	WriteEvidence_WRITE_EVIDENCE_NEARBY WriteEvidence = 2
+	// They wrote enough for it, but not for all checkpoints of that moment.
+	WriteEvidence_WRITE_EVIDENCE_CONTESTED WriteEvidence = 3
+	// They wrote enough for all checkpoints of that moment.
+	WriteEvidence_WRITE_EVIDENCE_ENOUGH WriteEvidence = 4
+	// They had one of its files open for writing, or were told to save there.
+	WriteEvidence_WRITE_EVIDENCE_SEEN WriteEvidence = 5
+)
+
+// Enum value maps for WriteEvidence.
+var (
+	WriteEvidence_name = map[int32]string{
+		0: "WRITE_EVIDENCE_UNSPECIFIED",
+		1: "WRITE_EVIDENCE_NONE",
+		2: "WRITE_EVIDENCE_NEARBY",
+		3: "WRITE_EVIDENCE_CONTESTED",
+		4: "WRITE_EVIDENCE_ENOUGH",
+		5: "WRITE_EVIDENCE_SEEN",
+	}
+	WriteEvidence_value = map[string]int32{
+		"WRITE_EVIDENCE_UNSPECIFIED": 0,
+		"WRITE_EVIDENCE_NONE":        1,
+		"WRITE_EVIDENCE_NEARBY":      2,
+		"WRITE_EVIDENCE_CONTESTED":   3,
+		"WRITE_EVIDENCE_ENOUGH":      4,
+		"WRITE_EVIDENCE_SEEN":        5,
+	}
+)
+
+func (x WriteEvidence) Enum() *WriteEvidence {
+	p := new(WriteEvidence)
+	*p = x
+	return p
+}
+
+func (x WriteEvidence) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (WriteEvidence) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_checkpoint_proto_enumTypes[4].Descriptor()
+}
+
+func (WriteEvidence) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_checkpoint_proto_enumTypes[4]
+}
+
+func (x WriteEvidence) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use WriteEvidence.Descriptor instead.
+func (WriteEvidence) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_checkpoint_proto_rawDescGZIP(), []int{4}
+}
+
 // State is how far the evaluation is.
 type CheckpointEvaluation_State int32
 
@@ -346,12 +413,12 @@ func (x CheckpointEvaluation_State) String() string {
 
 func (CheckpointEvaluation_State) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_checkpoint_proto_enumTypes[4].Descriptor()
+	return file_muster_api_v1_checkpoint_proto_enumTypes[5].Descriptor()
 }
 
 func (CheckpointEvaluation_State) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_checkpoint_proto_enumTypes[4]
+	return &file_muster_api_v1_checkpoint_proto_enumTypes[5]
 }
 
 func (x CheckpointEvaluation_State) Number() protoreflect.EnumNumber {
@@ -496,7 +563,19 @@ type Checkpoint struct {
 	// Its place among the job's verified checkpoints, from 1; 0 if it is not counted. Set by the controllers (feature level 11).
 	VerifiedNumber uint32 `protobuf:"varint,40,opt,name=verified_number,json=verifiedNumber,proto3" json:"verified_number,omitempty"`
 	// Unset if no evaluation was due. Set by the controllers (feature level 11).
-	Evaluation    *CheckpointEvaluation `protobuf:"bytes,41,opt,name=evaluation,proto3" json:"evaluation,omitempty"`
+	Evaluation *CheckpointEvaluation `protobuf:"bytes,41,opt,name=evaluation,proto3" json:"evaluation,omitempty"`
+	// A copy of this save, or of an earlier one at its path, which a restarted program that starts over would destroy. Without aside_path,
+	// its message says why no copy could be made (feature level 13).
+	KeptCopy *EarlierSave `protobuf:"bytes,42,opt,name=kept_copy,json=keptCopy,proto3" json:"kept_copy,omitempty"`
+	// What ties it to the job's processes (feature level 13).
+	WriteEvidence WriteEvidence `protobuf:"varint,43,opt,name=write_evidence,json=writeEvidence,proto3,enum=muster.api.v1.WriteEvidence" json:"write_evidence,omitempty"`
+	// Another job of the user that ran when it was saved, and may have saved it. While this is set, origin follows from the evidence for
+	// all of the job's series. Set by the controllers (feature level 13).
+	RivalJobId uint32 `protobuf:"varint,44,opt,name=rival_job_id,json=rivalJobId,proto3" json:"rival_job_id,omitempty"`
+	// That job has declared the directory too. Set by the controllers (feature level 13).
+	RivalDeclares bool `protobuf:"varint,45,opt,name=rival_declares,json=rivalDeclares,proto3" json:"rival_declares,omitempty"`
+	// It is a torn file, and a complete one beside it is named as its backup, such as last.pt.bak (feature level 13).
+	HasBackup     bool `protobuf:"varint,46,opt,name=has_backup,json=hasBackup,proto3" json:"has_backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -775,6 +854,41 @@ func (x *Checkpoint) GetEvaluation() *CheckpointEvaluation {
 		return x.Evaluation
 	}
 	return nil
+}
+
+func (x *Checkpoint) GetKeptCopy() *EarlierSave {
+	if x != nil {
+		return x.KeptCopy
+	}
+	return nil
+}
+
+func (x *Checkpoint) GetWriteEvidence() WriteEvidence {
+	if x != nil {
+		return x.WriteEvidence
+	}
+	return WriteEvidence_WRITE_EVIDENCE_UNSPECIFIED
+}
+
+func (x *Checkpoint) GetRivalJobId() uint32 {
+	if x != nil {
+		return x.RivalJobId
+	}
+	return 0
+}
+
+func (x *Checkpoint) GetRivalDeclares() bool {
+	if x != nil {
+		return x.RivalDeclares
+	}
+	return false
+}
+
+func (x *Checkpoint) GetHasBackup() bool {
+	if x != nil {
+		return x.HasBackup
+	}
+	return false
 }
 
 // CheckpointEvaluation says what became of a checkpoint that was due for an evaluation job.
@@ -1855,8 +1969,7 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\n" +
 	"FiniteLoss\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12.\n" +
-	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xc2\n" +
-	"\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xa8\f\n" +
 	"\n" +
 	"Checkpoint\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
@@ -1900,7 +2013,14 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\x0fverified_number\x18( \x01(\rR\x0everifiedNumber\x12C\n" +
 	"\n" +
 	"evaluation\x18) \x01(\v2#.muster.api.v1.CheckpointEvaluationR\n" +
-	"evaluation\"\xf1\x01\n" +
+	"evaluation\x127\n" +
+	"\tkept_copy\x18* \x01(\v2\x1a.muster.api.v1.EarlierSaveR\bkeptCopy\x12C\n" +
+	"\x0ewrite_evidence\x18+ \x01(\x0e2\x1c.muster.api.v1.WriteEvidenceR\rwriteEvidence\x12 \n" +
+	"\frival_job_id\x18, \x01(\rR\n" +
+	"rivalJobId\x12%\n" +
+	"\x0erival_declares\x18- \x01(\bR\rrivalDeclares\x12\x1d\n" +
+	"\n" +
+	"has_backup\x18. \x01(\bR\thasBackup\"\xf1\x01\n" +
 	"\x14CheckpointEvaluation\x12?\n" +
 	"\x05state\x18\x01 \x01(\x0e2).muster.api.v1.CheckpointEvaluation.StateR\x05state\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\rR\x05jobId\x12\x18\n" +
@@ -2026,7 +2146,14 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\x11CheckpointWeights\x12\"\n" +
 	"\x1eCHECKPOINT_WEIGHTS_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19CHECKPOINT_WEIGHTS_FINITE\x10\x01\x12\x1a\n" +
-	"\x16CHECKPOINT_WEIGHTS_NAN\x10\x022\xc4\x02\n" +
+	"\x16CHECKPOINT_WEIGHTS_NAN\x10\x02*\xb5\x01\n" +
+	"\rWriteEvidence\x12\x1e\n" +
+	"\x1aWRITE_EVIDENCE_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13WRITE_EVIDENCE_NONE\x10\x01\x12\x19\n" +
+	"\x15WRITE_EVIDENCE_NEARBY\x10\x02\x12\x1c\n" +
+	"\x18WRITE_EVIDENCE_CONTESTED\x10\x03\x12\x19\n" +
+	"\x15WRITE_EVIDENCE_ENOUGH\x10\x04\x12\x17\n" +
+	"\x13WRITE_EVIDENCE_SEEN\x10\x052\xc4\x02\n" +
 	"\x11CheckpointService\x12e\n" +
 	"\x0fListCheckpoints\x12%.muster.api.v1.ListCheckpointsRequest\x1a&.muster.api.v1.ListCheckpointsResponse\"\x03\x90\x02\x01\x12c\n" +
 	"\x10CommitCheckpoint\x12&.muster.api.v1.CommitCheckpointRequest\x1a'.muster.api.v1.CommitCheckpointResponse\x12c\n" +
@@ -2044,76 +2171,79 @@ func file_muster_api_v1_checkpoint_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_checkpoint_proto_rawDescData
 }
 
-var file_muster_api_v1_checkpoint_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_muster_api_v1_checkpoint_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
 var file_muster_api_v1_checkpoint_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_muster_api_v1_checkpoint_proto_goTypes = []any{
 	(CheckpointFormat)(0),            // 0: muster.api.v1.CheckpointFormat
 	(CheckpointVerdict)(0),           // 1: muster.api.v1.CheckpointVerdict
 	(CheckpointOrigin)(0),            // 2: muster.api.v1.CheckpointOrigin
 	(CheckpointWeights)(0),           // 3: muster.api.v1.CheckpointWeights
-	(CheckpointEvaluation_State)(0),  // 4: muster.api.v1.CheckpointEvaluation.State
-	(*FiniteLoss)(nil),               // 5: muster.api.v1.FiniteLoss
-	(*Checkpoint)(nil),               // 6: muster.api.v1.Checkpoint
-	(*CheckpointEvaluation)(nil),     // 7: muster.api.v1.CheckpointEvaluation
-	(*EarlierSave)(nil),              // 8: muster.api.v1.EarlierSave
-	(*RetentionDecision)(nil),        // 9: muster.api.v1.RetentionDecision
-	(*RetentionReport)(nil),          // 10: muster.api.v1.RetentionReport
-	(*CheckpointOptions)(nil),        // 11: muster.api.v1.CheckpointOptions
-	(*SaveLayout)(nil),               // 12: muster.api.v1.SaveLayout
-	(*ResumePoint)(nil),              // 13: muster.api.v1.ResumePoint
-	(*ListCheckpointsRequest)(nil),   // 14: muster.api.v1.ListCheckpointsRequest
-	(*ListCheckpointsResponse)(nil),  // 15: muster.api.v1.ListCheckpointsResponse
-	(*CommitCheckpointRequest)(nil),  // 16: muster.api.v1.CommitCheckpointRequest
-	(*CommitCheckpointResponse)(nil), // 17: muster.api.v1.CommitCheckpointResponse
-	(*UpdateCheckpointRequest)(nil),  // 18: muster.api.v1.UpdateCheckpointRequest
-	(*UpdateCheckpointResponse)(nil), // 19: muster.api.v1.UpdateCheckpointResponse
-	(*timestamppb.Timestamp)(nil),    // 20: google.protobuf.Timestamp
-	(*Fence)(nil),                    // 21: muster.api.v1.Fence
-	(*Revision)(nil),                 // 22: muster.api.v1.Revision
-	(*ReadOptions)(nil),              // 23: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),                 // 24: muster.api.v1.ReadInfo
+	(WriteEvidence)(0),               // 4: muster.api.v1.WriteEvidence
+	(CheckpointEvaluation_State)(0),  // 5: muster.api.v1.CheckpointEvaluation.State
+	(*FiniteLoss)(nil),               // 6: muster.api.v1.FiniteLoss
+	(*Checkpoint)(nil),               // 7: muster.api.v1.Checkpoint
+	(*CheckpointEvaluation)(nil),     // 8: muster.api.v1.CheckpointEvaluation
+	(*EarlierSave)(nil),              // 9: muster.api.v1.EarlierSave
+	(*RetentionDecision)(nil),        // 10: muster.api.v1.RetentionDecision
+	(*RetentionReport)(nil),          // 11: muster.api.v1.RetentionReport
+	(*CheckpointOptions)(nil),        // 12: muster.api.v1.CheckpointOptions
+	(*SaveLayout)(nil),               // 13: muster.api.v1.SaveLayout
+	(*ResumePoint)(nil),              // 14: muster.api.v1.ResumePoint
+	(*ListCheckpointsRequest)(nil),   // 15: muster.api.v1.ListCheckpointsRequest
+	(*ListCheckpointsResponse)(nil),  // 16: muster.api.v1.ListCheckpointsResponse
+	(*CommitCheckpointRequest)(nil),  // 17: muster.api.v1.CommitCheckpointRequest
+	(*CommitCheckpointResponse)(nil), // 18: muster.api.v1.CommitCheckpointResponse
+	(*UpdateCheckpointRequest)(nil),  // 19: muster.api.v1.UpdateCheckpointRequest
+	(*UpdateCheckpointResponse)(nil), // 20: muster.api.v1.UpdateCheckpointResponse
+	(*timestamppb.Timestamp)(nil),    // 21: google.protobuf.Timestamp
+	(*Fence)(nil),                    // 22: muster.api.v1.Fence
+	(*Revision)(nil),                 // 23: muster.api.v1.Revision
+	(*ReadOptions)(nil),              // 24: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),                 // 25: muster.api.v1.ReadInfo
 }
 var file_muster_api_v1_checkpoint_proto_depIdxs = []int32{
-	20, // 0: muster.api.v1.FiniteLoss.time:type_name -> google.protobuf.Timestamp
-	21, // 1: muster.api.v1.Checkpoint.fence:type_name -> muster.api.v1.Fence
+	21, // 0: muster.api.v1.FiniteLoss.time:type_name -> google.protobuf.Timestamp
+	22, // 1: muster.api.v1.Checkpoint.fence:type_name -> muster.api.v1.Fence
 	0,  // 2: muster.api.v1.Checkpoint.format:type_name -> muster.api.v1.CheckpointFormat
 	1,  // 3: muster.api.v1.Checkpoint.verdict:type_name -> muster.api.v1.CheckpointVerdict
-	20, // 4: muster.api.v1.Checkpoint.commit_time:type_name -> google.protobuf.Timestamp
-	20, // 5: muster.api.v1.Checkpoint.modify_time:type_name -> google.protobuf.Timestamp
-	22, // 6: muster.api.v1.Checkpoint.revision:type_name -> muster.api.v1.Revision
+	21, // 4: muster.api.v1.Checkpoint.commit_time:type_name -> google.protobuf.Timestamp
+	21, // 5: muster.api.v1.Checkpoint.modify_time:type_name -> google.protobuf.Timestamp
+	23, // 6: muster.api.v1.Checkpoint.revision:type_name -> muster.api.v1.Revision
 	2,  // 7: muster.api.v1.Checkpoint.origin:type_name -> muster.api.v1.CheckpointOrigin
 	3,  // 8: muster.api.v1.Checkpoint.weights:type_name -> muster.api.v1.CheckpointWeights
-	8,  // 9: muster.api.v1.Checkpoint.earlier_saves:type_name -> muster.api.v1.EarlierSave
-	7,  // 10: muster.api.v1.Checkpoint.evaluation:type_name -> muster.api.v1.CheckpointEvaluation
-	4,  // 11: muster.api.v1.CheckpointEvaluation.state:type_name -> muster.api.v1.CheckpointEvaluation.State
-	20, // 12: muster.api.v1.EarlierSave.modify_time:type_name -> google.protobuf.Timestamp
-	6,  // 13: muster.api.v1.RetentionDecision.checkpoint:type_name -> muster.api.v1.Checkpoint
-	6,  // 14: muster.api.v1.RetentionReport.checkpoints:type_name -> muster.api.v1.Checkpoint
-	9,  // 15: muster.api.v1.RetentionReport.decisions:type_name -> muster.api.v1.RetentionDecision
-	0,  // 16: muster.api.v1.CheckpointOptions.format:type_name -> muster.api.v1.CheckpointFormat
-	12, // 17: muster.api.v1.CheckpointOptions.layout:type_name -> muster.api.v1.SaveLayout
-	20, // 18: muster.api.v1.ResumePoint.save_time:type_name -> google.protobuf.Timestamp
-	23, // 19: muster.api.v1.ListCheckpointsRequest.read:type_name -> muster.api.v1.ReadOptions
-	6,  // 20: muster.api.v1.ListCheckpointsResponse.checkpoints:type_name -> muster.api.v1.Checkpoint
-	6,  // 21: muster.api.v1.ListCheckpointsResponse.resume:type_name -> muster.api.v1.Checkpoint
-	24, // 22: muster.api.v1.ListCheckpointsResponse.info:type_name -> muster.api.v1.ReadInfo
-	13, // 23: muster.api.v1.ListCheckpointsResponse.local:type_name -> muster.api.v1.ResumePoint
-	6,  // 24: muster.api.v1.CommitCheckpointRequest.checkpoint:type_name -> muster.api.v1.Checkpoint
-	6,  // 25: muster.api.v1.CommitCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
-	22, // 26: muster.api.v1.CommitCheckpointResponse.revision:type_name -> muster.api.v1.Revision
-	6,  // 27: muster.api.v1.UpdateCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
-	22, // 28: muster.api.v1.UpdateCheckpointResponse.revision:type_name -> muster.api.v1.Revision
-	14, // 29: muster.api.v1.CheckpointService.ListCheckpoints:input_type -> muster.api.v1.ListCheckpointsRequest
-	16, // 30: muster.api.v1.CheckpointService.CommitCheckpoint:input_type -> muster.api.v1.CommitCheckpointRequest
-	18, // 31: muster.api.v1.CheckpointService.UpdateCheckpoint:input_type -> muster.api.v1.UpdateCheckpointRequest
-	15, // 32: muster.api.v1.CheckpointService.ListCheckpoints:output_type -> muster.api.v1.ListCheckpointsResponse
-	17, // 33: muster.api.v1.CheckpointService.CommitCheckpoint:output_type -> muster.api.v1.CommitCheckpointResponse
-	19, // 34: muster.api.v1.CheckpointService.UpdateCheckpoint:output_type -> muster.api.v1.UpdateCheckpointResponse
-	32, // [32:35] is the sub-list for method output_type
-	29, // [29:32] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	9,  // 9: muster.api.v1.Checkpoint.earlier_saves:type_name -> muster.api.v1.EarlierSave
+	8,  // 10: muster.api.v1.Checkpoint.evaluation:type_name -> muster.api.v1.CheckpointEvaluation
+	9,  // 11: muster.api.v1.Checkpoint.kept_copy:type_name -> muster.api.v1.EarlierSave
+	4,  // 12: muster.api.v1.Checkpoint.write_evidence:type_name -> muster.api.v1.WriteEvidence
+	5,  // 13: muster.api.v1.CheckpointEvaluation.state:type_name -> muster.api.v1.CheckpointEvaluation.State
+	21, // 14: muster.api.v1.EarlierSave.modify_time:type_name -> google.protobuf.Timestamp
+	7,  // 15: muster.api.v1.RetentionDecision.checkpoint:type_name -> muster.api.v1.Checkpoint
+	7,  // 16: muster.api.v1.RetentionReport.checkpoints:type_name -> muster.api.v1.Checkpoint
+	10, // 17: muster.api.v1.RetentionReport.decisions:type_name -> muster.api.v1.RetentionDecision
+	0,  // 18: muster.api.v1.CheckpointOptions.format:type_name -> muster.api.v1.CheckpointFormat
+	13, // 19: muster.api.v1.CheckpointOptions.layout:type_name -> muster.api.v1.SaveLayout
+	21, // 20: muster.api.v1.ResumePoint.save_time:type_name -> google.protobuf.Timestamp
+	24, // 21: muster.api.v1.ListCheckpointsRequest.read:type_name -> muster.api.v1.ReadOptions
+	7,  // 22: muster.api.v1.ListCheckpointsResponse.checkpoints:type_name -> muster.api.v1.Checkpoint
+	7,  // 23: muster.api.v1.ListCheckpointsResponse.resume:type_name -> muster.api.v1.Checkpoint
+	25, // 24: muster.api.v1.ListCheckpointsResponse.info:type_name -> muster.api.v1.ReadInfo
+	14, // 25: muster.api.v1.ListCheckpointsResponse.local:type_name -> muster.api.v1.ResumePoint
+	7,  // 26: muster.api.v1.CommitCheckpointRequest.checkpoint:type_name -> muster.api.v1.Checkpoint
+	7,  // 27: muster.api.v1.CommitCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
+	23, // 28: muster.api.v1.CommitCheckpointResponse.revision:type_name -> muster.api.v1.Revision
+	7,  // 29: muster.api.v1.UpdateCheckpointResponse.checkpoint:type_name -> muster.api.v1.Checkpoint
+	23, // 30: muster.api.v1.UpdateCheckpointResponse.revision:type_name -> muster.api.v1.Revision
+	15, // 31: muster.api.v1.CheckpointService.ListCheckpoints:input_type -> muster.api.v1.ListCheckpointsRequest
+	17, // 32: muster.api.v1.CheckpointService.CommitCheckpoint:input_type -> muster.api.v1.CommitCheckpointRequest
+	19, // 33: muster.api.v1.CheckpointService.UpdateCheckpoint:input_type -> muster.api.v1.UpdateCheckpointRequest
+	16, // 34: muster.api.v1.CheckpointService.ListCheckpoints:output_type -> muster.api.v1.ListCheckpointsResponse
+	18, // 35: muster.api.v1.CheckpointService.CommitCheckpoint:output_type -> muster.api.v1.CommitCheckpointResponse
+	20, // 36: muster.api.v1.CheckpointService.UpdateCheckpoint:output_type -> muster.api.v1.UpdateCheckpointResponse
+	34, // [34:37] is the sub-list for method output_type
+	31, // [31:34] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_checkpoint_proto_init) }
@@ -2133,7 +2263,7 @@ func file_muster_api_v1_checkpoint_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_checkpoint_proto_rawDesc), len(file_muster_api_v1_checkpoint_proto_rawDesc)),
-			NumEnums:      5,
+			NumEnums:      6,
 			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,

@@ -568,7 +568,7 @@ func (x SiteOption_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SiteOption_Type.Descriptor instead.
 func (SiteOption_Type) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{45, 0}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{46, 0}
 }
 
 // Gpu is one accelerator.
@@ -1685,8 +1685,10 @@ type Node struct {
 	Repairs []*RepairRecord `protobuf:"bytes,41,rep,name=repairs,proto3" json:"repairs,omitempty"`
 	// Since when every agent of the node has had spec.delays_fencing; unset if the present one lacks it (feature level 12).
 	DelaysFencingSince *timestamppb.Timestamp `protobuf:"bytes,560,opt,name=delays_fencing_since,json=delaysFencingSince,proto3" json:"delays_fencing_since,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// When its drain or reboot stops the jobs that still run there; unset if they may finish (feature level 13).
+	StopDeadline  *StopDeadline `protobuf:"bytes,561,opt,name=stop_deadline,json=stopDeadline,proto3" json:"stop_deadline,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
@@ -2035,29 +2037,38 @@ func (x *Node) GetDelaysFencingSince() *timestamppb.Timestamp {
 	return nil
 }
 
-// NodeFeatures is a list of features for constraints.
-type NodeFeatures struct {
+func (x *Node) GetStopDeadline() *StopDeadline {
+	if x != nil {
+		return x.StopDeadline
+	}
+	return nil
+}
+
+// StopDeadline is the time at which the jobs of a node are stopped. The node's next drain replaces it, and a resume lifts it.
+type StopDeadline struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Names.
-	Names         []string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	// The deadline.
+	Time *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
+	// The node has announced that its machine is taken away then, so a later drain can only bring the deadline forward.
+	IsEviction    bool `protobuf:"varint,2,opt,name=is_eviction,json=isEviction,proto3" json:"is_eviction,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *NodeFeatures) Reset() {
-	*x = NodeFeatures{}
+func (x *StopDeadline) Reset() {
+	*x = StopDeadline{}
 	mi := &file_muster_api_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *NodeFeatures) String() string {
+func (x *StopDeadline) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*NodeFeatures) ProtoMessage() {}
+func (*StopDeadline) ProtoMessage() {}
 
-func (x *NodeFeatures) ProtoReflect() protoreflect.Message {
+func (x *StopDeadline) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
 	mi := &file_muster_api_v1_cluster_proto_msgTypes[10]
 	if x != nil {
@@ -2070,9 +2081,63 @@ func (x *NodeFeatures) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
+// Deprecated: Use StopDeadline.ProtoReflect.Descriptor instead.
+func (*StopDeadline) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *StopDeadline) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *StopDeadline) GetIsEviction() bool {
+	if x != nil {
+		return x.IsEviction
+	}
+	return false
+}
+
+// NodeFeatures is a list of features for constraints.
+type NodeFeatures struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Names.
+	Names         []string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeFeatures) Reset() {
+	*x = NodeFeatures{}
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeFeatures) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeFeatures) ProtoMessage() {}
+
+func (x *NodeFeatures) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
 // Deprecated: Use NodeFeatures.ProtoReflect.Descriptor instead.
 func (*NodeFeatures) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *NodeFeatures) GetNames() []string {
@@ -2103,7 +2168,7 @@ type WitnessSet struct {
 
 func (x *WitnessSet) Reset() {
 	*x = WitnessSet{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[11]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2116,7 +2181,7 @@ func (*WitnessSet) ProtoMessage() {}
 
 func (x *WitnessSet) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[11]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2129,7 +2194,7 @@ func (x *WitnessSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WitnessSet.ProtoReflect.Descriptor instead.
 func (*WitnessSet) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WitnessSet) GetVersion() *Revision {
@@ -2246,7 +2311,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[12]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2259,7 +2324,7 @@ func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[12]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2272,7 +2337,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Partition) GetName() string {
@@ -2662,7 +2727,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2675,7 +2740,7 @@ func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2688,7 +2753,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Settings) GetLeaseMs() uint32 {
@@ -3203,7 +3268,7 @@ type ErrorRule struct {
 
 func (x *ErrorRule) Reset() {
 	*x = ErrorRule{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3216,7 +3281,7 @@ func (*ErrorRule) ProtoMessage() {}
 
 func (x *ErrorRule) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3229,7 +3294,7 @@ func (x *ErrorRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorRule.ProtoReflect.Descriptor instead.
 func (*ErrorRule) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ErrorRule) GetName() string {
@@ -3270,7 +3335,7 @@ type IdleGpuPolicy struct {
 
 func (x *IdleGpuPolicy) Reset() {
 	*x = IdleGpuPolicy{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3283,7 +3348,7 @@ func (*IdleGpuPolicy) ProtoMessage() {}
 
 func (x *IdleGpuPolicy) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3296,7 +3361,7 @@ func (x *IdleGpuPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdleGpuPolicy.ProtoReflect.Descriptor instead.
 func (*IdleGpuPolicy) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *IdleGpuPolicy) GetFlagAfterS() uint32 {
@@ -3357,7 +3422,7 @@ type PrioritySettings struct {
 
 func (x *PrioritySettings) Reset() {
 	*x = PrioritySettings{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3370,7 +3435,7 @@ func (*PrioritySettings) ProtoMessage() {}
 
 func (x *PrioritySettings) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3383,7 +3448,7 @@ func (x *PrioritySettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrioritySettings.ProtoReflect.Descriptor instead.
 func (*PrioritySettings) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PrioritySettings) GetAgeWeight() uint32 {
@@ -3473,7 +3538,7 @@ type Billing struct {
 
 func (x *Billing) Reset() {
 	*x = Billing{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3486,7 +3551,7 @@ func (*Billing) ProtoMessage() {}
 
 func (x *Billing) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3499,7 +3564,7 @@ func (x *Billing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Billing.ProtoReflect.Descriptor instead.
 func (*Billing) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Billing) GetCpu() uint32 {
@@ -3543,7 +3608,7 @@ type License struct {
 
 func (x *License) Reset() {
 	*x = License{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3556,7 +3621,7 @@ func (*License) ProtoMessage() {}
 
 func (x *License) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3569,7 +3634,7 @@ func (x *License) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use License.ProtoReflect.Descriptor instead.
 func (*License) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *License) GetName() string {
@@ -3603,7 +3668,7 @@ type Switch struct {
 
 func (x *Switch) Reset() {
 	*x = Switch{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3616,7 +3681,7 @@ func (*Switch) ProtoMessage() {}
 
 func (x *Switch) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3629,7 +3694,7 @@ func (x *Switch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Switch.ProtoReflect.Descriptor instead.
 func (*Switch) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Switch) GetName() string {
@@ -3686,7 +3751,7 @@ type HealthCheck struct {
 
 func (x *HealthCheck) Reset() {
 	*x = HealthCheck{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3699,7 +3764,7 @@ func (*HealthCheck) ProtoMessage() {}
 
 func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3712,7 +3777,7 @@ func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
 func (*HealthCheck) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *HealthCheck) GetName() string {
@@ -3791,7 +3856,7 @@ type Configuration struct {
 
 func (x *Configuration) Reset() {
 	*x = Configuration{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3804,7 +3869,7 @@ func (*Configuration) ProtoMessage() {}
 
 func (x *Configuration) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3817,7 +3882,7 @@ func (x *Configuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
 func (*Configuration) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Configuration) GetClusterName() string {
@@ -3889,7 +3954,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3902,7 +3967,7 @@ func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3915,7 +3980,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Member) GetId() string {
@@ -4015,7 +4080,7 @@ type SilentNode struct {
 
 func (x *SilentNode) Reset() {
 	*x = SilentNode{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4028,7 +4093,7 @@ func (*SilentNode) ProtoMessage() {}
 
 func (x *SilentNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4041,7 +4106,7 @@ func (x *SilentNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilentNode.ProtoReflect.Descriptor instead.
 func (*SilentNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SilentNode) GetNode() uint32 {
@@ -4075,7 +4140,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4088,7 +4153,7 @@ func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4101,7 +4166,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *NodeLoad) GetNode() uint32 {
@@ -4151,7 +4216,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4164,7 +4229,7 @@ func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4177,7 +4242,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListNodesRequest) GetNames() []string {
@@ -4240,7 +4305,7 @@ type NodeEvent struct {
 
 func (x *NodeEvent) Reset() {
 	*x = NodeEvent{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4253,7 +4318,7 @@ func (*NodeEvent) ProtoMessage() {}
 
 func (x *NodeEvent) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4266,7 +4331,7 @@ func (x *NodeEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeEvent.ProtoReflect.Descriptor instead.
 func (*NodeEvent) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *NodeEvent) GetNode() string {
@@ -4338,7 +4403,7 @@ type NodeEvents struct {
 
 func (x *NodeEvents) Reset() {
 	*x = NodeEvents{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4351,7 +4416,7 @@ func (*NodeEvents) ProtoMessage() {}
 
 func (x *NodeEvents) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4364,7 +4429,7 @@ func (x *NodeEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeEvents.ProtoReflect.Descriptor instead.
 func (*NodeEvents) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *NodeEvents) GetEvents() []*NodeEvent {
@@ -4404,7 +4469,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4417,7 +4482,7 @@ func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4430,7 +4495,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListNodesResponse) GetNodes() []*Node {
@@ -4512,7 +4577,7 @@ type UpdateNodesRequest struct {
 
 func (x *UpdateNodesRequest) Reset() {
 	*x = UpdateNodesRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4525,7 +4590,7 @@ func (*UpdateNodesRequest) ProtoMessage() {}
 
 func (x *UpdateNodesRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4538,7 +4603,7 @@ func (x *UpdateNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodesRequest.ProtoReflect.Descriptor instead.
 func (*UpdateNodesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *UpdateNodesRequest) GetRequestId() string {
@@ -4707,7 +4772,7 @@ type UpdateNodesResponse struct {
 
 func (x *UpdateNodesResponse) Reset() {
 	*x = UpdateNodesResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4720,7 +4785,7 @@ func (*UpdateNodesResponse) ProtoMessage() {}
 
 func (x *UpdateNodesResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4733,7 +4798,7 @@ func (x *UpdateNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodesResponse.ProtoReflect.Descriptor instead.
 func (*UpdateNodesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *UpdateNodesResponse) GetRefusals() []*ErrorDetail {
@@ -4772,7 +4837,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4785,7 +4850,7 @@ func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4798,7 +4863,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetClusterRequest) GetRead() *ReadOptions {
@@ -4837,7 +4902,7 @@ type UserLimits struct {
 
 func (x *UserLimits) Reset() {
 	*x = UserLimits{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4850,7 +4915,7 @@ func (*UserLimits) ProtoMessage() {}
 
 func (x *UserLimits) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4863,7 +4928,7 @@ func (x *UserLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserLimits.ProtoReflect.Descriptor instead.
 func (*UserLimits) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *UserLimits) GetMaxActiveJobs() uint32 {
@@ -4930,7 +4995,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4943,7 +5008,7 @@ func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4956,7 +5021,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *GetClusterResponse) GetConfiguration() *Configuration {
@@ -5093,7 +5158,7 @@ type CallStatistics struct {
 
 func (x *CallStatistics) Reset() {
 	*x = CallStatistics{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5106,7 +5171,7 @@ func (*CallStatistics) ProtoMessage() {}
 
 func (x *CallStatistics) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5119,7 +5184,7 @@ func (x *CallStatistics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallStatistics.ProtoReflect.Descriptor instead.
 func (*CallStatistics) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CallStatistics) GetMethods() []*CallCount {
@@ -5160,7 +5225,7 @@ type CallCount struct {
 
 func (x *CallCount) Reset() {
 	*x = CallCount{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5173,7 +5238,7 @@ func (*CallCount) ProtoMessage() {}
 
 func (x *CallCount) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5186,7 +5251,7 @@ func (x *CallCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallCount.ProtoReflect.Descriptor instead.
 func (*CallCount) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CallCount) GetName() string {
@@ -5258,7 +5323,7 @@ type SchedulerStatus struct {
 
 func (x *SchedulerStatus) Reset() {
 	*x = SchedulerStatus{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5271,7 +5336,7 @@ func (*SchedulerStatus) ProtoMessage() {}
 
 func (x *SchedulerStatus) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5284,7 +5349,7 @@ func (x *SchedulerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchedulerStatus.ProtoReflect.Descriptor instead.
 func (*SchedulerStatus) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SchedulerStatus) GetPasses() uint64 {
@@ -5414,7 +5479,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5427,7 +5492,7 @@ func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5440,7 +5505,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ConfigureRequest) GetRequestId() string {
@@ -5477,7 +5542,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5490,7 +5555,7 @@ func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5503,7 +5568,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ConfigureResponse) GetRevision() *Revision {
@@ -5541,7 +5606,7 @@ type ChangeMemberRequest struct {
 
 func (x *ChangeMemberRequest) Reset() {
 	*x = ChangeMemberRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5554,7 +5619,7 @@ func (*ChangeMemberRequest) ProtoMessage() {}
 
 func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5567,7 +5632,7 @@ func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ChangeMemberRequest) GetChange() isChangeMemberRequest_Change {
@@ -5681,7 +5746,7 @@ type ChangeMemberResponse struct {
 
 func (x *ChangeMemberResponse) Reset() {
 	*x = ChangeMemberResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[40]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5694,7 +5759,7 @@ func (*ChangeMemberResponse) ProtoMessage() {}
 
 func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[40]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5707,7 +5772,7 @@ func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMemberResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{40}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ChangeMemberResponse) GetMembers() []*Member {
@@ -5742,7 +5807,7 @@ type PutBlobRequest struct {
 
 func (x *PutBlobRequest) Reset() {
 	*x = PutBlobRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[41]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5755,7 +5820,7 @@ func (*PutBlobRequest) ProtoMessage() {}
 
 func (x *PutBlobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[41]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5768,7 +5833,7 @@ func (x *PutBlobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobRequest.ProtoReflect.Descriptor instead.
 func (*PutBlobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{41}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PutBlobRequest) GetSha256() string {
@@ -5810,7 +5875,7 @@ type PutBlobResponse struct {
 
 func (x *PutBlobResponse) Reset() {
 	*x = PutBlobResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[42]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5823,7 +5888,7 @@ func (*PutBlobResponse) ProtoMessage() {}
 
 func (x *PutBlobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[42]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5836,7 +5901,7 @@ func (x *PutBlobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobResponse.ProtoReflect.Descriptor instead.
 func (*PutBlobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{42}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PutBlobResponse) GetStored() uint64 {
@@ -5851,7 +5916,7 @@ type GetBlobRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// SHA-256, lower-case hexadecimal.
 	Sha256 string `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"`
-	// Id of a job that refers to the blob; required unless the caller is an operator.
+	// Id of a job that refers to the blob. It is required.
 	JobId         uint32 `protobuf:"varint,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5859,7 +5924,7 @@ type GetBlobRequest struct {
 
 func (x *GetBlobRequest) Reset() {
 	*x = GetBlobRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[43]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5872,7 +5937,7 @@ func (*GetBlobRequest) ProtoMessage() {}
 
 func (x *GetBlobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[43]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5885,7 +5950,7 @@ func (x *GetBlobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBlobRequest.ProtoReflect.Descriptor instead.
 func (*GetBlobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{43}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *GetBlobRequest) GetSha256() string {
@@ -5913,7 +5978,7 @@ type GetBlobResponse struct {
 
 func (x *GetBlobResponse) Reset() {
 	*x = GetBlobResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[44]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5926,7 +5991,7 @@ func (*GetBlobResponse) ProtoMessage() {}
 
 func (x *GetBlobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[44]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5939,7 +6004,7 @@ func (x *GetBlobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBlobResponse.ProtoReflect.Descriptor instead.
 func (*GetBlobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{44}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GetBlobResponse) GetData() []byte {
@@ -5966,7 +6031,7 @@ type SiteOption struct {
 
 func (x *SiteOption) Reset() {
 	*x = SiteOption{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[45]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5979,7 +6044,7 @@ func (*SiteOption) ProtoMessage() {}
 
 func (x *SiteOption) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[45]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5992,7 +6057,7 @@ func (x *SiteOption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SiteOption.ProtoReflect.Descriptor instead.
 func (*SiteOption) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{45}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SiteOption) GetName() string {
@@ -6125,7 +6190,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\frequested_by\x18\x05 \x01(\tR\vrequestedBy\x12=\n" +
 	"\frequest_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vrequestTime\x129\n" +
 	"\n" +
-	"issue_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tissueTime\"\x8f\x10\n" +
+	"issue_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tissueTime\"\xd2\x10\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12+\n" +
@@ -6178,7 +6243,12 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x0eagent_features\x18' \x01(\v2\x1b.muster.api.v1.NodeFeaturesR\ragentFeatures\x121\n" +
 	"\x06repair\x18( \x01(\v2\x19.muster.api.v1.NodeRepairR\x06repair\x125\n" +
 	"\arepairs\x18) \x03(\v2\x1b.muster.api.v1.RepairRecordR\arepairs\x12M\n" +
-	"\x14delays_fencing_since\x18\xb0\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x12delaysFencingSince\"$\n" +
+	"\x14delays_fencing_since\x18\xb0\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x12delaysFencingSince\x12A\n" +
+	"\rstop_deadline\x18\xb1\x04 \x01(\v2\x1b.muster.api.v1.StopDeadlineR\fstopDeadline\"_\n" +
+	"\fStopDeadline\x12.\n" +
+	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1f\n" +
+	"\vis_eviction\x18\x02 \x01(\bR\n" +
+	"isEviction\"$\n" +
 	"\fNodeFeatures\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\"\xc9\x01\n" +
 	"\n" +
@@ -6626,7 +6696,7 @@ func file_muster_api_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_muster_api_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_muster_api_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                // 0: muster.api.v1.NodeState
 	(ConditionSeverity)(0),        // 1: muster.api.v1.ConditionSeverity
@@ -6647,175 +6717,178 @@ var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(*HardwareShortfall)(nil),     // 16: muster.api.v1.HardwareShortfall
 	(*NodeReboot)(nil),            // 17: muster.api.v1.NodeReboot
 	(*Node)(nil),                  // 18: muster.api.v1.Node
-	(*NodeFeatures)(nil),          // 19: muster.api.v1.NodeFeatures
-	(*WitnessSet)(nil),            // 20: muster.api.v1.WitnessSet
-	(*Partition)(nil),             // 21: muster.api.v1.Partition
-	(*Settings)(nil),              // 22: muster.api.v1.Settings
-	(*ErrorRule)(nil),             // 23: muster.api.v1.ErrorRule
-	(*IdleGpuPolicy)(nil),         // 24: muster.api.v1.IdleGpuPolicy
-	(*PrioritySettings)(nil),      // 25: muster.api.v1.PrioritySettings
-	(*Billing)(nil),               // 26: muster.api.v1.Billing
-	(*License)(nil),               // 27: muster.api.v1.License
-	(*Switch)(nil),                // 28: muster.api.v1.Switch
-	(*HealthCheck)(nil),           // 29: muster.api.v1.HealthCheck
-	(*Configuration)(nil),         // 30: muster.api.v1.Configuration
-	(*Member)(nil),                // 31: muster.api.v1.Member
-	(*SilentNode)(nil),            // 32: muster.api.v1.SilentNode
-	(*NodeLoad)(nil),              // 33: muster.api.v1.NodeLoad
-	(*ListNodesRequest)(nil),      // 34: muster.api.v1.ListNodesRequest
-	(*NodeEvent)(nil),             // 35: muster.api.v1.NodeEvent
-	(*NodeEvents)(nil),            // 36: muster.api.v1.NodeEvents
-	(*ListNodesResponse)(nil),     // 37: muster.api.v1.ListNodesResponse
-	(*UpdateNodesRequest)(nil),    // 38: muster.api.v1.UpdateNodesRequest
-	(*UpdateNodesResponse)(nil),   // 39: muster.api.v1.UpdateNodesResponse
-	(*GetClusterRequest)(nil),     // 40: muster.api.v1.GetClusterRequest
-	(*UserLimits)(nil),            // 41: muster.api.v1.UserLimits
-	(*GetClusterResponse)(nil),    // 42: muster.api.v1.GetClusterResponse
-	(*CallStatistics)(nil),        // 43: muster.api.v1.CallStatistics
-	(*CallCount)(nil),             // 44: muster.api.v1.CallCount
-	(*SchedulerStatus)(nil),       // 45: muster.api.v1.SchedulerStatus
-	(*ConfigureRequest)(nil),      // 46: muster.api.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),     // 47: muster.api.v1.ConfigureResponse
-	(*ChangeMemberRequest)(nil),   // 48: muster.api.v1.ChangeMemberRequest
-	(*ChangeMemberResponse)(nil),  // 49: muster.api.v1.ChangeMemberResponse
-	(*PutBlobRequest)(nil),        // 50: muster.api.v1.PutBlobRequest
-	(*PutBlobResponse)(nil),       // 51: muster.api.v1.PutBlobResponse
-	(*GetBlobRequest)(nil),        // 52: muster.api.v1.GetBlobRequest
-	(*GetBlobResponse)(nil),       // 53: muster.api.v1.GetBlobResponse
-	(*SiteOption)(nil),            // 54: muster.api.v1.SiteOption
-	nil,                           // 55: muster.api.v1.GetClusterResponse.JobsByStateEntry
-	(*timestamppb.Timestamp)(nil), // 56: google.protobuf.Timestamp
-	(*Revision)(nil),              // 57: muster.api.v1.Revision
-	(*GresShare)(nil),             // 58: muster.api.v1.GresShare
-	(*NodePower)(nil),             // 59: muster.api.v1.NodePower
-	(*NodeRepair)(nil),            // 60: muster.api.v1.NodeRepair
-	(*RepairRecord)(nil),          // 61: muster.api.v1.RepairRecord
-	(*RecoveryRule)(nil),          // 62: muster.api.v1.RecoveryRule
-	(*OidcSettings)(nil),          // 63: muster.api.v1.OidcSettings
-	(*RepairRule)(nil),            // 64: muster.api.v1.RepairRule
-	(*FindingRule)(nil),           // 65: muster.api.v1.FindingRule
-	(ErrorKind)(0),                // 66: muster.api.v1.ErrorKind
-	(*NodePool)(nil),              // 67: muster.api.v1.NodePool
-	(*ReadOptions)(nil),           // 68: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),              // 69: muster.api.v1.ReadInfo
-	(*ErrorDetail)(nil),           // 70: muster.api.v1.ErrorDetail
-	(*Attention)(nil),             // 71: muster.api.v1.Attention
+	(*StopDeadline)(nil),          // 19: muster.api.v1.StopDeadline
+	(*NodeFeatures)(nil),          // 20: muster.api.v1.NodeFeatures
+	(*WitnessSet)(nil),            // 21: muster.api.v1.WitnessSet
+	(*Partition)(nil),             // 22: muster.api.v1.Partition
+	(*Settings)(nil),              // 23: muster.api.v1.Settings
+	(*ErrorRule)(nil),             // 24: muster.api.v1.ErrorRule
+	(*IdleGpuPolicy)(nil),         // 25: muster.api.v1.IdleGpuPolicy
+	(*PrioritySettings)(nil),      // 26: muster.api.v1.PrioritySettings
+	(*Billing)(nil),               // 27: muster.api.v1.Billing
+	(*License)(nil),               // 28: muster.api.v1.License
+	(*Switch)(nil),                // 29: muster.api.v1.Switch
+	(*HealthCheck)(nil),           // 30: muster.api.v1.HealthCheck
+	(*Configuration)(nil),         // 31: muster.api.v1.Configuration
+	(*Member)(nil),                // 32: muster.api.v1.Member
+	(*SilentNode)(nil),            // 33: muster.api.v1.SilentNode
+	(*NodeLoad)(nil),              // 34: muster.api.v1.NodeLoad
+	(*ListNodesRequest)(nil),      // 35: muster.api.v1.ListNodesRequest
+	(*NodeEvent)(nil),             // 36: muster.api.v1.NodeEvent
+	(*NodeEvents)(nil),            // 37: muster.api.v1.NodeEvents
+	(*ListNodesResponse)(nil),     // 38: muster.api.v1.ListNodesResponse
+	(*UpdateNodesRequest)(nil),    // 39: muster.api.v1.UpdateNodesRequest
+	(*UpdateNodesResponse)(nil),   // 40: muster.api.v1.UpdateNodesResponse
+	(*GetClusterRequest)(nil),     // 41: muster.api.v1.GetClusterRequest
+	(*UserLimits)(nil),            // 42: muster.api.v1.UserLimits
+	(*GetClusterResponse)(nil),    // 43: muster.api.v1.GetClusterResponse
+	(*CallStatistics)(nil),        // 44: muster.api.v1.CallStatistics
+	(*CallCount)(nil),             // 45: muster.api.v1.CallCount
+	(*SchedulerStatus)(nil),       // 46: muster.api.v1.SchedulerStatus
+	(*ConfigureRequest)(nil),      // 47: muster.api.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),     // 48: muster.api.v1.ConfigureResponse
+	(*ChangeMemberRequest)(nil),   // 49: muster.api.v1.ChangeMemberRequest
+	(*ChangeMemberResponse)(nil),  // 50: muster.api.v1.ChangeMemberResponse
+	(*PutBlobRequest)(nil),        // 51: muster.api.v1.PutBlobRequest
+	(*PutBlobResponse)(nil),       // 52: muster.api.v1.PutBlobResponse
+	(*GetBlobRequest)(nil),        // 53: muster.api.v1.GetBlobRequest
+	(*GetBlobResponse)(nil),       // 54: muster.api.v1.GetBlobResponse
+	(*SiteOption)(nil),            // 55: muster.api.v1.SiteOption
+	nil,                           // 56: muster.api.v1.GetClusterResponse.JobsByStateEntry
+	(*timestamppb.Timestamp)(nil), // 57: google.protobuf.Timestamp
+	(*Revision)(nil),              // 58: muster.api.v1.Revision
+	(*GresShare)(nil),             // 59: muster.api.v1.GresShare
+	(*NodePower)(nil),             // 60: muster.api.v1.NodePower
+	(*NodeRepair)(nil),            // 61: muster.api.v1.NodeRepair
+	(*RepairRecord)(nil),          // 62: muster.api.v1.RepairRecord
+	(*RecoveryRule)(nil),          // 63: muster.api.v1.RecoveryRule
+	(*OidcSettings)(nil),          // 64: muster.api.v1.OidcSettings
+	(*RepairRule)(nil),            // 65: muster.api.v1.RepairRule
+	(*FindingRule)(nil),           // 66: muster.api.v1.FindingRule
+	(ErrorKind)(0),                // 67: muster.api.v1.ErrorKind
+	(*NodePool)(nil),              // 68: muster.api.v1.NodePool
+	(*ReadOptions)(nil),           // 69: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),              // 70: muster.api.v1.ReadInfo
+	(*ErrorDetail)(nil),           // 71: muster.api.v1.ErrorDetail
+	(*Attention)(nil),             // 72: muster.api.v1.Attention
 }
 var file_muster_api_v1_cluster_proto_depIdxs = []int32{
 	1,   // 0: muster.api.v1.Condition.severity:type_name -> muster.api.v1.ConditionSeverity
-	56,  // 1: muster.api.v1.Condition.since:type_name -> google.protobuf.Timestamp
-	56,  // 2: muster.api.v1.Condition.expires:type_name -> google.protobuf.Timestamp
+	57,  // 1: muster.api.v1.Condition.since:type_name -> google.protobuf.Timestamp
+	57,  // 2: muster.api.v1.Condition.expires:type_name -> google.protobuf.Timestamp
 	9,   // 3: muster.api.v1.NodeSpec.gpus:type_name -> muster.api.v1.Gpu
-	56,  // 4: muster.api.v1.NodeSpec.boot_time:type_name -> google.protobuf.Timestamp
+	57,  // 4: muster.api.v1.NodeSpec.boot_time:type_name -> google.protobuf.Timestamp
 	10,  // 5: muster.api.v1.NodeSpec.gres:type_name -> muster.api.v1.Gres
-	56,  // 6: muster.api.v1.NodeFault.time:type_name -> google.protobuf.Timestamp
-	56,  // 7: muster.api.v1.NodeFault.avoid_until:type_name -> google.protobuf.Timestamp
+	57,  // 6: muster.api.v1.NodeFault.time:type_name -> google.protobuf.Timestamp
+	57,  // 7: muster.api.v1.NodeFault.avoid_until:type_name -> google.protobuf.Timestamp
 	10,  // 8: muster.api.v1.NodeHardware.devices:type_name -> muster.api.v1.Gres
 	15,  // 9: muster.api.v1.HardwareShortfall.expected:type_name -> muster.api.v1.NodeHardware
 	3,   // 10: muster.api.v1.NodeReboot.state:type_name -> muster.api.v1.RebootState
 	4,   // 11: muster.api.v1.NodeReboot.next_state:type_name -> muster.api.v1.RebootNextState
-	56,  // 12: muster.api.v1.NodeReboot.request_time:type_name -> google.protobuf.Timestamp
-	56,  // 13: muster.api.v1.NodeReboot.issue_time:type_name -> google.protobuf.Timestamp
-	57,  // 14: muster.api.v1.Node.revision:type_name -> muster.api.v1.Revision
+	57,  // 12: muster.api.v1.NodeReboot.request_time:type_name -> google.protobuf.Timestamp
+	57,  // 13: muster.api.v1.NodeReboot.issue_time:type_name -> google.protobuf.Timestamp
+	58,  // 14: muster.api.v1.Node.revision:type_name -> muster.api.v1.Revision
 	12,  // 15: muster.api.v1.Node.spec:type_name -> muster.api.v1.NodeSpec
 	14,  // 16: muster.api.v1.Node.instance:type_name -> muster.api.v1.Instance
 	0,   // 17: muster.api.v1.Node.state:type_name -> muster.api.v1.NodeState
-	56,  // 18: muster.api.v1.Node.reason_time:type_name -> google.protobuf.Timestamp
-	56,  // 19: muster.api.v1.Node.join_time:type_name -> google.protobuf.Timestamp
-	56,  // 20: muster.api.v1.Node.last_busy_time:type_name -> google.protobuf.Timestamp
+	57,  // 18: muster.api.v1.Node.reason_time:type_name -> google.protobuf.Timestamp
+	57,  // 19: muster.api.v1.Node.join_time:type_name -> google.protobuf.Timestamp
+	57,  // 20: muster.api.v1.Node.last_busy_time:type_name -> google.protobuf.Timestamp
 	11,  // 21: muster.api.v1.Node.conditions:type_name -> muster.api.v1.Condition
-	58,  // 22: muster.api.v1.Node.gres_allocated:type_name -> muster.api.v1.GresShare
+	59,  // 22: muster.api.v1.Node.gres_allocated:type_name -> muster.api.v1.GresShare
 	13,  // 23: muster.api.v1.Node.faults:type_name -> muster.api.v1.NodeFault
-	56,  // 24: muster.api.v1.Node.resume_time:type_name -> google.protobuf.Timestamp
-	56,  // 25: muster.api.v1.Node.remove_time:type_name -> google.protobuf.Timestamp
+	57,  // 24: muster.api.v1.Node.resume_time:type_name -> google.protobuf.Timestamp
+	57,  // 25: muster.api.v1.Node.remove_time:type_name -> google.protobuf.Timestamp
 	17,  // 26: muster.api.v1.Node.reboot:type_name -> muster.api.v1.NodeReboot
 	16,  // 27: muster.api.v1.Node.shortfall:type_name -> muster.api.v1.HardwareShortfall
 	2,   // 28: muster.api.v1.Node.drain_cause:type_name -> muster.api.v1.DrainCause
-	59,  // 29: muster.api.v1.Node.power:type_name -> muster.api.v1.NodePower
-	20,  // 30: muster.api.v1.Node.witness_sets:type_name -> muster.api.v1.WitnessSet
-	19,  // 31: muster.api.v1.Node.agent_features:type_name -> muster.api.v1.NodeFeatures
-	60,  // 32: muster.api.v1.Node.repair:type_name -> muster.api.v1.NodeRepair
-	61,  // 33: muster.api.v1.Node.repairs:type_name -> muster.api.v1.RepairRecord
-	56,  // 34: muster.api.v1.Node.delays_fencing_since:type_name -> google.protobuf.Timestamp
-	57,  // 35: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
-	26,  // 36: muster.api.v1.Partition.billing:type_name -> muster.api.v1.Billing
-	6,   // 37: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	29,  // 38: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
-	62,  // 39: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
-	25,  // 40: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
-	6,   // 41: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	27,  // 42: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
-	28,  // 43: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
-	7,   // 44: muster.api.v1.Settings.one_fabric:type_name -> muster.api.v1.FabricRule
-	63,  // 45: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
-	24,  // 46: muster.api.v1.Settings.idle_gpus:type_name -> muster.api.v1.IdleGpuPolicy
-	64,  // 47: muster.api.v1.Settings.repairs:type_name -> muster.api.v1.RepairRule
-	54,  // 48: muster.api.v1.Settings.job_options:type_name -> muster.api.v1.SiteOption
-	23,  // 49: muster.api.v1.Settings.error_rules:type_name -> muster.api.v1.ErrorRule
-	65,  // 50: muster.api.v1.Settings.responses:type_name -> muster.api.v1.FindingRule
-	66,  // 51: muster.api.v1.ErrorRule.kind:type_name -> muster.api.v1.ErrorKind
-	26,  // 52: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
-	5,   // 53: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
-	1,   // 54: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
-	21,  // 55: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
-	22,  // 56: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
-	67,  // 57: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
-	68,  // 58: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
-	56,  // 59: muster.api.v1.ListNodesRequest.events_start_time:type_name -> google.protobuf.Timestamp
-	56,  // 60: muster.api.v1.ListNodesRequest.events_end_time:type_name -> google.protobuf.Timestamp
-	56,  // 61: muster.api.v1.NodeEvent.start_time:type_name -> google.protobuf.Timestamp
-	56,  // 62: muster.api.v1.NodeEvent.end_time:type_name -> google.protobuf.Timestamp
-	35,  // 63: muster.api.v1.NodeEvents.events:type_name -> muster.api.v1.NodeEvent
-	56,  // 64: muster.api.v1.NodeEvents.complete_time:type_name -> google.protobuf.Timestamp
-	18,  // 65: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
-	21,  // 66: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
-	69,  // 67: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
-	32,  // 68: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
-	33,  // 69: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
-	36,  // 70: muster.api.v1.ListNodesResponse.events:type_name -> muster.api.v1.NodeEvents
-	19,  // 71: muster.api.v1.UpdateNodesRequest.features:type_name -> muster.api.v1.NodeFeatures
-	70,  // 72: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	57,  // 73: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
-	68,  // 74: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
-	30,  // 75: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
-	31,  // 76: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
-	69,  // 77: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
-	45,  // 78: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
-	55,  // 79: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
-	41,  // 80: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
-	43,  // 81: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
-	56,  // 82: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
-	22,  // 83: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
-	71,  // 84: muster.api.v1.GetClusterResponse.attention:type_name -> muster.api.v1.Attention
-	44,  // 85: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
-	44,  // 86: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
-	56,  // 87: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
-	56,  // 88: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
-	30,  // 89: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
-	57,  // 90: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
-	57,  // 91: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
-	31,  // 92: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
-	31,  // 93: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
-	8,   // 94: muster.api.v1.SiteOption.type:type_name -> muster.api.v1.SiteOption.Type
-	34,  // 95: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
-	38,  // 96: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
-	40,  // 97: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
-	46,  // 98: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
-	48,  // 99: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
-	50,  // 100: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
-	52,  // 101: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
-	37,  // 102: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
-	39,  // 103: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
-	42,  // 104: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
-	47,  // 105: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
-	49,  // 106: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
-	51,  // 107: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
-	53,  // 108: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
-	102, // [102:109] is the sub-list for method output_type
-	95,  // [95:102] is the sub-list for method input_type
-	95,  // [95:95] is the sub-list for extension type_name
-	95,  // [95:95] is the sub-list for extension extendee
-	0,   // [0:95] is the sub-list for field type_name
+	60,  // 29: muster.api.v1.Node.power:type_name -> muster.api.v1.NodePower
+	21,  // 30: muster.api.v1.Node.witness_sets:type_name -> muster.api.v1.WitnessSet
+	20,  // 31: muster.api.v1.Node.agent_features:type_name -> muster.api.v1.NodeFeatures
+	61,  // 32: muster.api.v1.Node.repair:type_name -> muster.api.v1.NodeRepair
+	62,  // 33: muster.api.v1.Node.repairs:type_name -> muster.api.v1.RepairRecord
+	57,  // 34: muster.api.v1.Node.delays_fencing_since:type_name -> google.protobuf.Timestamp
+	19,  // 35: muster.api.v1.Node.stop_deadline:type_name -> muster.api.v1.StopDeadline
+	57,  // 36: muster.api.v1.StopDeadline.time:type_name -> google.protobuf.Timestamp
+	58,  // 37: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
+	27,  // 38: muster.api.v1.Partition.billing:type_name -> muster.api.v1.Billing
+	6,   // 39: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	30,  // 40: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
+	63,  // 41: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
+	26,  // 42: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
+	6,   // 43: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	28,  // 44: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
+	29,  // 45: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
+	7,   // 46: muster.api.v1.Settings.one_fabric:type_name -> muster.api.v1.FabricRule
+	64,  // 47: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
+	25,  // 48: muster.api.v1.Settings.idle_gpus:type_name -> muster.api.v1.IdleGpuPolicy
+	65,  // 49: muster.api.v1.Settings.repairs:type_name -> muster.api.v1.RepairRule
+	55,  // 50: muster.api.v1.Settings.job_options:type_name -> muster.api.v1.SiteOption
+	24,  // 51: muster.api.v1.Settings.error_rules:type_name -> muster.api.v1.ErrorRule
+	66,  // 52: muster.api.v1.Settings.responses:type_name -> muster.api.v1.FindingRule
+	67,  // 53: muster.api.v1.ErrorRule.kind:type_name -> muster.api.v1.ErrorKind
+	27,  // 54: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
+	5,   // 55: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
+	1,   // 56: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
+	22,  // 57: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
+	23,  // 58: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
+	68,  // 59: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
+	69,  // 60: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
+	57,  // 61: muster.api.v1.ListNodesRequest.events_start_time:type_name -> google.protobuf.Timestamp
+	57,  // 62: muster.api.v1.ListNodesRequest.events_end_time:type_name -> google.protobuf.Timestamp
+	57,  // 63: muster.api.v1.NodeEvent.start_time:type_name -> google.protobuf.Timestamp
+	57,  // 64: muster.api.v1.NodeEvent.end_time:type_name -> google.protobuf.Timestamp
+	36,  // 65: muster.api.v1.NodeEvents.events:type_name -> muster.api.v1.NodeEvent
+	57,  // 66: muster.api.v1.NodeEvents.complete_time:type_name -> google.protobuf.Timestamp
+	18,  // 67: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
+	22,  // 68: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
+	70,  // 69: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
+	33,  // 70: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
+	34,  // 71: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
+	37,  // 72: muster.api.v1.ListNodesResponse.events:type_name -> muster.api.v1.NodeEvents
+	20,  // 73: muster.api.v1.UpdateNodesRequest.features:type_name -> muster.api.v1.NodeFeatures
+	71,  // 74: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	58,  // 75: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
+	69,  // 76: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
+	31,  // 77: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
+	32,  // 78: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
+	70,  // 79: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
+	46,  // 80: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
+	56,  // 81: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
+	42,  // 82: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
+	44,  // 83: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
+	57,  // 84: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
+	23,  // 85: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
+	72,  // 86: muster.api.v1.GetClusterResponse.attention:type_name -> muster.api.v1.Attention
+	45,  // 87: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
+	45,  // 88: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
+	57,  // 89: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
+	57,  // 90: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
+	31,  // 91: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
+	58,  // 92: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
+	58,  // 93: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
+	32,  // 94: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
+	32,  // 95: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
+	8,   // 96: muster.api.v1.SiteOption.type:type_name -> muster.api.v1.SiteOption.Type
+	35,  // 97: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
+	39,  // 98: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
+	41,  // 99: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
+	47,  // 100: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
+	49,  // 101: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
+	51,  // 102: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
+	53,  // 103: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
+	38,  // 104: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
+	40,  // 105: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
+	43,  // 106: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
+	48,  // 107: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
+	50,  // 108: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
+	52,  // 109: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
+	54,  // 110: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
+	104, // [104:111] is the sub-list for method output_type
+	97,  // [97:104] is the sub-list for method input_type
+	97,  // [97:97] is the sub-list for extension type_name
+	97,  // [97:97] is the sub-list for extension extendee
+	0,   // [0:97] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_cluster_proto_init) }
@@ -6833,8 +6906,8 @@ func file_muster_api_v1_cluster_proto_init() {
 	file_muster_api_v1_cluster_proto_msgTypes[0].OneofWrappers = []any{}
 	file_muster_api_v1_cluster_proto_msgTypes[3].OneofWrappers = []any{}
 	file_muster_api_v1_cluster_proto_msgTypes[4].OneofWrappers = []any{}
-	file_muster_api_v1_cluster_proto_msgTypes[13].OneofWrappers = []any{}
-	file_muster_api_v1_cluster_proto_msgTypes[29].OneofWrappers = []any{
+	file_muster_api_v1_cluster_proto_msgTypes[14].OneofWrappers = []any{}
+	file_muster_api_v1_cluster_proto_msgTypes[30].OneofWrappers = []any{
 		(*UpdateNodesRequest_Drain)(nil),
 		(*UpdateNodesRequest_Resume)(nil),
 		(*UpdateNodesRequest_Down)(nil),
@@ -6843,8 +6916,8 @@ func file_muster_api_v1_cluster_proto_init() {
 		(*UpdateNodesRequest_Extra)(nil),
 		(*UpdateNodesRequest_Features)(nil),
 	}
-	file_muster_api_v1_cluster_proto_msgTypes[33].OneofWrappers = []any{}
-	file_muster_api_v1_cluster_proto_msgTypes[39].OneofWrappers = []any{
+	file_muster_api_v1_cluster_proto_msgTypes[34].OneofWrappers = []any{}
+	file_muster_api_v1_cluster_proto_msgTypes[40].OneofWrappers = []any{
 		(*ChangeMemberRequest_AddLearner)(nil),
 		(*ChangeMemberRequest_Promote)(nil),
 		(*ChangeMemberRequest_Remove)(nil),
@@ -6857,7 +6930,7 @@ func file_muster_api_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_cluster_proto_rawDesc), len(file_muster_api_v1_cluster_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   47,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

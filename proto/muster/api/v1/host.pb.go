@@ -225,7 +225,10 @@ type JoinToken struct {
 	// Number of hosts that joined with it.
 	Joins uint32 `protobuf:"varint,9,opt,name=joins,proto3" json:"joins,omitempty"`
 	// The only node that it admits, once, if it was made for a node of a pool.
-	Node          string `protobuf:"bytes,430,opt,name=node,proto3" json:"node,omitempty"`
+	Node string `protobuf:"bytes,430,opt,name=node,proto3" json:"node,omitempty"`
+	// It admits no host, because a restore may have lost its revocation. TokenService.ReinstateTokens makes it valid again (feature level
+	// 13).
+	Suspended     bool `protobuf:"varint,431,opt,name=suspended,proto3" json:"suspended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -329,6 +332,13 @@ func (x *JoinToken) GetNode() string {
 		return x.Node
 	}
 	return ""
+}
+
+func (x *JoinToken) GetSuspended() bool {
+	if x != nil {
+		return x.Suspended
+	}
+	return false
 }
 
 // JoinTokenText is what the text of a join token encodes, besides its role. The cluster verifies only the secret.
@@ -1509,7 +1519,9 @@ type HostAccess struct {
 	// Login names of the users whose admin level makes them operators; only with require_trust.
 	OperatorUsers []string `protobuf:"bytes,4,rep,name=operator_users,json=operatorUsers,proto3" json:"operator_users,omitempty"`
 	// Hosts with revoked certificates.
-	RevokedHosts  []*RevokedHost `protobuf:"bytes,5,rep,name=revoked_hosts,json=revokedHosts,proto3" json:"revoked_hosts,omitempty"`
+	RevokedHosts []*RevokedHost `protobuf:"bytes,5,rep,name=revoked_hosts,json=revokedHosts,proto3" json:"revoked_hosts,omitempty"`
+	// Settings.operator_uids, which a node reports after a restore (feature level 13).
+	AdminUids     []uint32 `protobuf:"varint,6,rep,packed,name=admin_uids,json=adminUids,proto3" json:"admin_uids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1576,6 +1588,13 @@ func (x *HostAccess) GetOperatorUsers() []string {
 func (x *HostAccess) GetRevokedHosts() []*RevokedHost {
 	if x != nil {
 		return x.RevokedHosts
+	}
+	return nil
+}
+
+func (x *HostAccess) GetAdminUids() []uint32 {
+	if x != nil {
+		return x.AdminUids
 	}
 	return nil
 }
@@ -1652,7 +1671,7 @@ const file_muster_api_v1_host_proto_rawDesc = "" +
 	"\vremove_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"removeTime\x12\x1f\n" +
 	"\vname_reused\x18\t \x01(\bR\n" +
-	"nameReused\"\xe0\x02\n" +
+	"nameReused\"\xff\x02\n" +
 	"\tJoinToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\rsecret_sha256\x18\x02 \x01(\fR\fsecretSha256\x12+\n" +
@@ -1665,7 +1684,8 @@ const file_muster_api_v1_host_proto_rawDesc = "" +
 	"\acreator\x18\a \x01(\tR\acreator\x12\x18\n" +
 	"\arevoked\x18\b \x01(\bR\arevoked\x12\x14\n" +
 	"\x05joins\x18\t \x01(\rR\x05joins\x12\x13\n" +
-	"\x04node\x18\xae\x03 \x01(\tR\x04node\"\x80\x01\n" +
+	"\x04node\x18\xae\x03 \x01(\tR\x04node\x12\x1d\n" +
+	"\tsuspended\x18\xaf\x03 \x01(\bR\tsuspended\"\x80\x01\n" +
 	"\rJoinTokenText\x12\x1b\n" +
 	"\tca_sha256\x18\x01 \x01(\fR\bcaSha256\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12 \n" +
@@ -1741,14 +1761,16 @@ const file_muster_api_v1_host_proto_rawDesc = "" +
 	"\amembers\x18\x06 \x03(\v2\x15.muster.api.v1.MemberR\amembers\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\a \x01(\tR\tclusterId\x12!\n" +
-	"\fcluster_name\x18\b \x01(\tR\vclusterName\"\xd8\x01\n" +
+	"\fcluster_name\x18\b \x01(\tR\vclusterName\"\xf7\x01\n" +
 	"\n" +
 	"HostAccess\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x06R\aversion\x12#\n" +
 	"\rrequire_trust\x18\x02 \x01(\bR\frequireTrust\x12#\n" +
 	"\rtrusted_hosts\x18\x03 \x03(\tR\ftrustedHosts\x12%\n" +
 	"\x0eoperator_users\x18\x04 \x03(\tR\roperatorUsers\x12?\n" +
-	"\rrevoked_hosts\x18\x05 \x03(\v2\x1a.muster.api.v1.RevokedHostR\frevokedHosts\">\n" +
+	"\rrevoked_hosts\x18\x05 \x03(\v2\x1a.muster.api.v1.RevokedHostR\frevokedHosts\x12\x1d\n" +
+	"\n" +
+	"admin_uids\x18\x06 \x03(\rR\tadminUids\">\n" +
 	"\vRevokedHost\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tagent_key\x18\x02 \x01(\tR\bagentKey*h\n" +

@@ -420,7 +420,10 @@ type ServiceToken struct {
 	// Origin of the agent's token that created it, or its first ancestor. Only tokens with the origin USER create console links.
 	Origin CredentialOrigin `protobuf:"varint,400,opt,name=origin,proto3,enum=muster.api.v1.CredentialOrigin" json:"origin,omitempty"`
 	// Set for a link or a login of the web console.
-	Console       *ConsoleGrant `protobuf:"bytes,401,opt,name=console,proto3" json:"console,omitempty"`
+	Console *ConsoleGrant `protobuf:"bytes,401,opt,name=console,proto3" json:"console,omitempty"`
+	// The controller's name service knew the user when the token was created. The token is refused while that is not so (feature level
+	// 13).
+	UserResolved  bool `protobuf:"varint,402,opt,name=user_resolved,json=userResolved,proto3" json:"user_resolved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -594,6 +597,13 @@ func (x *ServiceToken) GetConsole() *ConsoleGrant {
 		return x.Console
 	}
 	return nil
+}
+
+func (x *ServiceToken) GetUserResolved() bool {
+	if x != nil {
+		return x.UserResolved
+	}
+	return false
 }
 
 // CreateTokenRequest creates a service token. The caller makes the token's text and keeps it: "muster_" followed by 32 random
@@ -1011,7 +1021,9 @@ type ReinstateTokensRequest struct {
 	// Request id (UUIDv7); reuse it for retries.
 	RequestId string `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Ids of the tokens, 1 to 1,000. All must be suspended.
-	Ids           []string `protobuf:"bytes,2,rep,name=ids,proto3" json:"ids,omitempty"`
+	Ids []string `protobuf:"bytes,2,rep,name=ids,proto3" json:"ids,omitempty"`
+	// Ids of suspended join tokens (feature level 13).
+	JoinTokenIds  []string `protobuf:"bytes,3,rep,name=join_token_ids,json=joinTokenIds,proto3" json:"join_token_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1057,6 +1069,13 @@ func (x *ReinstateTokensRequest) GetRequestId() string {
 func (x *ReinstateTokensRequest) GetIds() []string {
 	if x != nil {
 		return x.Ids
+	}
+	return nil
+}
+
+func (x *ReinstateTokensRequest) GetJoinTokenIds() []string {
+	if x != nil {
+		return x.JoinTokenIds
 	}
 	return nil
 }
@@ -1653,7 +1672,7 @@ const file_muster_api_v1_identity_proto_rawDesc = "" +
 	"\fConsoleGrant\x12D\n" +
 	"\x10link_expire_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x0elinkExpireTime\x12!\n" +
 	"\foidc_subject\x18\x02 \x01(\tR\voidcSubject\x120\n" +
-	"\x14oidc_settings_sha256\x18\x03 \x01(\fR\x12oidcSettingsSha256\"\xe3\x05\n" +
+	"\x14oidc_settings_sha256\x18\x03 \x01(\fR\x12oidcSettingsSha256\"\x89\x06\n" +
 	"\fServiceToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12#\n" +
@@ -1679,7 +1698,8 @@ const file_muster_api_v1_identity_proto_rawDesc = "" +
 	"\vincarnation\x18\x11 \x01(\x04R\vincarnation\x12/\n" +
 	"\x05state\x18\x12 \x01(\x0e2\x19.muster.api.v1.TokenStateR\x05state\x128\n" +
 	"\x06origin\x18\x90\x03 \x01(\x0e2\x1f.muster.api.v1.CredentialOriginR\x06origin\x126\n" +
-	"\aconsole\x18\x91\x03 \x01(\v2\x1b.muster.api.v1.ConsoleGrantR\aconsole\"\xe4\x01\n" +
+	"\aconsole\x18\x91\x03 \x01(\v2\x1b.muster.api.v1.ConsoleGrantR\aconsole\x12$\n" +
+	"\ruser_resolved\x18\x92\x03 \x01(\bR\fuserResolved\"\xe4\x01\n" +
 	"\x12CreateTokenRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12#\n" +
@@ -1708,11 +1728,12 @@ const file_muster_api_v1_identity_proto_rawDesc = "" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"J\n" +
 	"\x13RevokeTokenResponse\x123\n" +
-	"\brevision\x18\x01 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"I\n" +
+	"\brevision\x18\x01 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"o\n" +
 	"\x16ReinstateTokensRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x10\n" +
-	"\x03ids\x18\x02 \x03(\tR\x03ids\"N\n" +
+	"\x03ids\x18\x02 \x03(\tR\x03ids\x12$\n" +
+	"\x0ejoin_token_ids\x18\x03 \x03(\tR\fjoinTokenIds\"N\n" +
 	"\x17ReinstateTokensResponse\x123\n" +
 	"\brevision\x18\x01 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"\x12\n" +
 	"\x10GetCallerRequest\"\x87\x02\n" +

@@ -1061,6 +1061,65 @@ func (AttemptState) EnumDescriptor() ([]byte, []int) {
 	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{12}
 }
 
+// NoticeSight says whether a job has looked at its notice file. A higher value outweighs a lower one (feature level 13).
+type NoticeSight int32
+
+const (
+	// No node has said.
+	NoticeSight_NOTICE_SIGHT_UNSPECIFIED NoticeSight = 0
+	// No process has looked at the file.
+	NoticeSight_NOTICE_SIGHT_UNSEEN NoticeSight = 1
+	// A node cannot tell.
+	NoticeSight_NOTICE_SIGHT_UNKNOWN NoticeSight = 2
+	// A process has looked at it.
+	NoticeSight_NOTICE_SIGHT_SEEN NoticeSight = 3
+)
+
+// Enum value maps for NoticeSight.
+var (
+	NoticeSight_name = map[int32]string{
+		0: "NOTICE_SIGHT_UNSPECIFIED",
+		1: "NOTICE_SIGHT_UNSEEN",
+		2: "NOTICE_SIGHT_UNKNOWN",
+		3: "NOTICE_SIGHT_SEEN",
+	}
+	NoticeSight_value = map[string]int32{
+		"NOTICE_SIGHT_UNSPECIFIED": 0,
+		"NOTICE_SIGHT_UNSEEN":      1,
+		"NOTICE_SIGHT_UNKNOWN":     2,
+		"NOTICE_SIGHT_SEEN":        3,
+	}
+)
+
+func (x NoticeSight) Enum() *NoticeSight {
+	p := new(NoticeSight)
+	*p = x
+	return p
+}
+
+func (x NoticeSight) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (NoticeSight) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_job_proto_enumTypes[13].Descriptor()
+}
+
+func (NoticeSight) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_job_proto_enumTypes[13]
+}
+
+func (x NoticeSight) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use NoticeSight.Descriptor instead.
+func (NoticeSight) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{13}
+}
+
 // InfrastructureFaultKind says which part of the cluster failed.
 type InfrastructureFaultKind int32
 
@@ -1115,12 +1174,12 @@ func (x InfrastructureFaultKind) String() string {
 
 func (InfrastructureFaultKind) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[13].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[14].Descriptor()
 }
 
 func (InfrastructureFaultKind) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[13]
+	return &file_muster_api_v1_job_proto_enumTypes[14]
 }
 
 func (x InfrastructureFaultKind) Number() protoreflect.EnumNumber {
@@ -1129,7 +1188,7 @@ func (x InfrastructureFaultKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use InfrastructureFaultKind.Descriptor instead.
 func (InfrastructureFaultKind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{13}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{14}
 }
 
 // StepState is the state of a step. COMPLETED and all later values are final.
@@ -1194,12 +1253,12 @@ func (x StepState) String() string {
 
 func (StepState) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[14].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[15].Descriptor()
 }
 
 func (StepState) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[14]
+	return &file_muster_api_v1_job_proto_enumTypes[15]
 }
 
 func (x StepState) Number() protoreflect.EnumNumber {
@@ -1208,7 +1267,7 @@ func (x StepState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use StepState.Descriptor instead.
 func (StepState) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{14}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{15}
 }
 
 // RestoreHold says what is known of a job that was held after a restore.
@@ -1249,12 +1308,12 @@ func (x RestoreHold) String() string {
 
 func (RestoreHold) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[15].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[16].Descriptor()
 }
 
 func (RestoreHold) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[15]
+	return &file_muster_api_v1_job_proto_enumTypes[16]
 }
 
 func (x RestoreHold) Number() protoreflect.EnumNumber {
@@ -1263,7 +1322,7 @@ func (x RestoreHold) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RestoreHold.Descriptor instead.
 func (RestoreHold) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{15}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{16}
 }
 
 // Phase says what the attempt does.
@@ -1312,12 +1371,12 @@ func (x ProgressWatch_Phase) String() string {
 
 func (ProgressWatch_Phase) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[16].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[17].Descriptor()
 }
 
 func (ProgressWatch_Phase) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[16]
+	return &file_muster_api_v1_job_proto_enumTypes[17]
 }
 
 func (x ProgressWatch_Phase) Number() protoreflect.EnumNumber {
@@ -1367,12 +1426,12 @@ func (x WorkSigns_Verdict) String() string {
 
 func (WorkSigns_Verdict) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[17].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[18].Descriptor()
 }
 
 func (WorkSigns_Verdict) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[17]
+	return &file_muster_api_v1_job_proto_enumTypes[18]
 }
 
 func (x WorkSigns_Verdict) Number() protoreflect.EnumNumber {
@@ -1438,12 +1497,12 @@ func (x Obstacle_Kind) String() string {
 
 func (Obstacle_Kind) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[18].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[19].Descriptor()
 }
 
 func (Obstacle_Kind) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[18]
+	return &file_muster_api_v1_job_proto_enumTypes[19]
 }
 
 func (x Obstacle_Kind) Number() protoreflect.EnumNumber {
@@ -1517,12 +1576,12 @@ func (x Obstacle_Resource) String() string {
 
 func (Obstacle_Resource) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[19].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[20].Descriptor()
 }
 
 func (Obstacle_Resource) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[19]
+	return &file_muster_api_v1_job_proto_enumTypes[20]
 }
 
 func (x Obstacle_Resource) Number() protoreflect.EnumNumber {
@@ -1584,12 +1643,12 @@ func (x NodeChange_Cause) String() string {
 
 func (NodeChange_Cause) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[20].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[21].Descriptor()
 }
 
 func (NodeChange_Cause) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[20]
+	return &file_muster_api_v1_job_proto_enumTypes[21]
 }
 
 func (x NodeChange_Cause) Number() protoreflect.EnumNumber {
@@ -1647,12 +1706,12 @@ func (x Diagnosis_Remedy) String() string {
 
 func (Diagnosis_Remedy) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[21].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[22].Descriptor()
 }
 
 func (Diagnosis_Remedy) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[21]
+	return &file_muster_api_v1_job_proto_enumTypes[22]
 }
 
 func (x Diagnosis_Remedy) Number() protoreflect.EnumNumber {
@@ -1734,12 +1793,12 @@ func (x Evidence_Kind) String() string {
 
 func (Evidence_Kind) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[22].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[23].Descriptor()
 }
 
 func (Evidence_Kind) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[22]
+	return &file_muster_api_v1_job_proto_enumTypes[23]
 }
 
 func (x Evidence_Kind) Number() protoreflect.EnumNumber {
@@ -1793,12 +1852,12 @@ func (x PairAnswer_Result) String() string {
 
 func (PairAnswer_Result) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[23].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[24].Descriptor()
 }
 
 func (PairAnswer_Result) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[23]
+	return &file_muster_api_v1_job_proto_enumTypes[24]
 }
 
 func (x PairAnswer_Result) Number() protoreflect.EnumNumber {
@@ -1852,12 +1911,12 @@ func (x CheckpointTrial_Phase) String() string {
 
 func (CheckpointTrial_Phase) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[24].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[25].Descriptor()
 }
 
 func (CheckpointTrial_Phase) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[24]
+	return &file_muster_api_v1_job_proto_enumTypes[25]
 }
 
 func (x CheckpointTrial_Phase) Number() protoreflect.EnumNumber {
@@ -1931,12 +1990,12 @@ func (x Intervention_Kind) String() string {
 
 func (Intervention_Kind) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[25].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[26].Descriptor()
 }
 
 func (Intervention_Kind) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[25]
+	return &file_muster_api_v1_job_proto_enumTypes[26]
 }
 
 func (x Intervention_Kind) Number() protoreflect.EnumNumber {
@@ -1998,12 +2057,12 @@ func (x TimeCap_Cause) String() string {
 
 func (TimeCap_Cause) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[26].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[27].Descriptor()
 }
 
 func (TimeCap_Cause) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[26]
+	return &file_muster_api_v1_job_proto_enumTypes[27]
 }
 
 func (x TimeCap_Cause) Number() protoreflect.EnumNumber {
@@ -2093,12 +2152,12 @@ func (x AttemptWarning_Kind) String() string {
 
 func (AttemptWarning_Kind) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[27].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[28].Descriptor()
 }
 
 func (AttemptWarning_Kind) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[27]
+	return &file_muster_api_v1_job_proto_enumTypes[28]
 }
 
 func (x AttemptWarning_Kind) Number() protoreflect.EnumNumber {
@@ -2107,7 +2166,7 @@ func (x AttemptWarning_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AttemptWarning_Kind.Descriptor instead.
 func (AttemptWarning_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{109, 0}
 }
 
 // RecoveryRule sets the action for one class of failures.
@@ -2694,8 +2753,13 @@ type WorkSigns struct {
 	ShowsError bool `protobuf:"varint,8,opt,name=shows_error,json=showsError,proto3" json:"shows_error,omitempty"`
 	// NCCL could be asked which rank is behind. That can crash a job, so it is done only after a verdict (feature level 12).
 	OffersCollectiveCounts bool `protobuf:"varint,9,opt,name=offers_collective_counts,json=offersCollectiveCounts,proto3" json:"offers_collective_counts,omitempty"`
-	unknownFields          protoimpl.UnknownFields
-	sizeCache              protoimpl.SizeCache
+	// The steps whose own output or heartbeats have shown a training on this node, including ended ones; at most 64, and 256 in a sum
+	// (feature level 13).
+	TrainingSteps []uint32 `protobuf:"varint,10,rep,packed,name=training_steps,json=trainingSteps,proto3" json:"training_steps,omitempty"`
+	// The last training in the script's output has reached its stated total, and its processes have exited (feature level 13).
+	HasFinishedScriptTraining bool `protobuf:"varint,11,opt,name=has_finished_script_training,json=hasFinishedScriptTraining,proto3" json:"has_finished_script_training,omitempty"`
+	unknownFields             protoimpl.UnknownFields
+	sizeCache                 protoimpl.SizeCache
 }
 
 func (x *WorkSigns) Reset() {
@@ -2788,6 +2852,20 @@ func (x *WorkSigns) GetShowsError() bool {
 func (x *WorkSigns) GetOffersCollectiveCounts() bool {
 	if x != nil {
 		return x.OffersCollectiveCounts
+	}
+	return false
+}
+
+func (x *WorkSigns) GetTrainingSteps() []uint32 {
+	if x != nil {
+		return x.TrainingSteps
+	}
+	return nil
+}
+
+func (x *WorkSigns) GetHasFinishedScriptTraining() bool {
+	if x != nil {
+		return x.HasFinishedScriptTraining
 	}
 	return false
 }
@@ -3273,8 +3351,10 @@ type ProgramError struct {
 	TaskFailed bool `protobuf:"varint,9,opt,name=task_failed,json=taskFailed,proto3" json:"task_failed,omitempty"`
 	// The exit code of a worker, as the summary of a launcher such as torchrun gives it; 0 if there is none.
 	WorkerExitCode uint32 `protobuf:"varint,10,opt,name=worker_exit_code,json=workerExitCode,proto3" json:"worker_exit_code,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The output ends with the crash of which it is a part (feature level 13).
+	EndsOutput    bool `protobuf:"varint,11,opt,name=ends_output,json=endsOutput,proto3" json:"ends_output,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProgramError) Reset() {
@@ -3376,6 +3456,13 @@ func (x *ProgramError) GetWorkerExitCode() uint32 {
 		return x.WorkerExitCode
 	}
 	return 0
+}
+
+func (x *ProgramError) GetEndsOutput() bool {
+	if x != nil {
+		return x.EndsOutput
+	}
+	return false
 }
 
 // OwnErrorRule is an ErrorRule of one job.
@@ -4907,7 +4994,8 @@ type JobSpec struct {
 	// blob uploaded with ClusterService.PutBlob. ClusterService.GetBlob returns the contents.
 	ScriptBlob string `protobuf:"bytes,9,opt,name=script_blob,json=scriptBlob,proto3" json:"script_blob,omitempty"`
 	// Arguments of the script (BATCH), or the command and its arguments (RUN); at most 128 KiB. An ALLOCATION with args is meant for one
-	// step: it is released when that step ends, and cancelled if no step is created within minutes.
+	// step: it is released when that step ends, and cancelled if no step is created within minutes. Only the owner and operators get the
+	// arguments.
 	Args []string `protobuf:"bytes,10,rep,name=args,proto3" json:"args,omitempty"`
 	// SHA-256 of the environment, as script_blob. See JobSubmission.environment.
 	EnvironmentBlob string `protobuf:"bytes,11,opt,name=environment_blob,json=environmentBlob,proto3" json:"environment_blob,omitempty"`
@@ -4936,7 +5024,7 @@ type JobSpec struct {
 	TaskOptions *TaskOptions `protobuf:"bytes,22,opt,name=task_options,json=taskOptions,proto3" json:"task_options,omitempty"`
 	// Name of the submitting host, as the client states it.
 	SubmitHost string `protobuf:"bytes,23,opt,name=submit_host,json=submitHost,proto3" json:"submit_host,omitempty"`
-	// The command that scontrol show job displays, usually the script's path.
+	// The command that scontrol show job displays, usually the script's path. Only the owner and operators get the arguments.
 	CommandLine string `protobuf:"bytes,24,opt,name=command_line,json=commandLine,proto3" json:"command_line,omitempty"`
 	// Do not start before this time.
 	BeginTime *timestamppb.Timestamp `protobuf:"bytes,25,opt,name=begin_time,json=beginTime,proto3" json:"begin_time,omitempty"`
@@ -5802,9 +5890,11 @@ type JobStatus struct {
 	// For an evaluation job: the job whose checkpoint it evaluates (feature level 11).
 	EvaluatedJobId uint32 `protobuf:"varint,381,opt,name=evaluated_job_id,json=evaluatedJobId,proto3" json:"evaluated_job_id,omitempty"`
 	// The node whose failure last ended an attempt of the job; empty if none has (feature level 12).
-	FailedNode    string `protobuf:"bytes,560,opt,name=failed_node,json=failedNode,proto3" json:"failed_node,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FailedNode string `protobuf:"bytes,560,opt,name=failed_node,json=failedNode,proto3" json:"failed_node,omitempty"`
+	// The outputs of its dependencies exceed the limits, so it gets none of them. It is held before it first runs so (feature level 13).
+	InputsWithheld bool `protobuf:"varint,641,opt,name=inputs_withheld,json=inputsWithheld,proto3" json:"inputs_withheld,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *JobStatus) Reset() {
@@ -6319,6 +6409,13 @@ func (x *JobStatus) GetFailedNode() string {
 		return x.FailedNode
 	}
 	return ""
+}
+
+func (x *JobStatus) GetInputsWithheld() bool {
+	if x != nil {
+		return x.InputsWithheld
+	}
+	return false
 }
 
 // Obstacle refines the reason of a pending job.
@@ -6904,7 +7001,9 @@ type SignalOrder struct {
 	// Text to write to the job's standard error, instead of a signal (feature level 9).
 	Notification string `protobuf:"bytes,6,opt,name=notification,proto3" json:"notification,omitempty"`
 	// With step: only the program of this task is killed, for a drill (feature level 11).
-	VictimRank    *uint32 `protobuf:"varint,7,opt,name=victim_rank,json=victimRank,proto3,oneof" json:"victim_rank,omitempty"`
+	VictimRank *uint32 `protobuf:"varint,7,opt,name=victim_rank,json=victimRank,proto3,oneof" json:"victim_rank,omitempty"`
+	// When a user sent the signal (feature level 13).
+	Time          *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6987,6 +7086,13 @@ func (x *SignalOrder) GetVictimRank() uint32 {
 		return *x.VictimRank
 	}
 	return 0
+}
+
+func (x *SignalOrder) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
 }
 
 // Attempt is one run of a job. Each restart or requeue begins a new attempt.
@@ -7136,8 +7242,12 @@ type Attempt struct {
 	TrainingEnd *TrainingEnd `protobuf:"bytes,502,opt,name=training_end,json=trainingEnd,proto3" json:"training_end,omitempty"`
 	// The job has ended it by requeueing itself (feature level 12).
 	IsSelfRequeued bool `protobuf:"varint,503,opt,name=is_self_requeued,json=isSelfRequeued,proto3" json:"is_self_requeued,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// For an evaluation job: another save has taken the checkpoint's path, so the attempt may have read that one (feature level 13).
+	EvaluatedReplaced bool `protobuf:"varint,561,opt,name=evaluated_replaced,json=evaluatedReplaced,proto3" json:"evaluated_replaced,omitempty"`
+	// Whether the job has looked at its notice file, by the steps that have ended since a notice (feature level 13).
+	NoticeSight   NoticeSight `protobuf:"varint,562,opt,name=notice_sight,json=noticeSight,proto3,enum=muster.api.v1.NoticeSight" json:"notice_sight,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Attempt) Reset() {
@@ -7652,6 +7762,20 @@ func (x *Attempt) GetIsSelfRequeued() bool {
 		return x.IsSelfRequeued
 	}
 	return false
+}
+
+func (x *Attempt) GetEvaluatedReplaced() bool {
+	if x != nil {
+		return x.EvaluatedReplaced
+	}
+	return false
+}
+
+func (x *Attempt) GetNoticeSight() NoticeSight {
+	if x != nil {
+		return x.NoticeSight
+	}
+	return NoticeSight_NOTICE_SIGHT_UNSPECIFIED
 }
 
 // Observations is what the leader has found by comparing the nodes of a running attempt.
@@ -10755,7 +10879,9 @@ type ListJobsRequest struct {
 	// Also return the running steps.
 	Steps bool `protobuf:"varint,5,opt,name=steps,proto3" json:"steps,omitempty"`
 	// Also return the steps of the current or last attempt of each job, whatever their state. A page ends early when it has many.
-	AllSteps      bool `protobuf:"varint,6,opt,name=all_steps,json=allSteps,proto3" json:"all_steps,omitempty"`
+	AllSteps bool `protobuf:"varint,6,opt,name=all_steps,json=allSteps,proto3" json:"all_steps,omitempty"`
+	// The id of an array in filter.job_ids selects only the record with that id, instead of all elements. Older controllers ignore it.
+	ExactIds      bool `protobuf:"varint,7,opt,name=exact_ids,json=exactIds,proto3" json:"exact_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10829,6 +10955,13 @@ func (x *ListJobsRequest) GetSteps() bool {
 func (x *ListJobsRequest) GetAllSteps() bool {
 	if x != nil {
 		return x.AllSteps
+	}
+	return false
+}
+
+func (x *ListJobsRequest) GetExactIds() bool {
+	if x != nil {
+		return x.ExactIds
 	}
 	return false
 }
@@ -11053,7 +11186,7 @@ type StepSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name, usually the program's.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Program and arguments.
+	// Program and arguments. Only the owner and operators get the arguments.
 	Args []string `protobuf:"bytes,2,rep,name=args,proto3" json:"args,omitempty"`
 	// SHA-256 of the environment; see JobSpec.environment_blob.
 	EnvironmentBlob string `protobuf:"bytes,3,opt,name=environment_blob,json=environmentBlob,proto3" json:"environment_blob,omitempty"`
@@ -11480,7 +11613,9 @@ type Step struct {
 	// The first error among its tasks; unset if none was found (feature level 11).
 	FirstError *ProgramError `protobuf:"bytes,29,opt,name=first_error,json=firstError,proto3" json:"first_error,omitempty"`
 	// Set if its training has diverged where it had in the attempt before, so that the script was left to go on (feature level 12).
-	Divergence    *BadOutput `protobuf:"bytes,500,opt,name=divergence,proto3" json:"divergence,omitempty"`
+	Divergence *BadOutput `protobuf:"bytes,500,opt,name=divergence,proto3" json:"divergence,omitempty"`
+	// When it was told to end; unset if it was not (feature level 13).
+	EndOrderTime  *timestamppb.Timestamp `protobuf:"bytes,501,opt,name=end_order_time,json=endOrderTime,proto3" json:"end_order_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11743,6 +11878,13 @@ func (x *Step) GetFirstError() *ProgramError {
 func (x *Step) GetDivergence() *BadOutput {
 	if x != nil {
 		return x.Divergence
+	}
+	return nil
+}
+
+func (x *Step) GetEndOrderTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EndOrderTime
 	}
 	return nil
 }
@@ -13784,7 +13926,9 @@ type ProgressSample struct {
 	// The loss in millionths; unset if unknown. Only the job's owner and operators see it.
 	LossMicros *int64 `protobuf:"zigzag64,3,opt,name=loss_micros,json=lossMicros,proto3,oneof" json:"loss_micros,omitempty"`
 	// All losses since the sample before; unset if only loss_micros is known. As private as loss_micros (feature level 12).
-	LossRange     *LossRange `protobuf:"bytes,4,opt,name=loss_range,json=lossRange,proto3" json:"loss_range,omitempty"`
+	LossRange *LossRange `protobuf:"bytes,4,opt,name=loss_range,json=lossRange,proto3" json:"loss_range,omitempty"`
+	// What rounding has left out of loss_micros, in units of 1e-15 (feature level 13).
+	LossFemtos    int32 `protobuf:"zigzag32,5,opt,name=loss_femtos,json=lossFemtos,proto3" json:"loss_femtos,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13848,6 +13992,13 @@ func (x *ProgressSample) GetLossRange() *LossRange {
 	return nil
 }
 
+func (x *ProgressSample) GetLossFemtos() int32 {
+	if x != nil {
+		return x.LossFemtos
+	}
+	return 0
+}
+
 // LossRange has the extremes of the finite losses in an interval.
 type LossRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -13856,7 +14007,13 @@ type LossRange struct {
 	// The highest loss in millionths.
 	HighestMicros int64 `protobuf:"zigzag64,2,opt,name=highest_micros,json=highestMicros,proto3" json:"highest_micros,omitempty"`
 	// Training step of the highest loss; 0 if unknown.
-	HighestStep   uint64 `protobuf:"varint,3,opt,name=highest_step,json=highestStep,proto3" json:"highest_step,omitempty"`
+	HighestStep uint64 `protobuf:"varint,3,opt,name=highest_step,json=highestStep,proto3" json:"highest_step,omitempty"`
+	// What rounding has left out of lowest_micros, in units of 1e-15 (feature level 13).
+	LowestFemtos int32 `protobuf:"zigzag32,4,opt,name=lowest_femtos,json=lowestFemtos,proto3" json:"lowest_femtos,omitempty"`
+	// What rounding has left out of highest_micros, in units of 1e-15 (feature level 13).
+	HighestFemtos int32 `protobuf:"zigzag32,5,opt,name=highest_femtos,json=highestFemtos,proto3" json:"highest_femtos,omitempty"`
+	// The largest rise from one loss to the next; unset if there was none (feature level 13).
+	Rise          *LossRise `protobuf:"bytes,6,opt,name=rise,proto3" json:"rise,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13913,6 +14070,101 @@ func (x *LossRange) GetHighestStep() uint64 {
 	return 0
 }
 
+func (x *LossRange) GetLowestFemtos() int32 {
+	if x != nil {
+		return x.LowestFemtos
+	}
+	return 0
+}
+
+func (x *LossRange) GetHighestFemtos() int32 {
+	if x != nil {
+		return x.HighestFemtos
+	}
+	return 0
+}
+
+func (x *LossRange) GetRise() *LossRise {
+	if x != nil {
+		return x.Rise
+	}
+	return nil
+}
+
+// LossRise is a loss that is higher than the one before it (feature level 13).
+type LossRise struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its training step; 0 if unknown.
+	Step uint64 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
+	// By how many percent it is higher.
+	Percent uint32 `protobuf:"varint,2,opt,name=percent,proto3" json:"percent,omitempty"`
+	// The loss in millionths.
+	LossMicros int64 `protobuf:"zigzag64,3,opt,name=loss_micros,json=lossMicros,proto3" json:"loss_micros,omitempty"`
+	// What rounding has left out of loss_micros, in units of 1e-15.
+	LossFemtos    int32 `protobuf:"zigzag32,4,opt,name=loss_femtos,json=lossFemtos,proto3" json:"loss_femtos,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LossRise) Reset() {
+	*x = LossRise{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[108]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LossRise) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LossRise) ProtoMessage() {}
+
+func (x *LossRise) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[108]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LossRise.ProtoReflect.Descriptor instead.
+func (*LossRise) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108}
+}
+
+func (x *LossRise) GetStep() uint64 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *LossRise) GetPercent() uint32 {
+	if x != nil {
+		return x.Percent
+	}
+	return 0
+}
+
+func (x *LossRise) GetLossMicros() int64 {
+	if x != nil {
+		return x.LossMicros
+	}
+	return 0
+}
+
+func (x *LossRise) GetLossFemtos() int32 {
+	if x != nil {
+		return x.LossFemtos
+	}
+	return 0
+}
+
 // AttemptWarning is something that Muster has observed of an attempt, and not acted on.
 type AttemptWarning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -13926,7 +14178,7 @@ type AttemptWarning struct {
 
 func (x *AttemptWarning) Reset() {
 	*x = AttemptWarning{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[108]
+	mi := &file_muster_api_v1_job_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13939,7 +14191,7 @@ func (*AttemptWarning) ProtoMessage() {}
 
 func (x *AttemptWarning) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[108]
+	mi := &file_muster_api_v1_job_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13952,7 +14204,7 @@ func (x *AttemptWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptWarning.ProtoReflect.Descriptor instead.
 func (*AttemptWarning) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *AttemptWarning) GetKind() AttemptWarning_Kind {
@@ -13986,7 +14238,7 @@ type BadOutput struct {
 
 func (x *BadOutput) Reset() {
 	*x = BadOutput{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[109]
+	mi := &file_muster_api_v1_job_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13999,7 +14251,7 @@ func (*BadOutput) ProtoMessage() {}
 
 func (x *BadOutput) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[109]
+	mi := &file_muster_api_v1_job_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14012,7 +14264,7 @@ func (x *BadOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BadOutput.ProtoReflect.Descriptor instead.
 func (*BadOutput) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{109}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *BadOutput) GetGoodStep() uint64 {
@@ -14060,7 +14312,7 @@ type GpuUsage struct {
 
 func (x *GpuUsage) Reset() {
 	*x = GpuUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[110]
+	mi := &file_muster_api_v1_job_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14073,7 +14325,7 @@ func (*GpuUsage) ProtoMessage() {}
 
 func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[110]
+	mi := &file_muster_api_v1_job_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14086,7 +14338,7 @@ func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GpuUsage.ProtoReflect.Descriptor instead.
 func (*GpuUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{110}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *GpuUsage) GetSampledMs() uint64 {
@@ -14148,7 +14400,7 @@ type HangReport struct {
 
 func (x *HangReport) Reset() {
 	*x = HangReport{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[111]
+	mi := &file_muster_api_v1_job_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14161,7 +14413,7 @@ func (*HangReport) ProtoMessage() {}
 
 func (x *HangReport) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[111]
+	mi := &file_muster_api_v1_job_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14174,7 +14426,7 @@ func (x *HangReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HangReport.ProtoReflect.Descriptor instead.
 func (*HangReport) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{111}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *HangReport) GetDeadline() *timestamppb.Timestamp {
@@ -14269,7 +14521,7 @@ type CollectiveLag struct {
 
 func (x *CollectiveLag) Reset() {
 	*x = CollectiveLag{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[112]
+	mi := &file_muster_api_v1_job_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14282,7 +14534,7 @@ func (*CollectiveLag) ProtoMessage() {}
 
 func (x *CollectiveLag) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[112]
+	mi := &file_muster_api_v1_job_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14295,7 +14547,7 @@ func (x *CollectiveLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectiveLag.ProtoReflect.Descriptor instead.
 func (*CollectiveLag) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{112}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *CollectiveLag) GetNode() string {
@@ -14336,7 +14588,7 @@ type RankProgress struct {
 
 func (x *RankProgress) Reset() {
 	*x = RankProgress{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[113]
+	mi := &file_muster_api_v1_job_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14349,7 +14601,7 @@ func (*RankProgress) ProtoMessage() {}
 
 func (x *RankProgress) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[113]
+	mi := &file_muster_api_v1_job_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14362,7 +14614,7 @@ func (x *RankProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankProgress.ProtoReflect.Descriptor instead.
 func (*RankProgress) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{113}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *RankProgress) GetRank() uint32 {
@@ -14410,7 +14662,7 @@ type StackGroup struct {
 
 func (x *StackGroup) Reset() {
 	*x = StackGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[114]
+	mi := &file_muster_api_v1_job_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14423,7 +14675,7 @@ func (*StackGroup) ProtoMessage() {}
 
 func (x *StackGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[114]
+	mi := &file_muster_api_v1_job_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14436,7 +14688,7 @@ func (x *StackGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackGroup.ProtoReflect.Descriptor instead.
 func (*StackGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{114}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *StackGroup) GetNodes() []uint32 {
@@ -14482,7 +14734,7 @@ type Stack struct {
 
 func (x *Stack) Reset() {
 	*x = Stack{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[115]
+	mi := &file_muster_api_v1_job_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14495,7 +14747,7 @@ func (*Stack) ProtoMessage() {}
 
 func (x *Stack) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[115]
+	mi := &file_muster_api_v1_job_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14508,7 +14760,7 @@ func (x *Stack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stack.ProtoReflect.Descriptor instead.
 func (*Stack) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{115}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Stack) GetFrames() string {
@@ -14547,7 +14799,7 @@ type JobAnnotation struct {
 
 func (x *JobAnnotation) Reset() {
 	*x = JobAnnotation{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[116]
+	mi := &file_muster_api_v1_job_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14560,7 +14812,7 @@ func (*JobAnnotation) ProtoMessage() {}
 
 func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[116]
+	mi := &file_muster_api_v1_job_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14573,7 +14825,7 @@ func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAnnotation.ProtoReflect.Descriptor instead.
 func (*JobAnnotation) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{116}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *JobAnnotation) GetComment() string {
@@ -14610,7 +14862,7 @@ type SiteOptionValue struct {
 
 func (x *SiteOptionValue) Reset() {
 	*x = SiteOptionValue{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[117]
+	mi := &file_muster_api_v1_job_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14623,7 +14875,7 @@ func (*SiteOptionValue) ProtoMessage() {}
 
 func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[117]
+	mi := &file_muster_api_v1_job_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14636,7 +14888,7 @@ func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SiteOptionValue.ProtoReflect.Descriptor instead.
 func (*SiteOptionValue) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{117}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *SiteOptionValue) GetName() string {
@@ -14666,7 +14918,7 @@ type PairSearch_Member struct {
 
 func (x *PairSearch_Member) Reset() {
 	*x = PairSearch_Member{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[120]
+	mi := &file_muster_api_v1_job_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14679,7 +14931,7 @@ func (*PairSearch_Member) ProtoMessage() {}
 
 func (x *PairSearch_Member) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[120]
+	mi := &file_muster_api_v1_job_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14728,7 +14980,7 @@ type PairSearch_Test struct {
 
 func (x *PairSearch_Test) Reset() {
 	*x = PairSearch_Test{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[121]
+	mi := &file_muster_api_v1_job_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14741,7 +14993,7 @@ func (*PairSearch_Test) ProtoMessage() {}
 
 func (x *PairSearch_Test) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[121]
+	mi := &file_muster_api_v1_job_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14851,7 +15103,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x1b\n" +
 	"\ttrained_s\x18\x02 \x01(\rR\btrainedS\x12\"\n" +
 	"\rstill_limit_s\x18\x03 \x01(\rR\vstillLimitS\x12&\n" +
-	"\x0fworking_limit_s\x18\x04 \x01(\rR\rworkingLimitS\"\xd8\x03\n" +
+	"\x0fworking_limit_s\x18\x04 \x01(\rR\rworkingLimitS\"\xc0\x04\n" +
 	"\tWorkSigns\x12:\n" +
 	"\averdict\x18\x01 \x01(\x0e2 .muster.api.v1.WorkSigns.VerdictR\averdict\x12\x17\n" +
 	"\astill_s\x18\x02 \x01(\rR\x06stillS\x12\x18\n" +
@@ -14862,7 +15114,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0eexcuse_message\x18\a \x01(\tR\rexcuseMessage\x12\x1f\n" +
 	"\vshows_error\x18\b \x01(\bR\n" +
 	"showsError\x128\n" +
-	"\x18offers_collective_counts\x18\t \x01(\bR\x16offersCollectiveCounts\"J\n" +
+	"\x18offers_collective_counts\x18\t \x01(\bR\x16offersCollectiveCounts\x12%\n" +
+	"\x0etraining_steps\x18\n" +
+	" \x03(\rR\rtrainingSteps\x12?\n" +
+	"\x1chas_finished_script_training\x18\v \x01(\bR\x19hasFinishedScriptTraining\"J\n" +
 	"\aVerdict\x12\x17\n" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fVERDICT_WORKING\x10\x01\x12\x11\n" +
@@ -14910,7 +15165,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"first_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tfirstTime\x127\n" +
 	"\tlast_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\blastTime\x12\x12\n" +
-	"\x04step\x18\x03 \x01(\x04R\x04step\"\xd2\x02\n" +
+	"\x04step\x18\x03 \x01(\x04R\x04step\"\xf3\x02\n" +
 	"\fProgramError\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.muster.api.v1.ErrorKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -14924,7 +15179,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\vtask_failed\x18\t \x01(\bR\n" +
 	"taskFailed\x12(\n" +
 	"\x10worker_exit_code\x18\n" +
-	" \x01(\rR\x0eworkerExitCode\"l\n" +
+	" \x01(\rR\x0eworkerExitCode\x12\x1f\n" +
+	"\vends_output\x18\v \x01(\bR\n" +
+	"endsOutput\"l\n" +
 	"\fOwnErrorRule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bcontains\x18\x02 \x03(\tR\bcontains\x12,\n" +
@@ -15176,7 +15433,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\xf9\x18\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xa3\x19\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -15265,7 +15522,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x14verified_checkpoints\x18\xfc\x02 \x01(\v2\".muster.api.v1.VerifiedCheckpointsR\x13verifiedCheckpoints\x12)\n" +
 	"\x10evaluated_job_id\x18\xfd\x02 \x01(\rR\x0eevaluatedJobId\x12 \n" +
 	"\vfailed_node\x18\xb0\x04 \x01(\tR\n" +
-	"failedNodeB\b\n" +
+	"failedNode\x12(\n" +
+	"\x0finputs_withheld\x18\x81\x05 \x01(\bR\x0einputsWithheldB\b\n" +
 	"\x06_price\"\xef\x03\n" +
 	"\bObstacle\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.muster.api.v1.Obstacle.KindR\x04kind\x12<\n" +
@@ -15324,7 +15582,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04port\x18\x03 \x01(\rR\x04port\x12\x19\n" +
 	"\bpmi_port\x18\x04 \x01(\rR\apmiPort\x12\x1d\n" +
 	"\n" +
-	"alive_port\x18\x05 \x01(\rR\talivePort\"\xee\x01\n" +
+	"alive_port\x18\x05 \x01(\rR\talivePort\"\x9e\x02\n" +
 	"\vSignalOrder\x12\x18\n" +
 	"\aordinal\x18\x01 \x01(\rR\aordinal\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\rR\x06signal\x12\x17\n" +
@@ -15334,9 +15592,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04full\x18\x05 \x01(\bR\x04full\x12\"\n" +
 	"\fnotification\x18\x06 \x01(\tR\fnotification\x12$\n" +
 	"\vvictim_rank\x18\a \x01(\rH\x01R\n" +
-	"victimRank\x88\x01\x01B\a\n" +
+	"victimRank\x88\x01\x01\x12.\n" +
+	"\x04time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x04timeB\a\n" +
 	"\x05_stepB\x0e\n" +
-	"\f_victim_rank\"\xfc\x1b\n" +
+	"\f_victim_rank\"\xec\x1c\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -15427,7 +15686,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0efence_delay_ms\x18\xb0\x04 \x01(\rR\ffenceDelayMs\x123\n" +
 	"\bfindings\x18\xf5\x03 \x03(\v2\x16.muster.api.v1.FindingR\bfindings\x12>\n" +
 	"\ftraining_end\x18\xf6\x03 \x01(\v2\x1a.muster.api.v1.TrainingEndR\vtrainingEnd\x12)\n" +
-	"\x10is_self_requeued\x18\xf7\x03 \x01(\bR\x0eisSelfRequeuedB\x19\n" +
+	"\x10is_self_requeued\x18\xf7\x03 \x01(\bR\x0eisSelfRequeued\x12.\n" +
+	"\x12evaluated_replaced\x18\xb1\x04 \x01(\bR\x11evaluatedReplaced\x12>\n" +
+	"\fnotice_sight\x18\xb2\x04 \x01(\x0e2\x1a.muster.api.v1.NoticeSightR\vnoticeSightB\x19\n" +
 	"\x17_unused_checkpoint_stepB\x10\n" +
 	"\x0e_diverged_step\"\xbc\x01\n" +
 	"\fObservations\x12.\n" +
@@ -15712,14 +15973,15 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0ekeeper_address\x18\v \x01(\tR\rkeeperAddress\x1a7\n" +
 	"\tGresEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe5\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x82\x02\n" +
 	"\x0fListJobsRequest\x120\n" +
 	"\x06filter\x18\x01 \x01(\v2\x18.muster.api.v1.JobFilterR\x06filter\x12'\n" +
 	"\x04page\x18\x02 \x01(\v2\x13.muster.api.v1.PageR\x04page\x12.\n" +
 	"\x04read\x18\x03 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\x12\x14\n" +
 	"\x05brief\x18\x04 \x01(\bR\x05brief\x12\x14\n" +
 	"\x05steps\x18\x05 \x01(\bR\x05steps\x12\x1b\n" +
-	"\tall_steps\x18\x06 \x01(\bR\ballSteps\"\xb1\x01\n" +
+	"\tall_steps\x18\x06 \x01(\bR\ballSteps\x12\x1b\n" +
+	"\texact_ids\x18\a \x01(\bR\bexactIds\"\xb1\x01\n" +
 	"\x10ListJobsResponse\x12&\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x12.muster.api.v1.JobR\x04jobs\x12)\n" +
 	"\x05steps\x18\x02 \x03(\v2\x13.muster.api.v1.StepR\x05steps\x12\x1d\n" +
@@ -15776,7 +16038,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\fmax_rss_node\x18\x06 \x01(\rR\n" +
 	"maxRssNode\x12 \n" +
 	"\ftotal_rss_kb\x18\a \x01(\x04R\n" +
-	"totalRssKb\"\x85\f\n" +
+	"totalRssKb\"\xc8\f\n" +
 	"\x04Step\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x18\n" +
@@ -15823,7 +16085,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"firstError\x129\n" +
 	"\n" +
 	"divergence\x18\xf4\x03 \x01(\v2\x18.muster.api.v1.BadOutputR\n" +
-	"divergence\"\xd1\x01\n" +
+	"divergence\x12A\n" +
+	"\x0eend_order_time\x18\xf5\x03 \x01(\v2\x1a.google.protobuf.TimestampR\fendOrderTime\"\xd1\x01\n" +
 	"\x11CreateStepRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x15\n" +
@@ -16045,19 +16308,31 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"EndWarning\x125\n" +
 	"\bend_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\aendTime\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"\xc3\x01\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xe4\x01\n" +
 	"\x0eProgressSample\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\x04R\x04step\x12$\n" +
 	"\vloss_micros\x18\x03 \x01(\x12H\x00R\n" +
 	"lossMicros\x88\x01\x01\x127\n" +
 	"\n" +
-	"loss_range\x18\x04 \x01(\v2\x18.muster.api.v1.LossRangeR\tlossRangeB\x0e\n" +
-	"\f_loss_micros\"z\n" +
+	"loss_range\x18\x04 \x01(\v2\x18.muster.api.v1.LossRangeR\tlossRange\x12\x1f\n" +
+	"\vloss_femtos\x18\x05 \x01(\x11R\n" +
+	"lossFemtosB\x0e\n" +
+	"\f_loss_micros\"\xf3\x01\n" +
 	"\tLossRange\x12#\n" +
 	"\rlowest_micros\x18\x01 \x01(\x12R\flowestMicros\x12%\n" +
 	"\x0ehighest_micros\x18\x02 \x01(\x12R\rhighestMicros\x12!\n" +
-	"\fhighest_step\x18\x03 \x01(\x04R\vhighestStep\"\xbc\x03\n" +
+	"\fhighest_step\x18\x03 \x01(\x04R\vhighestStep\x12#\n" +
+	"\rlowest_femtos\x18\x04 \x01(\x11R\flowestFemtos\x12%\n" +
+	"\x0ehighest_femtos\x18\x05 \x01(\x11R\rhighestFemtos\x12+\n" +
+	"\x04rise\x18\x06 \x01(\v2\x17.muster.api.v1.LossRiseR\x04rise\"z\n" +
+	"\bLossRise\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x18\n" +
+	"\apercent\x18\x02 \x01(\rR\apercent\x12\x1f\n" +
+	"\vloss_micros\x18\x03 \x01(\x12R\n" +
+	"lossMicros\x12\x1f\n" +
+	"\vloss_femtos\x18\x04 \x01(\x11R\n" +
+	"lossFemtos\"\xbc\x03\n" +
 	"\x0eAttemptWarning\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".muster.api.v1.AttemptWarning.KindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"\xd7\x02\n" +
@@ -16271,7 +16546,12 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x17ATTEMPT_STATE_PREPARING\x10\x01\x12\x19\n" +
 	"\x15ATTEMPT_STATE_RUNNING\x10\x02\x12\x18\n" +
 	"\x14ATTEMPT_STATE_ENDING\x10\x03\x12\x17\n" +
-	"\x13ATTEMPT_STATE_ENDED\x10\x04*\xc7\x02\n" +
+	"\x13ATTEMPT_STATE_ENDED\x10\x04*u\n" +
+	"\vNoticeSight\x12\x1c\n" +
+	"\x18NOTICE_SIGHT_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13NOTICE_SIGHT_UNSEEN\x10\x01\x12\x18\n" +
+	"\x14NOTICE_SIGHT_UNKNOWN\x10\x02\x12\x15\n" +
+	"\x11NOTICE_SIGHT_SEEN\x10\x03*\xc7\x02\n" +
 	"\x17InfrastructureFaultKind\x12)\n" +
 	"%INFRASTRUCTURE_FAULT_KIND_UNSPECIFIED\x10\x00\x12(\n" +
 	"$INFRASTRUCTURE_FAULT_KIND_TASKS_LOST\x10\x01\x12*\n" +
@@ -16323,8 +16603,8 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_job_proto_rawDescData
 }
 
-var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 28)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
+var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 29)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 123)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -16339,485 +16619,491 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(MailType)(0),                  // 10: muster.api.v1.MailType
 	(DependencyKind)(0),            // 11: muster.api.v1.DependencyKind
 	(AttemptState)(0),              // 12: muster.api.v1.AttemptState
-	(InfrastructureFaultKind)(0),   // 13: muster.api.v1.InfrastructureFaultKind
-	(StepState)(0),                 // 14: muster.api.v1.StepState
-	(RestoreHold)(0),               // 15: muster.api.v1.RestoreHold
-	(ProgressWatch_Phase)(0),       // 16: muster.api.v1.ProgressWatch.Phase
-	(WorkSigns_Verdict)(0),         // 17: muster.api.v1.WorkSigns.Verdict
-	(Obstacle_Kind)(0),             // 18: muster.api.v1.Obstacle.Kind
-	(Obstacle_Resource)(0),         // 19: muster.api.v1.Obstacle.Resource
-	(NodeChange_Cause)(0),          // 20: muster.api.v1.NodeChange.Cause
-	(Diagnosis_Remedy)(0),          // 21: muster.api.v1.Diagnosis.Remedy
-	(Evidence_Kind)(0),             // 22: muster.api.v1.Evidence.Kind
-	(PairAnswer_Result)(0),         // 23: muster.api.v1.PairAnswer.Result
-	(CheckpointTrial_Phase)(0),     // 24: muster.api.v1.CheckpointTrial.Phase
-	(Intervention_Kind)(0),         // 25: muster.api.v1.Intervention.Kind
-	(TimeCap_Cause)(0),             // 26: muster.api.v1.TimeCap.Cause
-	(AttemptWarning_Kind)(0),       // 27: muster.api.v1.AttemptWarning.Kind
-	(*RecoveryRule)(nil),           // 28: muster.api.v1.RecoveryRule
-	(*HangDetection)(nil),          // 29: muster.api.v1.HangDetection
-	(*ProgressWatch)(nil),          // 30: muster.api.v1.ProgressWatch
-	(*ProgressMemory)(nil),         // 31: muster.api.v1.ProgressMemory
-	(*HangVerdict)(nil),            // 32: muster.api.v1.HangVerdict
-	(*WorkSigns)(nil),              // 33: muster.api.v1.WorkSigns
-	(*RecoveryPolicy)(nil),         // 34: muster.api.v1.RecoveryPolicy
-	(*Elasticity)(nil),             // 35: muster.api.v1.Elasticity
-	(*Notice)(nil),                 // 36: muster.api.v1.Notice
-	(*ClassCount)(nil),             // 37: muster.api.v1.ClassCount
-	(*Progress)(nil),               // 38: muster.api.v1.Progress
-	(*ProgramError)(nil),           // 39: muster.api.v1.ProgramError
-	(*OwnErrorRule)(nil),           // 40: muster.api.v1.OwnErrorRule
-	(*ExitRule)(nil),               // 41: muster.api.v1.ExitRule
-	(*FailedTask)(nil),             // 42: muster.api.v1.FailedTask
-	(*ResourceRequest)(nil),        // 43: muster.api.v1.ResourceRequest
-	(*LicenseRequest)(nil),         // 44: muster.api.v1.LicenseRequest
-	(*GresRequest)(nil),            // 45: muster.api.v1.GresRequest
-	(*TaskOptions)(nil),            // 46: muster.api.v1.TaskOptions
-	(*Container)(nil),              // 47: muster.api.v1.Container
-	(*ContainerMount)(nil),         // 48: muster.api.v1.ContainerMount
-	(*PinnedImage)(nil),            // 49: muster.api.v1.PinnedImage
-	(*RankProgram)(nil),            // 50: muster.api.v1.RankProgram
-	(*ResourceLimit)(nil),          // 51: muster.api.v1.ResourceLimit
-	(*WarnSignal)(nil),             // 52: muster.api.v1.WarnSignal
-	(*JobSpec)(nil),                // 53: muster.api.v1.JobSpec
-	(*EvaluationOptions)(nil),      // 54: muster.api.v1.EvaluationOptions
-	(*VerifiedCheckpoints)(nil),    // 55: muster.api.v1.VerifiedCheckpoints
-	(*Dependency)(nil),             // 56: muster.api.v1.Dependency
-	(*JobOwner)(nil),               // 57: muster.api.v1.JobOwner
-	(*JobStatus)(nil),              // 58: muster.api.v1.JobStatus
-	(*Obstacle)(nil),               // 59: muster.api.v1.Obstacle
-	(*JobInput)(nil),               // 60: muster.api.v1.JobInput
-	(*Job)(nil),                    // 61: muster.api.v1.Job
-	(*TraceContext)(nil),           // 62: muster.api.v1.TraceContext
-	(*NodeGroup)(nil),              // 63: muster.api.v1.NodeGroup
-	(*GresShare)(nil),              // 64: muster.api.v1.GresShare
-	(*Placement)(nil),              // 65: muster.api.v1.Placement
-	(*PreparedNode)(nil),           // 66: muster.api.v1.PreparedNode
-	(*SignalOrder)(nil),            // 67: muster.api.v1.SignalOrder
-	(*Attempt)(nil),                // 68: muster.api.v1.Attempt
-	(*Observations)(nil),           // 69: muster.api.v1.Observations
-	(*Straggler)(nil),              // 70: muster.api.v1.Straggler
-	(*NodeMembership)(nil),         // 71: muster.api.v1.NodeMembership
-	(*ReportedNode)(nil),           // 72: muster.api.v1.ReportedNode
-	(*JoinedNode)(nil),             // 73: muster.api.v1.JoinedNode
-	(*DrainDeadline)(nil),          // 74: muster.api.v1.DrainDeadline
-	(*NodeChange)(nil),             // 75: muster.api.v1.NodeChange
-	(*ReleasedResources)(nil),      // 76: muster.api.v1.ReleasedResources
-	(*InfrastructureFault)(nil),    // 77: muster.api.v1.InfrastructureFault
-	(*UnpreparedNode)(nil),         // 78: muster.api.v1.UnpreparedNode
-	(*Leftover)(nil),               // 79: muster.api.v1.Leftover
-	(*SubmitJobsRequest)(nil),      // 80: muster.api.v1.SubmitJobsRequest
-	(*JobSubmission)(nil),          // 81: muster.api.v1.JobSubmission
-	(*SubmitJobsResponse)(nil),     // 82: muster.api.v1.SubmitJobsResponse
-	(*SubmitResult)(nil),           // 83: muster.api.v1.SubmitResult
-	(*CancelJobsRequest)(nil),      // 84: muster.api.v1.CancelJobsRequest
-	(*CancelJobsResponse)(nil),     // 85: muster.api.v1.CancelJobsResponse
-	(*ArrayElements)(nil),          // 86: muster.api.v1.ArrayElements
-	(*JobFilter)(nil),              // 87: muster.api.v1.JobFilter
-	(*UpdateJobRequest)(nil),       // 88: muster.api.v1.UpdateJobRequest
-	(*JobEdit)(nil),                // 89: muster.api.v1.JobEdit
-	(*JobResize)(nil),              // 90: muster.api.v1.JobResize
-	(*NodeReport)(nil),             // 91: muster.api.v1.NodeReport
-	(*RestartRequest)(nil),         // 92: muster.api.v1.RestartRequest
-	(*ScriptArguments)(nil),        // 93: muster.api.v1.ScriptArguments
-	(*RequestedRestart)(nil),       // 94: muster.api.v1.RequestedRestart
-	(*StepTimeLimit)(nil),          // 95: muster.api.v1.StepTimeLimit
-	(*DependencyChange)(nil),       // 96: muster.api.v1.DependencyChange
-	(*UpdateJobResponse)(nil),      // 97: muster.api.v1.UpdateJobResponse
-	(*GetJobRequest)(nil),          // 98: muster.api.v1.GetJobRequest
-	(*GetJobResponse)(nil),         // 99: muster.api.v1.GetJobResponse
-	(*NodeShare)(nil),              // 100: muster.api.v1.NodeShare
-	(*ListJobsRequest)(nil),        // 101: muster.api.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),       // 102: muster.api.v1.ListJobsResponse
-	(*WatchJobsRequest)(nil),       // 103: muster.api.v1.WatchJobsRequest
-	(*WatchJobsResponse)(nil),      // 104: muster.api.v1.WatchJobsResponse
-	(*StepSpec)(nil),               // 105: muster.api.v1.StepSpec
-	(*StepGroup)(nil),              // 106: muster.api.v1.StepGroup
-	(*StepUsage)(nil),              // 107: muster.api.v1.StepUsage
-	(*Step)(nil),                   // 108: muster.api.v1.Step
-	(*CreateStepRequest)(nil),      // 109: muster.api.v1.CreateStepRequest
-	(*CreateStepResponse)(nil),     // 110: muster.api.v1.CreateStepResponse
-	(*GetStepRequest)(nil),         // 111: muster.api.v1.GetStepRequest
-	(*GetStepResponse)(nil),        // 112: muster.api.v1.GetStepResponse
-	(*PublishOutputsRequest)(nil),  // 113: muster.api.v1.PublishOutputsRequest
-	(*PublishOutputsResponse)(nil), // 114: muster.api.v1.PublishOutputsResponse
-	(*GetOutputsRequest)(nil),      // 115: muster.api.v1.GetOutputsRequest
-	(*GetOutputsResponse)(nil),     // 116: muster.api.v1.GetOutputsResponse
-	(*Suspension)(nil),             // 117: muster.api.v1.Suspension
-	(*JobStorage)(nil),             // 118: muster.api.v1.JobStorage
-	(*StorageFault)(nil),           // 119: muster.api.v1.StorageFault
-	(*PreemptionTimes)(nil),        // 120: muster.api.v1.PreemptionTimes
-	(*Diagnosis)(nil),              // 121: muster.api.v1.Diagnosis
-	(*Evidence)(nil),               // 122: muster.api.v1.Evidence
-	(*PairSearch)(nil),             // 123: muster.api.v1.PairSearch
-	(*PairAnswer)(nil),             // 124: muster.api.v1.PairAnswer
-	(*FailureStreak)(nil),          // 125: muster.api.v1.FailureStreak
-	(*AvoidedNode)(nil),            // 126: muster.api.v1.AvoidedNode
-	(*Suspicion)(nil),              // 127: muster.api.v1.Suspicion
-	(*CheckpointTrial)(nil),        // 128: muster.api.v1.CheckpointTrial
-	(*StoppedGroup)(nil),           // 129: muster.api.v1.StoppedGroup
-	(*Interruptions)(nil),          // 130: muster.api.v1.Interruptions
-	(*Intervention)(nil),           // 131: muster.api.v1.Intervention
-	(*TimeCap)(nil),                // 132: muster.api.v1.TimeCap
-	(*EndWarning)(nil),             // 133: muster.api.v1.EndWarning
-	(*ProgressSample)(nil),         // 134: muster.api.v1.ProgressSample
-	(*LossRange)(nil),              // 135: muster.api.v1.LossRange
-	(*AttemptWarning)(nil),         // 136: muster.api.v1.AttemptWarning
-	(*BadOutput)(nil),              // 137: muster.api.v1.BadOutput
-	(*GpuUsage)(nil),               // 138: muster.api.v1.GpuUsage
-	(*HangReport)(nil),             // 139: muster.api.v1.HangReport
-	(*CollectiveLag)(nil),          // 140: muster.api.v1.CollectiveLag
-	(*RankProgress)(nil),           // 141: muster.api.v1.RankProgress
-	(*StackGroup)(nil),             // 142: muster.api.v1.StackGroup
-	(*Stack)(nil),                  // 143: muster.api.v1.Stack
-	(*JobAnnotation)(nil),          // 144: muster.api.v1.JobAnnotation
-	(*SiteOptionValue)(nil),        // 145: muster.api.v1.SiteOptionValue
-	nil,                            // 146: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 147: muster.api.v1.NodeShare.GresEntry
-	(*PairSearch_Member)(nil),      // 148: muster.api.v1.PairSearch.Member
-	(*PairSearch_Test)(nil),        // 149: muster.api.v1.PairSearch.Test
-	(*timestamppb.Timestamp)(nil),  // 150: google.protobuf.Timestamp
-	(*StepRate)(nil),               // 151: muster.api.v1.StepRate
-	(ProtectionCheck_Question)(0),  // 152: muster.api.v1.ProtectionCheck.Question
-	(*Policy)(nil),                 // 153: muster.api.v1.Policy
-	(*CheckpointOptions)(nil),      // 154: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 155: muster.api.v1.Revision
-	(*Fence)(nil),                  // 156: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 157: muster.api.v1.ResumePoint
-	(*FiniteLoss)(nil),             // 158: muster.api.v1.FiniteLoss
-	(*Drill)(nil),                  // 159: muster.api.v1.Drill
-	(*Finding)(nil),                // 160: muster.api.v1.Finding
-	(*TrainingEnd)(nil),            // 161: muster.api.v1.TrainingEnd
-	(*ErrorDetail)(nil),            // 162: muster.api.v1.ErrorDetail
-	(*PolicyChange)(nil),           // 163: muster.api.v1.PolicyChange
-	(Drill_Kind)(0),                // 164: muster.api.v1.Drill.Kind
-	(*ReadOptions)(nil),            // 165: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 166: muster.api.v1.ReadInfo
-	(*Protection)(nil),             // 167: muster.api.v1.Protection
-	(*Page)(nil),                   // 168: muster.api.v1.Page
-	(*TaskExit)(nil),               // 169: muster.api.v1.TaskExit
+	(NoticeSight)(0),               // 13: muster.api.v1.NoticeSight
+	(InfrastructureFaultKind)(0),   // 14: muster.api.v1.InfrastructureFaultKind
+	(StepState)(0),                 // 15: muster.api.v1.StepState
+	(RestoreHold)(0),               // 16: muster.api.v1.RestoreHold
+	(ProgressWatch_Phase)(0),       // 17: muster.api.v1.ProgressWatch.Phase
+	(WorkSigns_Verdict)(0),         // 18: muster.api.v1.WorkSigns.Verdict
+	(Obstacle_Kind)(0),             // 19: muster.api.v1.Obstacle.Kind
+	(Obstacle_Resource)(0),         // 20: muster.api.v1.Obstacle.Resource
+	(NodeChange_Cause)(0),          // 21: muster.api.v1.NodeChange.Cause
+	(Diagnosis_Remedy)(0),          // 22: muster.api.v1.Diagnosis.Remedy
+	(Evidence_Kind)(0),             // 23: muster.api.v1.Evidence.Kind
+	(PairAnswer_Result)(0),         // 24: muster.api.v1.PairAnswer.Result
+	(CheckpointTrial_Phase)(0),     // 25: muster.api.v1.CheckpointTrial.Phase
+	(Intervention_Kind)(0),         // 26: muster.api.v1.Intervention.Kind
+	(TimeCap_Cause)(0),             // 27: muster.api.v1.TimeCap.Cause
+	(AttemptWarning_Kind)(0),       // 28: muster.api.v1.AttemptWarning.Kind
+	(*RecoveryRule)(nil),           // 29: muster.api.v1.RecoveryRule
+	(*HangDetection)(nil),          // 30: muster.api.v1.HangDetection
+	(*ProgressWatch)(nil),          // 31: muster.api.v1.ProgressWatch
+	(*ProgressMemory)(nil),         // 32: muster.api.v1.ProgressMemory
+	(*HangVerdict)(nil),            // 33: muster.api.v1.HangVerdict
+	(*WorkSigns)(nil),              // 34: muster.api.v1.WorkSigns
+	(*RecoveryPolicy)(nil),         // 35: muster.api.v1.RecoveryPolicy
+	(*Elasticity)(nil),             // 36: muster.api.v1.Elasticity
+	(*Notice)(nil),                 // 37: muster.api.v1.Notice
+	(*ClassCount)(nil),             // 38: muster.api.v1.ClassCount
+	(*Progress)(nil),               // 39: muster.api.v1.Progress
+	(*ProgramError)(nil),           // 40: muster.api.v1.ProgramError
+	(*OwnErrorRule)(nil),           // 41: muster.api.v1.OwnErrorRule
+	(*ExitRule)(nil),               // 42: muster.api.v1.ExitRule
+	(*FailedTask)(nil),             // 43: muster.api.v1.FailedTask
+	(*ResourceRequest)(nil),        // 44: muster.api.v1.ResourceRequest
+	(*LicenseRequest)(nil),         // 45: muster.api.v1.LicenseRequest
+	(*GresRequest)(nil),            // 46: muster.api.v1.GresRequest
+	(*TaskOptions)(nil),            // 47: muster.api.v1.TaskOptions
+	(*Container)(nil),              // 48: muster.api.v1.Container
+	(*ContainerMount)(nil),         // 49: muster.api.v1.ContainerMount
+	(*PinnedImage)(nil),            // 50: muster.api.v1.PinnedImage
+	(*RankProgram)(nil),            // 51: muster.api.v1.RankProgram
+	(*ResourceLimit)(nil),          // 52: muster.api.v1.ResourceLimit
+	(*WarnSignal)(nil),             // 53: muster.api.v1.WarnSignal
+	(*JobSpec)(nil),                // 54: muster.api.v1.JobSpec
+	(*EvaluationOptions)(nil),      // 55: muster.api.v1.EvaluationOptions
+	(*VerifiedCheckpoints)(nil),    // 56: muster.api.v1.VerifiedCheckpoints
+	(*Dependency)(nil),             // 57: muster.api.v1.Dependency
+	(*JobOwner)(nil),               // 58: muster.api.v1.JobOwner
+	(*JobStatus)(nil),              // 59: muster.api.v1.JobStatus
+	(*Obstacle)(nil),               // 60: muster.api.v1.Obstacle
+	(*JobInput)(nil),               // 61: muster.api.v1.JobInput
+	(*Job)(nil),                    // 62: muster.api.v1.Job
+	(*TraceContext)(nil),           // 63: muster.api.v1.TraceContext
+	(*NodeGroup)(nil),              // 64: muster.api.v1.NodeGroup
+	(*GresShare)(nil),              // 65: muster.api.v1.GresShare
+	(*Placement)(nil),              // 66: muster.api.v1.Placement
+	(*PreparedNode)(nil),           // 67: muster.api.v1.PreparedNode
+	(*SignalOrder)(nil),            // 68: muster.api.v1.SignalOrder
+	(*Attempt)(nil),                // 69: muster.api.v1.Attempt
+	(*Observations)(nil),           // 70: muster.api.v1.Observations
+	(*Straggler)(nil),              // 71: muster.api.v1.Straggler
+	(*NodeMembership)(nil),         // 72: muster.api.v1.NodeMembership
+	(*ReportedNode)(nil),           // 73: muster.api.v1.ReportedNode
+	(*JoinedNode)(nil),             // 74: muster.api.v1.JoinedNode
+	(*DrainDeadline)(nil),          // 75: muster.api.v1.DrainDeadline
+	(*NodeChange)(nil),             // 76: muster.api.v1.NodeChange
+	(*ReleasedResources)(nil),      // 77: muster.api.v1.ReleasedResources
+	(*InfrastructureFault)(nil),    // 78: muster.api.v1.InfrastructureFault
+	(*UnpreparedNode)(nil),         // 79: muster.api.v1.UnpreparedNode
+	(*Leftover)(nil),               // 80: muster.api.v1.Leftover
+	(*SubmitJobsRequest)(nil),      // 81: muster.api.v1.SubmitJobsRequest
+	(*JobSubmission)(nil),          // 82: muster.api.v1.JobSubmission
+	(*SubmitJobsResponse)(nil),     // 83: muster.api.v1.SubmitJobsResponse
+	(*SubmitResult)(nil),           // 84: muster.api.v1.SubmitResult
+	(*CancelJobsRequest)(nil),      // 85: muster.api.v1.CancelJobsRequest
+	(*CancelJobsResponse)(nil),     // 86: muster.api.v1.CancelJobsResponse
+	(*ArrayElements)(nil),          // 87: muster.api.v1.ArrayElements
+	(*JobFilter)(nil),              // 88: muster.api.v1.JobFilter
+	(*UpdateJobRequest)(nil),       // 89: muster.api.v1.UpdateJobRequest
+	(*JobEdit)(nil),                // 90: muster.api.v1.JobEdit
+	(*JobResize)(nil),              // 91: muster.api.v1.JobResize
+	(*NodeReport)(nil),             // 92: muster.api.v1.NodeReport
+	(*RestartRequest)(nil),         // 93: muster.api.v1.RestartRequest
+	(*ScriptArguments)(nil),        // 94: muster.api.v1.ScriptArguments
+	(*RequestedRestart)(nil),       // 95: muster.api.v1.RequestedRestart
+	(*StepTimeLimit)(nil),          // 96: muster.api.v1.StepTimeLimit
+	(*DependencyChange)(nil),       // 97: muster.api.v1.DependencyChange
+	(*UpdateJobResponse)(nil),      // 98: muster.api.v1.UpdateJobResponse
+	(*GetJobRequest)(nil),          // 99: muster.api.v1.GetJobRequest
+	(*GetJobResponse)(nil),         // 100: muster.api.v1.GetJobResponse
+	(*NodeShare)(nil),              // 101: muster.api.v1.NodeShare
+	(*ListJobsRequest)(nil),        // 102: muster.api.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),       // 103: muster.api.v1.ListJobsResponse
+	(*WatchJobsRequest)(nil),       // 104: muster.api.v1.WatchJobsRequest
+	(*WatchJobsResponse)(nil),      // 105: muster.api.v1.WatchJobsResponse
+	(*StepSpec)(nil),               // 106: muster.api.v1.StepSpec
+	(*StepGroup)(nil),              // 107: muster.api.v1.StepGroup
+	(*StepUsage)(nil),              // 108: muster.api.v1.StepUsage
+	(*Step)(nil),                   // 109: muster.api.v1.Step
+	(*CreateStepRequest)(nil),      // 110: muster.api.v1.CreateStepRequest
+	(*CreateStepResponse)(nil),     // 111: muster.api.v1.CreateStepResponse
+	(*GetStepRequest)(nil),         // 112: muster.api.v1.GetStepRequest
+	(*GetStepResponse)(nil),        // 113: muster.api.v1.GetStepResponse
+	(*PublishOutputsRequest)(nil),  // 114: muster.api.v1.PublishOutputsRequest
+	(*PublishOutputsResponse)(nil), // 115: muster.api.v1.PublishOutputsResponse
+	(*GetOutputsRequest)(nil),      // 116: muster.api.v1.GetOutputsRequest
+	(*GetOutputsResponse)(nil),     // 117: muster.api.v1.GetOutputsResponse
+	(*Suspension)(nil),             // 118: muster.api.v1.Suspension
+	(*JobStorage)(nil),             // 119: muster.api.v1.JobStorage
+	(*StorageFault)(nil),           // 120: muster.api.v1.StorageFault
+	(*PreemptionTimes)(nil),        // 121: muster.api.v1.PreemptionTimes
+	(*Diagnosis)(nil),              // 122: muster.api.v1.Diagnosis
+	(*Evidence)(nil),               // 123: muster.api.v1.Evidence
+	(*PairSearch)(nil),             // 124: muster.api.v1.PairSearch
+	(*PairAnswer)(nil),             // 125: muster.api.v1.PairAnswer
+	(*FailureStreak)(nil),          // 126: muster.api.v1.FailureStreak
+	(*AvoidedNode)(nil),            // 127: muster.api.v1.AvoidedNode
+	(*Suspicion)(nil),              // 128: muster.api.v1.Suspicion
+	(*CheckpointTrial)(nil),        // 129: muster.api.v1.CheckpointTrial
+	(*StoppedGroup)(nil),           // 130: muster.api.v1.StoppedGroup
+	(*Interruptions)(nil),          // 131: muster.api.v1.Interruptions
+	(*Intervention)(nil),           // 132: muster.api.v1.Intervention
+	(*TimeCap)(nil),                // 133: muster.api.v1.TimeCap
+	(*EndWarning)(nil),             // 134: muster.api.v1.EndWarning
+	(*ProgressSample)(nil),         // 135: muster.api.v1.ProgressSample
+	(*LossRange)(nil),              // 136: muster.api.v1.LossRange
+	(*LossRise)(nil),               // 137: muster.api.v1.LossRise
+	(*AttemptWarning)(nil),         // 138: muster.api.v1.AttemptWarning
+	(*BadOutput)(nil),              // 139: muster.api.v1.BadOutput
+	(*GpuUsage)(nil),               // 140: muster.api.v1.GpuUsage
+	(*HangReport)(nil),             // 141: muster.api.v1.HangReport
+	(*CollectiveLag)(nil),          // 142: muster.api.v1.CollectiveLag
+	(*RankProgress)(nil),           // 143: muster.api.v1.RankProgress
+	(*StackGroup)(nil),             // 144: muster.api.v1.StackGroup
+	(*Stack)(nil),                  // 145: muster.api.v1.Stack
+	(*JobAnnotation)(nil),          // 146: muster.api.v1.JobAnnotation
+	(*SiteOptionValue)(nil),        // 147: muster.api.v1.SiteOptionValue
+	nil,                            // 148: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 149: muster.api.v1.NodeShare.GresEntry
+	(*PairSearch_Member)(nil),      // 150: muster.api.v1.PairSearch.Member
+	(*PairSearch_Test)(nil),        // 151: muster.api.v1.PairSearch.Test
+	(*timestamppb.Timestamp)(nil),  // 152: google.protobuf.Timestamp
+	(*StepRate)(nil),               // 153: muster.api.v1.StepRate
+	(ProtectionCheck_Question)(0),  // 154: muster.api.v1.ProtectionCheck.Question
+	(*Policy)(nil),                 // 155: muster.api.v1.Policy
+	(*CheckpointOptions)(nil),      // 156: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 157: muster.api.v1.Revision
+	(*Fence)(nil),                  // 158: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 159: muster.api.v1.ResumePoint
+	(*FiniteLoss)(nil),             // 160: muster.api.v1.FiniteLoss
+	(*Drill)(nil),                  // 161: muster.api.v1.Drill
+	(*Finding)(nil),                // 162: muster.api.v1.Finding
+	(*TrainingEnd)(nil),            // 163: muster.api.v1.TrainingEnd
+	(*ErrorDetail)(nil),            // 164: muster.api.v1.ErrorDetail
+	(*PolicyChange)(nil),           // 165: muster.api.v1.PolicyChange
+	(Drill_Kind)(0),                // 166: muster.api.v1.Drill.Kind
+	(*ReadOptions)(nil),            // 167: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 168: muster.api.v1.ReadInfo
+	(*Protection)(nil),             // 169: muster.api.v1.Protection
+	(*Page)(nil),                   // 170: muster.api.v1.Page
+	(*TaskExit)(nil),               // 171: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
 	4,   // 1: muster.api.v1.RecoveryRule.action:type_name -> muster.api.v1.RecoveryAction
-	16,  // 2: muster.api.v1.ProgressWatch.phase:type_name -> muster.api.v1.ProgressWatch.Phase
-	150, // 3: muster.api.v1.ProgressWatch.first_sign_time:type_name -> google.protobuf.Timestamp
-	150, // 4: muster.api.v1.ProgressWatch.last_sign_time:type_name -> google.protobuf.Timestamp
-	150, // 5: muster.api.v1.ProgressWatch.silent_since:type_name -> google.protobuf.Timestamp
-	150, // 6: muster.api.v1.ProgressWatch.watched_since:type_name -> google.protobuf.Timestamp
-	150, // 7: muster.api.v1.ProgressWatch.review_time:type_name -> google.protobuf.Timestamp
-	33,  // 8: muster.api.v1.ProgressWatch.work:type_name -> muster.api.v1.WorkSigns
-	31,  // 9: muster.api.v1.ProgressWatch.memory:type_name -> muster.api.v1.ProgressMemory
-	33,  // 10: muster.api.v1.ProgressWatch.answers:type_name -> muster.api.v1.WorkSigns
-	150, // 11: muster.api.v1.ProgressWatch.timed_out_since:type_name -> google.protobuf.Timestamp
-	32,  // 12: muster.api.v1.ProgressMemory.hung_start:type_name -> muster.api.v1.HangVerdict
-	32,  // 13: muster.api.v1.ProgressMemory.hung_training:type_name -> muster.api.v1.HangVerdict
-	151, // 14: muster.api.v1.ProgressMemory.rate:type_name -> muster.api.v1.StepRate
-	152, // 15: muster.api.v1.ProgressMemory.announced:type_name -> muster.api.v1.ProtectionCheck.Question
-	17,  // 16: muster.api.v1.WorkSigns.verdict:type_name -> muster.api.v1.WorkSigns.Verdict
-	28,  // 17: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
-	29,  // 18: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
-	35,  // 19: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
-	41,  // 20: muster.api.v1.RecoveryPolicy.exit_rules:type_name -> muster.api.v1.ExitRule
-	153, // 21: muster.api.v1.RecoveryPolicy.policy:type_name -> muster.api.v1.Policy
-	40,  // 22: muster.api.v1.RecoveryPolicy.error_rules:type_name -> muster.api.v1.OwnErrorRule
+	17,  // 2: muster.api.v1.ProgressWatch.phase:type_name -> muster.api.v1.ProgressWatch.Phase
+	152, // 3: muster.api.v1.ProgressWatch.first_sign_time:type_name -> google.protobuf.Timestamp
+	152, // 4: muster.api.v1.ProgressWatch.last_sign_time:type_name -> google.protobuf.Timestamp
+	152, // 5: muster.api.v1.ProgressWatch.silent_since:type_name -> google.protobuf.Timestamp
+	152, // 6: muster.api.v1.ProgressWatch.watched_since:type_name -> google.protobuf.Timestamp
+	152, // 7: muster.api.v1.ProgressWatch.review_time:type_name -> google.protobuf.Timestamp
+	34,  // 8: muster.api.v1.ProgressWatch.work:type_name -> muster.api.v1.WorkSigns
+	32,  // 9: muster.api.v1.ProgressWatch.memory:type_name -> muster.api.v1.ProgressMemory
+	34,  // 10: muster.api.v1.ProgressWatch.answers:type_name -> muster.api.v1.WorkSigns
+	152, // 11: muster.api.v1.ProgressWatch.timed_out_since:type_name -> google.protobuf.Timestamp
+	33,  // 12: muster.api.v1.ProgressMemory.hung_start:type_name -> muster.api.v1.HangVerdict
+	33,  // 13: muster.api.v1.ProgressMemory.hung_training:type_name -> muster.api.v1.HangVerdict
+	153, // 14: muster.api.v1.ProgressMemory.rate:type_name -> muster.api.v1.StepRate
+	154, // 15: muster.api.v1.ProgressMemory.announced:type_name -> muster.api.v1.ProtectionCheck.Question
+	18,  // 16: muster.api.v1.WorkSigns.verdict:type_name -> muster.api.v1.WorkSigns.Verdict
+	29,  // 17: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
+	30,  // 18: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
+	36,  // 19: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
+	42,  // 20: muster.api.v1.RecoveryPolicy.exit_rules:type_name -> muster.api.v1.ExitRule
+	155, // 21: muster.api.v1.RecoveryPolicy.policy:type_name -> muster.api.v1.Policy
+	41,  // 22: muster.api.v1.RecoveryPolicy.error_rules:type_name -> muster.api.v1.OwnErrorRule
 	5,   // 23: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	150, // 24: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	150, // 25: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	152, // 24: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	152, // 25: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 26: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	150, // 27: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	150, // 28: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	152, // 27: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	152, // 28: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
 	6,   // 29: muster.api.v1.ProgramError.kind:type_name -> muster.api.v1.ErrorKind
-	150, // 30: muster.api.v1.ProgramError.time:type_name -> google.protobuf.Timestamp
+	152, // 30: muster.api.v1.ProgramError.time:type_name -> google.protobuf.Timestamp
 	6,   // 31: muster.api.v1.OwnErrorRule.kind:type_name -> muster.api.v1.ErrorKind
 	4,   // 32: muster.api.v1.ExitRule.action:type_name -> muster.api.v1.RecoveryAction
-	150, // 33: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
-	45,  // 34: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
-	44,  // 35: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
-	43,  // 36: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
-	50,  // 37: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
-	51,  // 38: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
-	47,  // 39: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
-	145, // 40: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
-	48,  // 41: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
+	152, // 33: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	46,  // 34: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
+	45,  // 35: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
+	44,  // 36: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
+	51,  // 37: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
+	52,  // 38: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
+	48,  // 39: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
+	147, // 40: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
+	49,  // 41: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
 	7,   // 42: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
 	8,   // 43: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
 	9,   // 44: muster.api.v1.ContainerMount.kind:type_name -> muster.api.v1.ContainerMountKind
 	0,   // 45: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
-	43,  // 46: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	46,  // 47: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	150, // 48: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
-	52,  // 49: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	34,  // 50: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	154, // 51: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	56,  // 52: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	150, // 53: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	44,  // 46: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	47,  // 47: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	152, // 48: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	53,  // 49: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	35,  // 50: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	156, // 51: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	57,  // 52: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
+	152, // 53: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
 	10,  // 54: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
-	47,  // 55: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
-	54,  // 56: muster.api.v1.JobSpec.evaluation:type_name -> muster.api.v1.EvaluationOptions
-	53,  // 57: muster.api.v1.EvaluationOptions.job:type_name -> muster.api.v1.JobSpec
+	48,  // 55: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
+	55,  // 56: muster.api.v1.JobSpec.evaluation:type_name -> muster.api.v1.EvaluationOptions
+	54,  // 57: muster.api.v1.EvaluationOptions.job:type_name -> muster.api.v1.JobSpec
 	11,  // 58: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
 	1,   // 59: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
 	2,   // 60: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	150, // 61: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	150, // 62: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	150, // 63: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	150, // 64: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	150, // 65: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
-	37,  // 66: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
-	60,  // 67: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	117, // 68: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	155, // 69: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	118, // 70: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	119, // 71: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	120, // 72: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
-	15,  // 73: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
-	49,  // 74: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
-	47,  // 75: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
-	59,  // 76: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
-	75,  // 77: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
-	69,  // 78: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
-	125, // 79: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
-	126, // 80: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
-	128, // 81: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
-	150, // 82: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
-	132, // 83: muster.api.v1.JobStatus.cap:type_name -> muster.api.v1.TimeCap
-	133, // 84: muster.api.v1.JobStatus.end_warning:type_name -> muster.api.v1.EndWarning
-	131, // 85: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
-	130, // 86: muster.api.v1.JobStatus.interruptions:type_name -> muster.api.v1.Interruptions
+	152, // 61: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	152, // 62: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	152, // 63: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	152, // 64: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	152, // 65: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	38,  // 66: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
+	61,  // 67: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
+	118, // 68: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	157, // 69: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	119, // 70: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	120, // 71: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	121, // 72: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	16,  // 73: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
+	50,  // 74: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
+	48,  // 75: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
+	60,  // 76: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
+	76,  // 77: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
+	70,  // 78: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
+	126, // 79: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
+	127, // 80: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
+	129, // 81: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
+	152, // 82: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
+	133, // 83: muster.api.v1.JobStatus.cap:type_name -> muster.api.v1.TimeCap
+	134, // 84: muster.api.v1.JobStatus.end_warning:type_name -> muster.api.v1.EndWarning
+	132, // 85: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
+	131, // 86: muster.api.v1.JobStatus.interruptions:type_name -> muster.api.v1.Interruptions
 	1,   // 87: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
-	55,  // 88: muster.api.v1.JobStatus.verified_checkpoints:type_name -> muster.api.v1.VerifiedCheckpoints
-	18,  // 89: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
-	19,  // 90: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	155, // 91: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
-	53,  // 92: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
-	57,  // 93: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
-	58,  // 94: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
-	62,  // 95: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
-	64,  // 96: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
-	63,  // 97: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	155, // 98: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	156, // 99: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
-	12,  // 100: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
-	65,  // 101: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
-	66,  // 102: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	150, // 103: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	150, // 104: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	150, // 105: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
-	3,   // 106: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
-	67,  // 107: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
-	1,   // 108: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	79,  // 109: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	78,  // 110: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	79,  // 111: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	150, // 112: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	157, // 113: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
-	4,   // 114: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	150, // 115: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
-	36,  // 116: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
-	38,  // 117: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	150, // 118: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	117, // 119: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	155, // 120: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
-	77,  // 121: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	157, // 122: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	71,  // 123: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
-	69,  // 124: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
-	121, // 125: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
-	129, // 126: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
-	139, // 127: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
-	134, // 128: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
-	137, // 129: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
-	138, // 130: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	94,  // 131: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
-	157, // 132: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
-	136, // 133: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
-	158, // 134: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	119, // 135: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
-	123, // 136: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
-	39,  // 137: muster.api.v1.Attempt.first_error:type_name -> muster.api.v1.ProgramError
-	30,  // 138: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
-	139, // 139: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
-	139, // 140: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
-	159, // 141: muster.api.v1.Attempt.drill:type_name -> muster.api.v1.Drill
-	160, // 142: muster.api.v1.Attempt.findings:type_name -> muster.api.v1.Finding
-	161, // 143: muster.api.v1.Attempt.training_end:type_name -> muster.api.v1.TrainingEnd
-	150, // 144: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
-	70,  // 145: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
-	150, // 146: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
-	75,  // 147: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
-	73,  // 148: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
-	74,  // 149: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
-	72,  // 150: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
-	150, // 151: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
-	20,  // 152: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	150, // 153: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	150, // 154: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	150, // 155: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
-	150, // 156: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
-	76,  // 157: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
-	13,  // 158: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	150, // 159: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	64,  // 160: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	81,  // 161: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	53,  // 162: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	146, // 163: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	81,  // 164: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
-	83,  // 165: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	155, // 166: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	162, // 167: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	87,  // 168: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	162, // 169: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	155, // 170: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 171: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	150, // 172: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	150, // 173: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	86,  // 174: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	96,  // 175: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	150, // 176: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	150, // 177: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	43,  // 178: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	89,  // 179: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	95,  // 180: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	90,  // 181: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	91,  // 182: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
-	92,  // 183: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
-	144, // 184: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
-	163, // 185: muster.api.v1.UpdateJobRequest.policy:type_name -> muster.api.v1.PolicyChange
-	86,  // 186: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	53,  // 187: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	93,  // 188: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
-	34,  // 189: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	154, // 190: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	164, // 191: muster.api.v1.RestartRequest.drill:type_name -> muster.api.v1.Drill.Kind
-	92,  // 192: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
-	150, // 193: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
-	56,  // 194: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	162, // 195: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	155, // 196: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	165, // 197: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	61,  // 198: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	68,  // 199: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	108, // 200: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	166, // 201: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	100, // 202: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	167, // 203: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
-	147, // 204: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	87,  // 205: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	168, // 206: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	165, // 207: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	61,  // 208: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	108, // 209: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	166, // 210: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	87,  // 211: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	155, // 212: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	61,  // 213: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	108, // 214: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	155, // 215: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	43,  // 216: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	46,  // 217: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	105, // 218: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	52,  // 219: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	106, // 220: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	155, // 221: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	105, // 222: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	14,  // 223: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	65,  // 224: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	169, // 225: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	150, // 226: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	150, // 227: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	150, // 228: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	66,  // 229: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	14,  // 230: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	107, // 231: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	150, // 232: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	150, // 233: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	42,  // 234: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	62,  // 235: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	47,  // 236: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	157, // 237: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
-	121, // 238: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
-	38,  // 239: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
-	39,  // 240: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
-	137, // 241: muster.api.v1.Step.divergence:type_name -> muster.api.v1.BadOutput
-	105, // 242: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	108, // 243: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	100, // 244: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	155, // 245: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	165, // 246: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	108, // 247: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	100, // 248: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	166, // 249: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	155, // 250: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	165, // 251: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	166, // 252: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	150, // 253: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	150, // 254: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	150, // 255: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	150, // 256: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	3,   // 257: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
-	122, // 258: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
-	150, // 259: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
-	3,   // 260: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
-	4,   // 261: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
-	21,  // 262: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
-	125, // 263: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
-	22,  // 264: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
-	148, // 265: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
-	149, // 266: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
-	149, // 267: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
-	23,  // 268: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
-	150, // 269: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
-	150, // 270: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
-	127, // 271: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
-	150, // 272: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
-	24,  // 273: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
-	150, // 274: muster.api.v1.Interruptions.first_time:type_name -> google.protobuf.Timestamp
-	150, // 275: muster.api.v1.Interruptions.last_time:type_name -> google.protobuf.Timestamp
-	150, // 276: muster.api.v1.Interruptions.announce_time:type_name -> google.protobuf.Timestamp
-	150, // 277: muster.api.v1.Interruptions.recover_time:type_name -> google.protobuf.Timestamp
-	25,  // 278: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
-	150, // 279: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
-	26,  // 280: muster.api.v1.TimeCap.cause:type_name -> muster.api.v1.TimeCap.Cause
-	150, // 281: muster.api.v1.EndWarning.end_time:type_name -> google.protobuf.Timestamp
-	150, // 282: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
-	135, // 283: muster.api.v1.ProgressSample.loss_range:type_name -> muster.api.v1.LossRange
-	27,  // 284: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
-	150, // 285: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
-	150, // 286: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
-	150, // 287: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
-	141, // 288: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
-	142, // 289: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
-	140, // 290: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
-	150, // 291: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
-	143, // 292: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
-	124, // 293: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
-	23,  // 294: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
-	80,  // 295: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	84,  // 296: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	88,  // 297: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	98,  // 298: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	101, // 299: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	103, // 300: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	109, // 301: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	111, // 302: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	113, // 303: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	115, // 304: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	82,  // 305: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	85,  // 306: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	97,  // 307: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	99,  // 308: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	102, // 309: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	104, // 310: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	110, // 311: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	112, // 312: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	114, // 313: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	116, // 314: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	305, // [305:315] is the sub-list for method output_type
-	295, // [295:305] is the sub-list for method input_type
-	295, // [295:295] is the sub-list for extension type_name
-	295, // [295:295] is the sub-list for extension extendee
-	0,   // [0:295] is the sub-list for field type_name
+	56,  // 88: muster.api.v1.JobStatus.verified_checkpoints:type_name -> muster.api.v1.VerifiedCheckpoints
+	19,  // 89: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
+	20,  // 90: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
+	157, // 91: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	54,  // 92: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
+	58,  // 93: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
+	59,  // 94: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
+	63,  // 95: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
+	65,  // 96: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
+	64,  // 97: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
+	152, // 98: muster.api.v1.SignalOrder.time:type_name -> google.protobuf.Timestamp
+	157, // 99: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	158, // 100: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	12,  // 101: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
+	66,  // 102: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
+	67,  // 103: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
+	152, // 104: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	152, // 105: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	152, // 106: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	3,   // 107: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
+	68,  // 108: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
+	1,   // 109: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
+	80,  // 110: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	79,  // 111: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	80,  // 112: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	152, // 113: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	159, // 114: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	4,   // 115: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
+	152, // 116: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	37,  // 117: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
+	39,  // 118: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
+	152, // 119: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	118, // 120: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	157, // 121: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	78,  // 122: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
+	159, // 123: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	72,  // 124: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
+	70,  // 125: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
+	122, // 126: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
+	130, // 127: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
+	141, // 128: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
+	135, // 129: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
+	139, // 130: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
+	140, // 131: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	95,  // 132: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
+	159, // 133: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
+	138, // 134: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
+	160, // 135: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	120, // 136: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
+	124, // 137: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
+	40,  // 138: muster.api.v1.Attempt.first_error:type_name -> muster.api.v1.ProgramError
+	31,  // 139: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
+	141, // 140: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
+	141, // 141: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
+	161, // 142: muster.api.v1.Attempt.drill:type_name -> muster.api.v1.Drill
+	162, // 143: muster.api.v1.Attempt.findings:type_name -> muster.api.v1.Finding
+	163, // 144: muster.api.v1.Attempt.training_end:type_name -> muster.api.v1.TrainingEnd
+	13,  // 145: muster.api.v1.Attempt.notice_sight:type_name -> muster.api.v1.NoticeSight
+	152, // 146: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	71,  // 147: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
+	152, // 148: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	76,  // 149: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
+	74,  // 150: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
+	75,  // 151: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
+	73,  // 152: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
+	152, // 153: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	21,  // 154: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
+	152, // 155: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	152, // 156: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	152, // 157: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	152, // 158: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	77,  // 159: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
+	14,  // 160: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	152, // 161: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	65,  // 162: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	82,  // 163: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	54,  // 164: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	148, // 165: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	82,  // 166: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
+	84,  // 167: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	157, // 168: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	164, // 169: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	88,  // 170: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	164, // 171: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	157, // 172: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 173: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	152, // 174: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	152, // 175: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	87,  // 176: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	97,  // 177: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	152, // 178: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	152, // 179: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	44,  // 180: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	90,  // 181: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	96,  // 182: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	91,  // 183: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	92,  // 184: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	93,  // 185: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
+	146, // 186: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
+	165, // 187: muster.api.v1.UpdateJobRequest.policy:type_name -> muster.api.v1.PolicyChange
+	87,  // 188: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	54,  // 189: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	94,  // 190: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
+	35,  // 191: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	156, // 192: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	166, // 193: muster.api.v1.RestartRequest.drill:type_name -> muster.api.v1.Drill.Kind
+	93,  // 194: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
+	152, // 195: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
+	57,  // 196: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	164, // 197: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	157, // 198: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	167, // 199: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	62,  // 200: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	69,  // 201: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	109, // 202: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	168, // 203: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	101, // 204: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	169, // 205: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
+	149, // 206: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	88,  // 207: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	170, // 208: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	167, // 209: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	62,  // 210: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	109, // 211: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	168, // 212: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	88,  // 213: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	157, // 214: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	62,  // 215: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	109, // 216: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	157, // 217: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	44,  // 218: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	47,  // 219: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	106, // 220: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	53,  // 221: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	107, // 222: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	157, // 223: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	106, // 224: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	15,  // 225: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	66,  // 226: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	171, // 227: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	152, // 228: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	152, // 229: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	152, // 230: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	67,  // 231: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	15,  // 232: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	108, // 233: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	152, // 234: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	152, // 235: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	43,  // 236: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	63,  // 237: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	48,  // 238: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	159, // 239: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	122, // 240: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
+	39,  // 241: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
+	40,  // 242: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
+	139, // 243: muster.api.v1.Step.divergence:type_name -> muster.api.v1.BadOutput
+	152, // 244: muster.api.v1.Step.end_order_time:type_name -> google.protobuf.Timestamp
+	106, // 245: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	109, // 246: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	101, // 247: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	157, // 248: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	167, // 249: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	109, // 250: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	101, // 251: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	168, // 252: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	157, // 253: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	167, // 254: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	168, // 255: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	152, // 256: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	152, // 257: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	152, // 258: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	152, // 259: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	3,   // 260: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
+	123, // 261: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
+	152, // 262: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	3,   // 263: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
+	4,   // 264: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
+	22,  // 265: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
+	126, // 266: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
+	23,  // 267: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
+	150, // 268: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
+	151, // 269: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
+	151, // 270: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
+	24,  // 271: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
+	152, // 272: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
+	152, // 273: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
+	128, // 274: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
+	152, // 275: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
+	25,  // 276: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
+	152, // 277: muster.api.v1.Interruptions.first_time:type_name -> google.protobuf.Timestamp
+	152, // 278: muster.api.v1.Interruptions.last_time:type_name -> google.protobuf.Timestamp
+	152, // 279: muster.api.v1.Interruptions.announce_time:type_name -> google.protobuf.Timestamp
+	152, // 280: muster.api.v1.Interruptions.recover_time:type_name -> google.protobuf.Timestamp
+	26,  // 281: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
+	152, // 282: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	27,  // 283: muster.api.v1.TimeCap.cause:type_name -> muster.api.v1.TimeCap.Cause
+	152, // 284: muster.api.v1.EndWarning.end_time:type_name -> google.protobuf.Timestamp
+	152, // 285: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
+	136, // 286: muster.api.v1.ProgressSample.loss_range:type_name -> muster.api.v1.LossRange
+	137, // 287: muster.api.v1.LossRange.rise:type_name -> muster.api.v1.LossRise
+	28,  // 288: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
+	152, // 289: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
+	152, // 290: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
+	152, // 291: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
+	143, // 292: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
+	144, // 293: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
+	142, // 294: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
+	152, // 295: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
+	145, // 296: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
+	125, // 297: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
+	24,  // 298: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
+	81,  // 299: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	85,  // 300: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	89,  // 301: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	99,  // 302: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	102, // 303: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	104, // 304: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	110, // 305: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	112, // 306: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	114, // 307: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	116, // 308: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	83,  // 309: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	86,  // 310: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	98,  // 311: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	100, // 312: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	103, // 313: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	105, // 314: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	111, // 315: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	113, // 316: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	115, // 317: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	117, // 318: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	309, // [309:319] is the sub-list for method output_type
+	299, // [299:309] is the sub-list for method input_type
+	299, // [299:299] is the sub-list for extension type_name
+	299, // [299:299] is the sub-list for extension extendee
+	0,   // [0:299] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -16877,15 +17163,15 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_job_proto_msgTypes[87].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[99].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[106].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[111].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[116].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[112].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[117].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
-			NumEnums:      28,
-			NumMessages:   122,
+			NumEnums:      29,
+			NumMessages:   123,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -756,7 +756,9 @@ type DisturbedJob struct {
 	// For a pending job: it has no expected start without these nodes.
 	Stuck bool `protobuf:"varint,7,opt,name=stuck,proto3" json:"stuck,omitempty"`
 	// It would not be requeued, because it has --no-requeue or is an allocation.
-	NeverAgain    bool `protobuf:"varint,8,opt,name=never_again,json=neverAgain,proto3" json:"never_again,omitempty"`
+	NeverAgain bool `protobuf:"varint,8,opt,name=never_again,json=neverAgain,proto3" json:"never_again,omitempty"`
+	// Why it is stopped at end_time, even if the drain lets jobs finish; empty if that is its time limit.
+	StopMessage   string `protobuf:"bytes,9,opt,name=stop_message,json=stopMessage,proto3" json:"stop_message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -848,6 +850,13 @@ func (x *DisturbedJob) GetNeverAgain() bool {
 	return false
 }
 
+func (x *DisturbedJob) GetStopMessage() string {
+	if x != nil {
+		return x.StopMessage
+	}
+	return ""
+}
+
 // PlanDrainResponse has the cost of a drain.
 type PlanDrainResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -862,9 +871,11 @@ type PlanDrainResponse struct {
 	// Idle GPU-seconds if the nodes were drained and their jobs allowed to finish.
 	IdleGpuS uint64 `protobuf:"varint,5,opt,name=idle_gpu_s,json=idleGpuS,proto3" json:"idle_gpu_s,omitempty"`
 	// When the last job there ends by its time limit; unset if one has none.
-	FreeTime      *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=free_time,json=freeTime,proto3" json:"free_time,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FreeTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=free_time,json=freeTime,proto3" json:"free_time,omitempty"`
+	// The earliest deadline that these nodes have from an earlier drain or reboot, and that a drain replaces; unset if there is none.
+	ReplacedDeadline *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=replaced_deadline,json=replacedDeadline,proto3" json:"replaced_deadline,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PlanDrainResponse) Reset() {
@@ -940,6 +951,13 @@ func (x *PlanDrainResponse) GetFreeTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *PlanDrainResponse) GetReplacedDeadline() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ReplacedDeadline
+	}
+	return nil
+}
+
 var File_muster_api_v1_plan_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_plan_proto_rawDesc = "" +
@@ -991,7 +1009,7 @@ const file_muster_api_v1_plan_proto_rawDesc = "" +
 	"\bsentence\x18\x05 \x01(\tR\bsentence\"X\n" +
 	"\x10PlanDrainRequest\x12\x14\n" +
 	"\x05nodes\x18\x01 \x01(\tR\x05nodes\x12.\n" +
-	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xfd\x01\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xa0\x02\n" +
 	"\fDisturbedJob\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x1b\n" +
 	"\tnode_list\x18\x02 \x01(\tR\bnodeList\x12\x1c\n" +
@@ -1002,7 +1020,8 @@ const file_muster_api_v1_plan_proto_rawDesc = "" +
 	"\x05moves\x18\x06 \x01(\bR\x05moves\x12\x14\n" +
 	"\x05stuck\x18\a \x01(\bR\x05stuck\x12\x1f\n" +
 	"\vnever_again\x18\b \x01(\bR\n" +
-	"neverAgain\"\x93\x02\n" +
+	"neverAgain\x12!\n" +
+	"\fstop_message\x18\t \x01(\tR\vstopMessage\"\xdc\x02\n" +
 	"\x11PlanDrainResponse\x12\x1b\n" +
 	"\tnode_list\x18\x01 \x01(\tR\bnodeList\x125\n" +
 	"\arunning\x18\x02 \x03(\v2\x1b.muster.api.v1.DisturbedJobR\arunning\x125\n" +
@@ -1011,7 +1030,8 @@ const file_muster_api_v1_plan_proto_rawDesc = "" +
 	"lost_gpu_s\x18\x04 \x01(\x04R\blostGpuS\x12\x1c\n" +
 	"\n" +
 	"idle_gpu_s\x18\x05 \x01(\x04R\bidleGpuS\x127\n" +
-	"\tfree_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\bfreeTime2\xde\x02\n" +
+	"\tfree_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\bfreeTime\x12G\n" +
+	"\x11replaced_deadline\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x10replacedDeadline2\xde\x02\n" +
 	"\vPlanService\x12V\n" +
 	"\n" +
 	"ListStarts\x12 .muster.api.v1.ListStartsRequest\x1a!.muster.api.v1.ListStartsResponse\"\x03\x90\x02\x01\x12V\n" +
@@ -1071,19 +1091,20 @@ var file_muster_api_v1_plan_proto_depIdxs = []int32{
 	11, // 15: muster.api.v1.PlanDrainResponse.running:type_name -> muster.api.v1.DisturbedJob
 	11, // 16: muster.api.v1.PlanDrainResponse.waiting:type_name -> muster.api.v1.DisturbedJob
 	13, // 17: muster.api.v1.PlanDrainResponse.free_time:type_name -> google.protobuf.Timestamp
-	1,  // 18: muster.api.v1.PlanService.ListStarts:input_type -> muster.api.v1.ListStartsRequest
-	5,  // 19: muster.api.v1.PlanService.ExplainJob:input_type -> muster.api.v1.ExplainJobRequest
-	8,  // 20: muster.api.v1.PlanService.TryJob:input_type -> muster.api.v1.TryJobRequest
-	10, // 21: muster.api.v1.PlanService.PlanDrain:input_type -> muster.api.v1.PlanDrainRequest
-	2,  // 22: muster.api.v1.PlanService.ListStarts:output_type -> muster.api.v1.ListStartsResponse
-	6,  // 23: muster.api.v1.PlanService.ExplainJob:output_type -> muster.api.v1.ExplainJobResponse
-	9,  // 24: muster.api.v1.PlanService.TryJob:output_type -> muster.api.v1.TryJobResponse
-	12, // 25: muster.api.v1.PlanService.PlanDrain:output_type -> muster.api.v1.PlanDrainResponse
-	22, // [22:26] is the sub-list for method output_type
-	18, // [18:22] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	13, // 18: muster.api.v1.PlanDrainResponse.replaced_deadline:type_name -> google.protobuf.Timestamp
+	1,  // 19: muster.api.v1.PlanService.ListStarts:input_type -> muster.api.v1.ListStartsRequest
+	5,  // 20: muster.api.v1.PlanService.ExplainJob:input_type -> muster.api.v1.ExplainJobRequest
+	8,  // 21: muster.api.v1.PlanService.TryJob:input_type -> muster.api.v1.TryJobRequest
+	10, // 22: muster.api.v1.PlanService.PlanDrain:input_type -> muster.api.v1.PlanDrainRequest
+	2,  // 23: muster.api.v1.PlanService.ListStarts:output_type -> muster.api.v1.ListStartsResponse
+	6,  // 24: muster.api.v1.PlanService.ExplainJob:output_type -> muster.api.v1.ExplainJobResponse
+	9,  // 25: muster.api.v1.PlanService.TryJob:output_type -> muster.api.v1.TryJobResponse
+	12, // 26: muster.api.v1.PlanService.PlanDrain:output_type -> muster.api.v1.PlanDrainResponse
+	23, // [23:27] is the sub-list for method output_type
+	19, // [19:23] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_plan_proto_init) }

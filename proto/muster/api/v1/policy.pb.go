@@ -69,6 +69,8 @@ const (
 	FindingKind_FINDING_KIND_NOTICE FindingKind = 19
 	// A restarted script submits its successor again, and the job that it submitted before still waits.
 	FindingKind_FINDING_KIND_SECOND_SUCCESSOR FindingKind = 20
+	// The script has exited with 0 after a notice or a signal, and its training has not reached its total (feature level 13).
+	FindingKind_FINDING_KIND_INTERRUPTED_RUN FindingKind = 21
 )
 
 // Enum value maps for FindingKind.
@@ -95,6 +97,7 @@ var (
 		18: "FINDING_KIND_UNFINISHED_RUN",
 		19: "FINDING_KIND_NOTICE",
 		20: "FINDING_KIND_SECOND_SUCCESSOR",
+		21: "FINDING_KIND_INTERRUPTED_RUN",
 	}
 	FindingKind_value = map[string]int32{
 		"FINDING_KIND_UNSPECIFIED":      0,
@@ -118,6 +121,7 @@ var (
 		"FINDING_KIND_UNFINISHED_RUN":   18,
 		"FINDING_KIND_NOTICE":           19,
 		"FINDING_KIND_SECOND_SUCCESSOR": 20,
+		"FINDING_KIND_INTERRUPTED_RUN":  21,
 	}
 )
 
@@ -562,7 +566,13 @@ type TrainingEnd struct {
 	// Its last step. That is total_steps if the log's interval may have hidden the rest.
 	Step uint64 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
 	// The total that the program has stated.
-	TotalSteps    uint64 `protobuf:"varint,2,opt,name=total_steps,json=totalSteps,proto3" json:"total_steps,omitempty"`
+	TotalSteps uint64 `protobuf:"varint,2,opt,name=total_steps,json=totalSteps,proto3" json:"total_steps,omitempty"`
+	// The last step in its output, also if it has stated no total (feature level 13).
+	LoggedStep uint64 `protobuf:"varint,3,opt,name=logged_step,json=loggedStep,proto3" json:"logged_step,omitempty"`
+	// The number of losses at the end of its output that are not finite (feature level 13).
+	NanLines uint32 `protobuf:"varint,4,opt,name=nan_lines,json=nanLines,proto3" json:"nan_lines,omitempty"`
+	// The job step whose output it was (feature level 13).
+	StepId        uint32 `protobuf:"varint,5,opt,name=step_id,json=stepId,proto3" json:"step_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -612,6 +622,27 @@ func (x *TrainingEnd) GetTotalSteps() uint64 {
 	return 0
 }
 
+func (x *TrainingEnd) GetLoggedStep() uint64 {
+	if x != nil {
+		return x.LoggedStep
+	}
+	return 0
+}
+
+func (x *TrainingEnd) GetNanLines() uint32 {
+	if x != nil {
+		return x.NanLines
+	}
+	return 0
+}
+
+func (x *TrainingEnd) GetStepId() uint32 {
+	if x != nil {
+		return x.StepId
+	}
+	return 0
+}
+
 var File_muster_api_v1_policy_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_policy_proto_rawDesc = "" +
@@ -639,11 +670,15 @@ const file_muster_api_v1_policy_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.muster.api.v1.FindingKindR\x04kind\x123\n" +
 	"\bresponse\x18\x02 \x01(\x0e2\x17.muster.api.v1.ResponseR\bresponse\x12.\n" +
 	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"B\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\x99\x01\n" +
 	"\vTrainingEnd\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x1f\n" +
 	"\vtotal_steps\x18\x02 \x01(\x04R\n" +
-	"totalSteps*\xfa\x04\n" +
+	"totalSteps\x12\x1f\n" +
+	"\vlogged_step\x18\x03 \x01(\x04R\n" +
+	"loggedStep\x12\x1b\n" +
+	"\tnan_lines\x18\x04 \x01(\rR\bnanLines\x12\x17\n" +
+	"\astep_id\x18\x05 \x01(\rR\x06stepId*\x9c\x05\n" +
 	"\vFindingKind\x12\x1c\n" +
 	"\x18FINDING_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12FINDING_KIND_CRASH\x10\x01\x12\x1c\n" +
@@ -666,7 +701,8 @@ const file_muster_api_v1_policy_proto_rawDesc = "" +
 	"\x17FINDING_KIND_LOST_SAVES\x10\x11\x12\x1f\n" +
 	"\x1bFINDING_KIND_UNFINISHED_RUN\x10\x12\x12\x17\n" +
 	"\x13FINDING_KIND_NOTICE\x10\x13\x12!\n" +
-	"\x1dFINDING_KIND_SECOND_SUCCESSOR\x10\x14*[\n" +
+	"\x1dFINDING_KIND_SECOND_SUCCESSOR\x10\x14\x12 \n" +
+	"\x1cFINDING_KIND_INTERRUPTED_RUN\x10\x15*[\n" +
 	"\bResponse\x12\x18\n" +
 	"\x14RESPONSE_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fRESPONSE_OFF\x10\x01\x12\x11\n" +

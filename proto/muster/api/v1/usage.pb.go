@@ -106,9 +106,11 @@ type GetUsageReportRequest struct {
 	// Gives each partition rows of its own. A job counts for the partition in which it ran last.
 	ByPartition bool `protobuf:"varint,10,opt,name=by_partition,json=byPartition,proto3" json:"by_partition,omitempty"`
 	// Only jobs of these partitions; empty means all.
-	Partitions    []string `protobuf:"bytes,11,rep,name=partitions,proto3" json:"partitions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Partitions []string `protobuf:"bytes,11,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// Accounts include their subaccounts.
+	WithSubaccounts bool `protobuf:"varint,12,opt,name=with_subaccounts,json=withSubaccounts,proto3" json:"with_subaccounts,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *GetUsageReportRequest) Reset() {
@@ -217,6 +219,13 @@ func (x *GetUsageReportRequest) GetPartitions() []string {
 		return x.Partitions
 	}
 	return nil
+}
+
+func (x *GetUsageReportRequest) GetWithSubaccounts() bool {
+	if x != nil {
+		return x.WithSubaccounts
+	}
+	return false
 }
 
 // UsageRow is the usage of one group of jobs in one period.
@@ -479,7 +488,7 @@ var File_muster_api_v1_usage_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_usage_proto_rawDesc = "" +
 	"\n" +
-	"\x19muster/api/v1/usage.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xb7\x03\n" +
+	"\x19muster/api/v1/usage.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xe2\x03\n" +
 	"\x15GetUsageReportRequest\x129\n" +
 	"\n" +
 	"start_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x125\n" +
@@ -496,7 +505,8 @@ const file_muster_api_v1_usage_proto_rawDesc = "" +
 	" \x01(\bR\vbyPartition\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\v \x03(\tR\n" +
-	"partitions\"\x93\x04\n" +
+	"partitions\x12)\n" +
+	"\x10with_subaccounts\x18\f \x01(\bR\x0fwithSubaccounts\"\x93\x04\n" +
 	"\bUsageRow\x129\n" +
 	"\n" +
 	"start_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x125\n" +

@@ -36,7 +36,8 @@ type Webhook struct {
 	Secret string `protobuf:"bytes,4,opt,name=secret,proto3" json:"secret,omitempty"`
 	// PEM certificates of the CAs to trust for the URL; empty means the controllers' system CAs.
 	CaPem string `protobuf:"bytes,5,opt,name=ca_pem,json=caPem,proto3" json:"ca_pem,omitempty"`
-	// Most events that wait for delivery, from 10 to 100,000; 0 means 10,000. Further events are dropped and counted.
+	// Most events that wait for delivery, from 10 to 100,000; 0 means 10,000. A full backlog keeps final events, such as "job.ended",
+	// first.
 	MaxBacklog uint32 `protobuf:"varint,6,opt,name=max_backlog,json=maxBacklog,proto3" json:"max_backlog,omitempty"`
 	// Post each event as a message for an incoming webhook of Slack or Mattermost, instead of as a WebhookEvent. Lists then
 	// leave out the URL's path, which is a credential (feature level 11).
@@ -134,7 +135,7 @@ type WebhookStatus struct {
 	Delivered uint64 `protobuf:"varint,2,opt,name=delivered,proto3" json:"delivered,omitempty"`
 	// Events that were dropped because the backlog was full.
 	Dropped uint64 `protobuf:"varint,3,opt,name=dropped,proto3" json:"dropped,omitempty"`
-	// The part of dropped that no "webhook.overflow" event counts yet. While it is not 0, new events are dropped.
+	// The part of dropped that no "webhook.overflow" event counts yet. While it is not 0, only final events are added.
 	UnreportedDrops uint64 `protobuf:"varint,4,opt,name=unreported_drops,json=unreportedDrops,proto3" json:"unreported_drops,omitempty"`
 	// When an event was last dropped.
 	DropTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=drop_time,json=dropTime,proto3" json:"drop_time,omitempty"`
@@ -144,8 +145,10 @@ type WebhookStatus struct {
 	FailingSince *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=failing_since,json=failingSince,proto3" json:"failing_since,omitempty"`
 	// Why deliveries fail.
 	FailureMessage string `protobuf:"bytes,8,opt,name=failure_message,json=failureMessage,proto3" json:"failure_message,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The events that unreported_drops counts, ordered by type (feature level 13).
+	UnreportedEvents []*DroppedEvents `protobuf:"bytes,9,rep,name=unreported_events,json=unreportedEvents,proto3" json:"unreported_events,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *WebhookStatus) Reset() {
@@ -233,6 +236,13 @@ func (x *WebhookStatus) GetFailureMessage() string {
 		return x.FailureMessage
 	}
 	return ""
+}
+
+func (x *WebhookStatus) GetUnreportedEvents() []*DroppedEvents {
+	if x != nil {
+		return x.UnreportedEvents
+	}
+	return nil
 }
 
 // WebhookInfo is a webhook, without its secret, and its status.
@@ -378,10 +388,12 @@ type WebhookEventData struct {
 	Job *WebhookJob `protobuf:"bytes,4,opt,name=job,proto3" json:"job,omitempty"`
 	// For "node.*": the node after the change.
 	Node *WebhookNode `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
-	// For "webhook.overflow": the number of events that were dropped between the previous event and this one.
+	// For "webhook.overflow": the number of events that were dropped since the last event of that type.
 	Dropped uint64 `protobuf:"varint,6,opt,name=dropped,proto3" json:"dropped,omitempty"`
 	// For "cluster.needs_attention": the matter (feature level 12).
-	Attention     *AttentionItem `protobuf:"bytes,580,opt,name=attention,proto3" json:"attention,omitempty"`
+	Attention *AttentionItem `protobuf:"bytes,580,opt,name=attention,proto3" json:"attention,omitempty"`
+	// For "webhook.overflow": the dropped events, ordered by type (feature level 13).
+	DroppedEvents []*DroppedEvents `protobuf:"bytes,581,rep,name=dropped_events,json=droppedEvents,proto3" json:"dropped_events,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -466,6 +478,134 @@ func (x *WebhookEventData) GetAttention() *AttentionItem {
 	return nil
 }
 
+func (x *WebhookEventData) GetDroppedEvents() []*DroppedEvents {
+	if x != nil {
+		return x.DroppedEvents
+	}
+	return nil
+}
+
+// DroppedEvents names the dropped events of one type (feature level 13).
+type DroppedEvents struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Event type, such as "job.ended".
+	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
+	// Their number.
+	Count uint64 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	// Ranges that contain the ids of all their jobs, ascending. Beyond 32 ranges the closest are joined, and then contain other ids too.
+	Jobs          []*JobIdRange `protobuf:"bytes,3,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DroppedEvents) Reset() {
+	*x = DroppedEvents{}
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DroppedEvents) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DroppedEvents) ProtoMessage() {}
+
+func (x *DroppedEvents) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DroppedEvents.ProtoReflect.Descriptor instead.
+func (*DroppedEvents) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *DroppedEvents) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *DroppedEvents) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *DroppedEvents) GetJobs() []*JobIdRange {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+// JobIdRange is the job ids from first to last.
+type JobIdRange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Lowest id.
+	First uint32 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
+	// Highest id.
+	Last          uint32 `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobIdRange) Reset() {
+	*x = JobIdRange{}
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobIdRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobIdRange) ProtoMessage() {}
+
+func (x *JobIdRange) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobIdRange.ProtoReflect.Descriptor instead.
+func (*JobIdRange) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *JobIdRange) GetFirst() uint32 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *JobIdRange) GetLast() uint32 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
 // WebhookJob is what an event says about a job. It never has the script, the arguments or the environment.
 type WebhookJob struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -525,7 +665,7 @@ type WebhookJob struct {
 
 func (x *WebhookJob) Reset() {
 	*x = WebhookJob{}
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[5]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -538,7 +678,7 @@ func (*WebhookJob) ProtoMessage() {}
 
 func (x *WebhookJob) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[5]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -551,7 +691,7 @@ func (x *WebhookJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WebhookJob.ProtoReflect.Descriptor instead.
 func (*WebhookJob) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{5}
+	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WebhookJob) GetId() uint32 {
@@ -746,7 +886,7 @@ type WebhookNode struct {
 
 func (x *WebhookNode) Reset() {
 	*x = WebhookNode{}
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[6]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -759,7 +899,7 @@ func (*WebhookNode) ProtoMessage() {}
 
 func (x *WebhookNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[6]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -772,7 +912,7 @@ func (x *WebhookNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WebhookNode.ProtoReflect.Descriptor instead.
 func (*WebhookNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{6}
+	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WebhookNode) GetName() string {
@@ -818,7 +958,7 @@ type AddWebhookRequest struct {
 
 func (x *AddWebhookRequest) Reset() {
 	*x = AddWebhookRequest{}
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[7]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -831,7 +971,7 @@ func (*AddWebhookRequest) ProtoMessage() {}
 
 func (x *AddWebhookRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[7]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -844,7 +984,7 @@ func (x *AddWebhookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddWebhookRequest.ProtoReflect.Descriptor instead.
 func (*AddWebhookRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{7}
+	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AddWebhookRequest) GetRequestId() string {
@@ -879,7 +1019,7 @@ type AddWebhookResponse struct {
 
 func (x *AddWebhookResponse) Reset() {
 	*x = AddWebhookResponse{}
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[8]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -892,7 +1032,7 @@ func (*AddWebhookResponse) ProtoMessage() {}
 
 func (x *AddWebhookResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[8]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -905,7 +1045,7 @@ func (x *AddWebhookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddWebhookResponse.ProtoReflect.Descriptor instead.
 func (*AddWebhookResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{8}
+	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AddWebhookResponse) GetRevision() *Revision {
@@ -928,7 +1068,7 @@ type RemoveWebhookRequest struct {
 
 func (x *RemoveWebhookRequest) Reset() {
 	*x = RemoveWebhookRequest{}
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[9]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -941,7 +1081,7 @@ func (*RemoveWebhookRequest) ProtoMessage() {}
 
 func (x *RemoveWebhookRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[9]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -954,7 +1094,7 @@ func (x *RemoveWebhookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWebhookRequest.ProtoReflect.Descriptor instead.
 func (*RemoveWebhookRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{9}
+	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RemoveWebhookRequest) GetRequestId() string {
@@ -982,7 +1122,7 @@ type RemoveWebhookResponse struct {
 
 func (x *RemoveWebhookResponse) Reset() {
 	*x = RemoveWebhookResponse{}
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[10]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -995,7 +1135,7 @@ func (*RemoveWebhookResponse) ProtoMessage() {}
 
 func (x *RemoveWebhookResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[10]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1008,7 +1148,7 @@ func (x *RemoveWebhookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWebhookResponse.ProtoReflect.Descriptor instead.
 func (*RemoveWebhookResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{10}
+	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RemoveWebhookResponse) GetRevision() *Revision {
@@ -1029,7 +1169,7 @@ type ListWebhooksRequest struct {
 
 func (x *ListWebhooksRequest) Reset() {
 	*x = ListWebhooksRequest{}
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[11]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1182,7 @@ func (*ListWebhooksRequest) ProtoMessage() {}
 
 func (x *ListWebhooksRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[11]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1195,7 @@ func (x *ListWebhooksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWebhooksRequest.ProtoReflect.Descriptor instead.
 func (*ListWebhooksRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{11}
+	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListWebhooksRequest) GetRead() *ReadOptions {
@@ -1078,7 +1218,7 @@ type ListWebhooksResponse struct {
 
 func (x *ListWebhooksResponse) Reset() {
 	*x = ListWebhooksResponse{}
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[12]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1091,7 +1231,7 @@ func (*ListWebhooksResponse) ProtoMessage() {}
 
 func (x *ListWebhooksResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[12]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1104,7 +1244,7 @@ func (x *ListWebhooksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWebhooksResponse.ProtoReflect.Descriptor instead.
 func (*ListWebhooksResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{12}
+	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListWebhooksResponse) GetWebhooks() []*WebhookInfo {
@@ -1132,7 +1272,7 @@ type TestWebhookRequest struct {
 
 func (x *TestWebhookRequest) Reset() {
 	*x = TestWebhookRequest{}
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[13]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1145,7 +1285,7 @@ func (*TestWebhookRequest) ProtoMessage() {}
 
 func (x *TestWebhookRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[13]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1158,7 +1298,7 @@ func (x *TestWebhookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestWebhookRequest.ProtoReflect.Descriptor instead.
 func (*TestWebhookRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{13}
+	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TestWebhookRequest) GetName() string {
@@ -1181,7 +1321,7 @@ type TestWebhookResponse struct {
 
 func (x *TestWebhookResponse) Reset() {
 	*x = TestWebhookResponse{}
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[14]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1194,7 +1334,7 @@ func (*TestWebhookResponse) ProtoMessage() {}
 
 func (x *TestWebhookResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_webhook_proto_msgTypes[14]
+	mi := &file_muster_api_v1_webhook_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1207,7 +1347,7 @@ func (x *TestWebhookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestWebhookResponse.ProtoReflect.Descriptor instead.
 func (*TestWebhookResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{14}
+	return file_muster_api_v1_webhook_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TestWebhookResponse) GetEventId() string {
@@ -1238,7 +1378,7 @@ const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"\x06ca_pem\x18\x05 \x01(\tR\x05caPem\x12\x1f\n" +
 	"\vmax_backlog\x18\x06 \x01(\rR\n" +
 	"maxBacklog\x12\x12\n" +
-	"\x04chat\x18\a \x01(\bR\x04chat\"\xf0\x02\n" +
+	"\x04chat\x18\a \x01(\bR\x04chat\"\xbb\x03\n" +
 	"\rWebhookStatus\x12\x18\n" +
 	"\abacklog\x18\x01 \x01(\rR\abacklog\x12\x1c\n" +
 	"\tdelivered\x18\x02 \x01(\x04R\tdelivered\x12\x18\n" +
@@ -1247,7 +1387,8 @@ const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"\tdrop_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\bdropTime\x12?\n" +
 	"\rdelivery_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\fdeliveryTime\x12?\n" +
 	"\rfailing_since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\ffailingSince\x12'\n" +
-	"\x0ffailure_message\x18\b \x01(\tR\x0efailureMessage\"\xa4\x01\n" +
+	"\x0ffailure_message\x18\b \x01(\tR\x0efailureMessage\x12I\n" +
+	"\x11unreported_events\x18\t \x03(\v2\x1c.muster.api.v1.DroppedEventsR\x10unreportedEvents\"\xa4\x01\n" +
 	"\vWebhookInfo\x120\n" +
 	"\awebhook\x18\x01 \x01(\v2\x16.muster.api.v1.WebhookR\awebhook\x124\n" +
 	"\x06status\x18\x02 \x01(\v2\x1c.muster.api.v1.WebhookStatusR\x06status\x12-\n" +
@@ -1255,7 +1396,7 @@ const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"\fWebhookEvent\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x128\n" +
 	"\ttimestamp\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\ttimestamp\x123\n" +
-	"\x04data\x18\x03 \x01(\v2\x1f.muster.api.v1.WebhookEventDataR\x04data\"\xb6\x02\n" +
+	"\x04data\x18\x03 \x01(\v2\x1f.muster.api.v1.WebhookEventDataR\x04data\"\xfc\x02\n" +
 	"\x10WebhookEventData\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1a\n" +
@@ -1264,7 +1405,16 @@ const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"\x03job\x18\x04 \x01(\v2\x19.muster.api.v1.WebhookJobR\x03job\x12.\n" +
 	"\x04node\x18\x05 \x01(\v2\x1a.muster.api.v1.WebhookNodeR\x04node\x12\x18\n" +
 	"\adropped\x18\x06 \x01(\x04R\adropped\x12;\n" +
-	"\tattention\x18\xc4\x04 \x01(\v2\x1c.muster.api.v1.AttentionItemR\tattention\"\x8c\a\n" +
+	"\tattention\x18\xc4\x04 \x01(\v2\x1c.muster.api.v1.AttentionItemR\tattention\x12D\n" +
+	"\x0edropped_events\x18\xc5\x04 \x03(\v2\x1c.muster.api.v1.DroppedEventsR\rdroppedEvents\"h\n" +
+	"\rDroppedEvents\x12\x12\n" +
+	"\x04type\x18\x01 \x01(\tR\x04type\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\x12-\n" +
+	"\x04jobs\x18\x03 \x03(\v2\x19.muster.api.v1.JobIdRangeR\x04jobs\"6\n" +
+	"\n" +
+	"JobIdRange\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\rR\x05first\x12\x12\n" +
+	"\x04last\x18\x02 \x01(\rR\x04last\"\x8c\a\n" +
 	"\n" +
 	"WebhookJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
@@ -1346,68 +1496,73 @@ func file_muster_api_v1_webhook_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_webhook_proto_rawDescData
 }
 
-var file_muster_api_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_muster_api_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_muster_api_v1_webhook_proto_goTypes = []any{
 	(*Webhook)(nil),               // 0: muster.api.v1.Webhook
 	(*WebhookStatus)(nil),         // 1: muster.api.v1.WebhookStatus
 	(*WebhookInfo)(nil),           // 2: muster.api.v1.WebhookInfo
 	(*WebhookEvent)(nil),          // 3: muster.api.v1.WebhookEvent
 	(*WebhookEventData)(nil),      // 4: muster.api.v1.WebhookEventData
-	(*WebhookJob)(nil),            // 5: muster.api.v1.WebhookJob
-	(*WebhookNode)(nil),           // 6: muster.api.v1.WebhookNode
-	(*AddWebhookRequest)(nil),     // 7: muster.api.v1.AddWebhookRequest
-	(*AddWebhookResponse)(nil),    // 8: muster.api.v1.AddWebhookResponse
-	(*RemoveWebhookRequest)(nil),  // 9: muster.api.v1.RemoveWebhookRequest
-	(*RemoveWebhookResponse)(nil), // 10: muster.api.v1.RemoveWebhookResponse
-	(*ListWebhooksRequest)(nil),   // 11: muster.api.v1.ListWebhooksRequest
-	(*ListWebhooksResponse)(nil),  // 12: muster.api.v1.ListWebhooksResponse
-	(*TestWebhookRequest)(nil),    // 13: muster.api.v1.TestWebhookRequest
-	(*TestWebhookResponse)(nil),   // 14: muster.api.v1.TestWebhookResponse
-	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
-	(*JobOwner)(nil),              // 16: muster.api.v1.JobOwner
-	(*Revision)(nil),              // 17: muster.api.v1.Revision
-	(*AttentionItem)(nil),         // 18: muster.api.v1.AttentionItem
-	(*NodeChange)(nil),            // 19: muster.api.v1.NodeChange
-	(*Observations)(nil),          // 20: muster.api.v1.Observations
-	(*Interruptions)(nil),         // 21: muster.api.v1.Interruptions
-	(*ReadOptions)(nil),           // 22: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),              // 23: muster.api.v1.ReadInfo
+	(*DroppedEvents)(nil),         // 5: muster.api.v1.DroppedEvents
+	(*JobIdRange)(nil),            // 6: muster.api.v1.JobIdRange
+	(*WebhookJob)(nil),            // 7: muster.api.v1.WebhookJob
+	(*WebhookNode)(nil),           // 8: muster.api.v1.WebhookNode
+	(*AddWebhookRequest)(nil),     // 9: muster.api.v1.AddWebhookRequest
+	(*AddWebhookResponse)(nil),    // 10: muster.api.v1.AddWebhookResponse
+	(*RemoveWebhookRequest)(nil),  // 11: muster.api.v1.RemoveWebhookRequest
+	(*RemoveWebhookResponse)(nil), // 12: muster.api.v1.RemoveWebhookResponse
+	(*ListWebhooksRequest)(nil),   // 13: muster.api.v1.ListWebhooksRequest
+	(*ListWebhooksResponse)(nil),  // 14: muster.api.v1.ListWebhooksResponse
+	(*TestWebhookRequest)(nil),    // 15: muster.api.v1.TestWebhookRequest
+	(*TestWebhookResponse)(nil),   // 16: muster.api.v1.TestWebhookResponse
+	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
+	(*JobOwner)(nil),              // 18: muster.api.v1.JobOwner
+	(*Revision)(nil),              // 19: muster.api.v1.Revision
+	(*AttentionItem)(nil),         // 20: muster.api.v1.AttentionItem
+	(*NodeChange)(nil),            // 21: muster.api.v1.NodeChange
+	(*Observations)(nil),          // 22: muster.api.v1.Observations
+	(*Interruptions)(nil),         // 23: muster.api.v1.Interruptions
+	(*ReadOptions)(nil),           // 24: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),              // 25: muster.api.v1.ReadInfo
 }
 var file_muster_api_v1_webhook_proto_depIdxs = []int32{
-	15, // 0: muster.api.v1.WebhookStatus.drop_time:type_name -> google.protobuf.Timestamp
-	15, // 1: muster.api.v1.WebhookStatus.delivery_time:type_name -> google.protobuf.Timestamp
-	15, // 2: muster.api.v1.WebhookStatus.failing_since:type_name -> google.protobuf.Timestamp
-	0,  // 3: muster.api.v1.WebhookInfo.webhook:type_name -> muster.api.v1.Webhook
-	1,  // 4: muster.api.v1.WebhookInfo.status:type_name -> muster.api.v1.WebhookStatus
-	16, // 5: muster.api.v1.WebhookInfo.owner:type_name -> muster.api.v1.JobOwner
-	15, // 6: muster.api.v1.WebhookEvent.timestamp:type_name -> google.protobuf.Timestamp
-	4,  // 7: muster.api.v1.WebhookEvent.data:type_name -> muster.api.v1.WebhookEventData
-	17, // 8: muster.api.v1.WebhookEventData.revision:type_name -> muster.api.v1.Revision
-	5,  // 9: muster.api.v1.WebhookEventData.job:type_name -> muster.api.v1.WebhookJob
-	6,  // 10: muster.api.v1.WebhookEventData.node:type_name -> muster.api.v1.WebhookNode
-	18, // 11: muster.api.v1.WebhookEventData.attention:type_name -> muster.api.v1.AttentionItem
-	19, // 12: muster.api.v1.WebhookJob.node_change:type_name -> muster.api.v1.NodeChange
-	20, // 13: muster.api.v1.WebhookJob.observations:type_name -> muster.api.v1.Observations
-	21, // 14: muster.api.v1.WebhookJob.interruptions:type_name -> muster.api.v1.Interruptions
-	0,  // 15: muster.api.v1.AddWebhookRequest.webhook:type_name -> muster.api.v1.Webhook
-	17, // 16: muster.api.v1.AddWebhookResponse.revision:type_name -> muster.api.v1.Revision
-	17, // 17: muster.api.v1.RemoveWebhookResponse.revision:type_name -> muster.api.v1.Revision
-	22, // 18: muster.api.v1.ListWebhooksRequest.read:type_name -> muster.api.v1.ReadOptions
-	2,  // 19: muster.api.v1.ListWebhooksResponse.webhooks:type_name -> muster.api.v1.WebhookInfo
-	23, // 20: muster.api.v1.ListWebhooksResponse.info:type_name -> muster.api.v1.ReadInfo
-	7,  // 21: muster.api.v1.WebhookService.AddWebhook:input_type -> muster.api.v1.AddWebhookRequest
-	9,  // 22: muster.api.v1.WebhookService.RemoveWebhook:input_type -> muster.api.v1.RemoveWebhookRequest
-	11, // 23: muster.api.v1.WebhookService.ListWebhooks:input_type -> muster.api.v1.ListWebhooksRequest
-	13, // 24: muster.api.v1.WebhookService.TestWebhook:input_type -> muster.api.v1.TestWebhookRequest
-	8,  // 25: muster.api.v1.WebhookService.AddWebhook:output_type -> muster.api.v1.AddWebhookResponse
-	10, // 26: muster.api.v1.WebhookService.RemoveWebhook:output_type -> muster.api.v1.RemoveWebhookResponse
-	12, // 27: muster.api.v1.WebhookService.ListWebhooks:output_type -> muster.api.v1.ListWebhooksResponse
-	14, // 28: muster.api.v1.WebhookService.TestWebhook:output_type -> muster.api.v1.TestWebhookResponse
-	25, // [25:29] is the sub-list for method output_type
-	21, // [21:25] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	17, // 0: muster.api.v1.WebhookStatus.drop_time:type_name -> google.protobuf.Timestamp
+	17, // 1: muster.api.v1.WebhookStatus.delivery_time:type_name -> google.protobuf.Timestamp
+	17, // 2: muster.api.v1.WebhookStatus.failing_since:type_name -> google.protobuf.Timestamp
+	5,  // 3: muster.api.v1.WebhookStatus.unreported_events:type_name -> muster.api.v1.DroppedEvents
+	0,  // 4: muster.api.v1.WebhookInfo.webhook:type_name -> muster.api.v1.Webhook
+	1,  // 5: muster.api.v1.WebhookInfo.status:type_name -> muster.api.v1.WebhookStatus
+	18, // 6: muster.api.v1.WebhookInfo.owner:type_name -> muster.api.v1.JobOwner
+	17, // 7: muster.api.v1.WebhookEvent.timestamp:type_name -> google.protobuf.Timestamp
+	4,  // 8: muster.api.v1.WebhookEvent.data:type_name -> muster.api.v1.WebhookEventData
+	19, // 9: muster.api.v1.WebhookEventData.revision:type_name -> muster.api.v1.Revision
+	7,  // 10: muster.api.v1.WebhookEventData.job:type_name -> muster.api.v1.WebhookJob
+	8,  // 11: muster.api.v1.WebhookEventData.node:type_name -> muster.api.v1.WebhookNode
+	20, // 12: muster.api.v1.WebhookEventData.attention:type_name -> muster.api.v1.AttentionItem
+	5,  // 13: muster.api.v1.WebhookEventData.dropped_events:type_name -> muster.api.v1.DroppedEvents
+	6,  // 14: muster.api.v1.DroppedEvents.jobs:type_name -> muster.api.v1.JobIdRange
+	21, // 15: muster.api.v1.WebhookJob.node_change:type_name -> muster.api.v1.NodeChange
+	22, // 16: muster.api.v1.WebhookJob.observations:type_name -> muster.api.v1.Observations
+	23, // 17: muster.api.v1.WebhookJob.interruptions:type_name -> muster.api.v1.Interruptions
+	0,  // 18: muster.api.v1.AddWebhookRequest.webhook:type_name -> muster.api.v1.Webhook
+	19, // 19: muster.api.v1.AddWebhookResponse.revision:type_name -> muster.api.v1.Revision
+	19, // 20: muster.api.v1.RemoveWebhookResponse.revision:type_name -> muster.api.v1.Revision
+	24, // 21: muster.api.v1.ListWebhooksRequest.read:type_name -> muster.api.v1.ReadOptions
+	2,  // 22: muster.api.v1.ListWebhooksResponse.webhooks:type_name -> muster.api.v1.WebhookInfo
+	25, // 23: muster.api.v1.ListWebhooksResponse.info:type_name -> muster.api.v1.ReadInfo
+	9,  // 24: muster.api.v1.WebhookService.AddWebhook:input_type -> muster.api.v1.AddWebhookRequest
+	11, // 25: muster.api.v1.WebhookService.RemoveWebhook:input_type -> muster.api.v1.RemoveWebhookRequest
+	13, // 26: muster.api.v1.WebhookService.ListWebhooks:input_type -> muster.api.v1.ListWebhooksRequest
+	15, // 27: muster.api.v1.WebhookService.TestWebhook:input_type -> muster.api.v1.TestWebhookRequest
+	10, // 28: muster.api.v1.WebhookService.AddWebhook:output_type -> muster.api.v1.AddWebhookResponse
+	12, // 29: muster.api.v1.WebhookService.RemoveWebhook:output_type -> muster.api.v1.RemoveWebhookResponse
+	14, // 30: muster.api.v1.WebhookService.ListWebhooks:output_type -> muster.api.v1.ListWebhooksResponse
+	16, // 31: muster.api.v1.WebhookService.TestWebhook:output_type -> muster.api.v1.TestWebhookResponse
+	28, // [28:32] is the sub-list for method output_type
+	24, // [24:28] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_webhook_proto_init) }
@@ -1418,14 +1573,14 @@ func file_muster_api_v1_webhook_proto_init() {
 	file_muster_api_v1_attention_proto_init()
 	file_muster_api_v1_common_proto_init()
 	file_muster_api_v1_job_proto_init()
-	file_muster_api_v1_webhook_proto_msgTypes[5].OneofWrappers = []any{}
+	file_muster_api_v1_webhook_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_webhook_proto_rawDesc), len(file_muster_api_v1_webhook_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

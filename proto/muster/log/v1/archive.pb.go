@@ -40,9 +40,12 @@ type Archive struct {
 	// Jobs and arrays that were recalled recently. No batch takes them.
 	Recalls []*RecentRecall `protobuf:"bytes,5,rep,name=recalls,proto3" json:"recalls,omitempty"`
 	// The newest batch that was ever opened.
-	LastBatch     int64 `protobuf:"varint,6,opt,name=last_batch,json=lastBatch,proto3" json:"last_batch,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LastBatch int64 `protobuf:"varint,6,opt,name=last_batch,json=lastBatch,proto3" json:"last_batch,omitempty"`
+	// When the cluster was raised to feature level 13; unset if it began there. Jobs that ended earlier keep their environments for as
+	// long as the history keeps the job.
+	EnvironmentsExpireSince *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=environments_expire_since,json=environmentsExpireSince,proto3" json:"environments_expire_since,omitempty"`
+	unknownFields           protoimpl.UnknownFields
+	sizeCache               protoimpl.SizeCache
 }
 
 func (x *Archive) Reset() {
@@ -115,6 +118,13 @@ func (x *Archive) GetLastBatch() int64 {
 		return x.LastBatch
 	}
 	return 0
+}
+
+func (x *Archive) GetEnvironmentsExpireSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EnvironmentsExpireSince
+	}
+	return nil
 }
 
 // ArchiveBatch names records that every controller copies from its own state to its own store.
@@ -474,7 +484,10 @@ type ArchivedBlob struct {
 	// Contents. In RecallJobs they are left out if the state has the blob.
 	Data []byte `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
 	// Owner of the job.
-	Uid           uint32 `protobuf:"varint,3,opt,name=uid,proto3" json:"uid,omitempty"`
+	Uid uint32 `protobuf:"varint,3,opt,name=uid,proto3" json:"uid,omitempty"`
+	// For an environment in a history store: the state time in nanoseconds at which it is deleted. 0 means that the blob stays as long as
+	// its batch (feature level 13).
+	ExpireNs      int64 `protobuf:"varint,4,opt,name=expire_ns,json=expireNs,proto3" json:"expire_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -526,6 +539,13 @@ func (x *ArchivedBlob) GetData() []byte {
 func (x *ArchivedBlob) GetUid() uint32 {
 	if x != nil {
 		return x.Uid
+	}
+	return 0
+}
+
+func (x *ArchivedBlob) GetExpireNs() int64 {
+	if x != nil {
+		return x.ExpireNs
 	}
 	return 0
 }
@@ -838,7 +858,7 @@ var File_muster_log_v1_archive_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_archive_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/log/v1/archive.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/api/v1/audit.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\"\x91\x02\n" +
+	"\x1bmuster/log/v1/archive.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/api/v1/audit.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\"\xe9\x02\n" +
 	"\aArchive\x12/\n" +
 	"\x04open\x18\x01 \x01(\v2\x1b.muster.log.v1.ArchiveBatchR\x04open\x12%\n" +
 	"\x0ereleased_batch\x18\x02 \x01(\x03R\rreleasedBatch\x12B\n" +
@@ -846,7 +866,8 @@ const file_muster_log_v1_archive_proto_rawDesc = "" +
 	"\x05moves\x18\x04 \x01(\x04R\x05moves\x125\n" +
 	"\arecalls\x18\x05 \x03(\v2\x1b.muster.log.v1.RecentRecallR\arecalls\x12\x1d\n" +
 	"\n" +
-	"last_batch\x18\x06 \x01(\x03R\tlastBatch\"\x97\x01\n" +
+	"last_batch\x18\x06 \x01(\x03R\tlastBatch\x12V\n" +
+	"\x19environments_expire_since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x17environmentsExpireSince\"\x97\x01\n" +
 	"\fArchiveBatch\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x03R\x05batch\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x17\n" +
@@ -867,11 +888,12 @@ const file_muster_log_v1_archive_proto_rawDesc = "" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x122\n" +
 	"\battempts\x18\x02 \x03(\v2\x16.muster.api.v1.AttemptR\battempts\x12)\n" +
 	"\x05steps\x18\x03 \x03(\v2\x13.muster.api.v1.StepR\x05steps\x12;\n" +
-	"\vcheckpoints\x18\x04 \x03(\v2\x19.muster.api.v1.CheckpointR\vcheckpoints\"L\n" +
+	"\vcheckpoints\x18\x04 \x03(\v2\x19.muster.api.v1.CheckpointR\vcheckpoints\"i\n" +
 	"\fArchivedBlob\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\tR\x06sha256\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x10\n" +
-	"\x03uid\x18\x03 \x01(\rR\x03uid\"\\\n" +
+	"\x03uid\x18\x03 \x01(\rR\x03uid\x12\x1b\n" +
+	"\texpire_ns\x18\x04 \x01(\x03R\bexpireNs\"\\\n" +
 	"\rArchiveLookup\x12\x14\n" +
 	"\x05moves\x18\x01 \x01(\x04R\x05moves\x125\n" +
 	"\boutcomes\x18\x02 \x03(\v2\x19.muster.log.v1.JobOutcomeR\boutcomes\"\xb9\x02\n" +
@@ -934,24 +956,25 @@ var file_muster_log_v1_archive_proto_depIdxs = []int32{
 	1,  // 0: muster.log.v1.Archive.open:type_name -> muster.log.v1.ArchiveBatch
 	11, // 1: muster.log.v1.Archive.latest_end_time:type_name -> google.protobuf.Timestamp
 	2,  // 2: muster.log.v1.Archive.recalls:type_name -> muster.log.v1.RecentRecall
-	12, // 3: muster.log.v1.ArchiveBatch.revision:type_name -> muster.api.v1.Revision
-	11, // 4: muster.log.v1.RecentRecall.time:type_name -> google.protobuf.Timestamp
-	6,  // 5: muster.log.v1.RecallJobs.jobs:type_name -> muster.log.v1.ArchivedJob
-	7,  // 6: muster.log.v1.RecallJobs.blobs:type_name -> muster.log.v1.ArchivedBlob
-	13, // 7: muster.log.v1.ArchivedJob.job:type_name -> muster.api.v1.Job
-	14, // 8: muster.log.v1.ArchivedJob.attempts:type_name -> muster.api.v1.Attempt
-	15, // 9: muster.log.v1.ArchivedJob.steps:type_name -> muster.api.v1.Step
-	16, // 10: muster.log.v1.ArchivedJob.checkpoints:type_name -> muster.api.v1.Checkpoint
-	9,  // 11: muster.log.v1.ArchiveLookup.outcomes:type_name -> muster.log.v1.JobOutcome
-	17, // 12: muster.log.v1.JobOutcome.state:type_name -> muster.api.v1.JobState
-	11, // 13: muster.log.v1.JobOutcome.start_time:type_name -> google.protobuf.Timestamp
-	7,  // 14: muster.log.v1.ArchiveItem.blob:type_name -> muster.log.v1.ArchivedBlob
-	18, // 15: muster.log.v1.ArchiveItem.audit:type_name -> muster.api.v1.AuditRecord
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	11, // 3: muster.log.v1.Archive.environments_expire_since:type_name -> google.protobuf.Timestamp
+	12, // 4: muster.log.v1.ArchiveBatch.revision:type_name -> muster.api.v1.Revision
+	11, // 5: muster.log.v1.RecentRecall.time:type_name -> google.protobuf.Timestamp
+	6,  // 6: muster.log.v1.RecallJobs.jobs:type_name -> muster.log.v1.ArchivedJob
+	7,  // 7: muster.log.v1.RecallJobs.blobs:type_name -> muster.log.v1.ArchivedBlob
+	13, // 8: muster.log.v1.ArchivedJob.job:type_name -> muster.api.v1.Job
+	14, // 9: muster.log.v1.ArchivedJob.attempts:type_name -> muster.api.v1.Attempt
+	15, // 10: muster.log.v1.ArchivedJob.steps:type_name -> muster.api.v1.Step
+	16, // 11: muster.log.v1.ArchivedJob.checkpoints:type_name -> muster.api.v1.Checkpoint
+	9,  // 12: muster.log.v1.ArchiveLookup.outcomes:type_name -> muster.log.v1.JobOutcome
+	17, // 13: muster.log.v1.JobOutcome.state:type_name -> muster.api.v1.JobState
+	11, // 14: muster.log.v1.JobOutcome.start_time:type_name -> google.protobuf.Timestamp
+	7,  // 15: muster.log.v1.ArchiveItem.blob:type_name -> muster.log.v1.ArchivedBlob
+	18, // 16: muster.log.v1.ArchiveItem.audit:type_name -> muster.api.v1.AuditRecord
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_archive_proto_init() }

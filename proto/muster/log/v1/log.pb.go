@@ -2873,6 +2873,7 @@ type TaskReport struct {
 	//	*TaskReport_Finding
 	//	*TaskReport_TrainingEnd
 	//	*TaskReport_LastLosses
+	//	*TaskReport_EvaluatedReplaced
 	Event         isTaskReport_Event `protobuf_oneof:"event"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3089,6 +3090,15 @@ func (x *TaskReport) GetLastLosses() *v1.LossRange {
 	return nil
 }
 
+func (x *TaskReport) GetEvaluatedReplaced() bool {
+	if x != nil {
+		if x, ok := x.Event.(*TaskReport_EvaluatedReplaced); ok {
+			return x.EvaluatedReplaced
+		}
+	}
+	return false
+}
+
 type isTaskReport_Event interface {
 	isTaskReport_Event()
 }
@@ -3178,6 +3188,11 @@ type TaskReport_LastLosses struct {
 	LastLosses *v1.LossRange `protobuf:"bytes,30,opt,name=last_losses,json=lastLosses,proto3,oneof"`
 }
 
+type TaskReport_EvaluatedReplaced struct {
+	// Another save has taken the path of DesiredAttempt.evaluated. It comes before the end of the script (feature level 13).
+	EvaluatedReplaced bool `protobuf:"varint,421,opt,name=evaluated_replaced,json=evaluatedReplaced,proto3,oneof"`
+}
+
 func (*TaskReport_StepEnded) isTaskReport_Event() {}
 
 func (*TaskReport_AttemptReaped) isTaskReport_Event() {}
@@ -3212,6 +3227,8 @@ func (*TaskReport_TrainingEnd) isTaskReport_Event() {}
 
 func (*TaskReport_LastLosses) isTaskReport_Event() {}
 
+func (*TaskReport_EvaluatedReplaced) isTaskReport_Event() {}
+
 // CheckpointSeen reports a checkpoint that the agent found in a directory that the job declared. It is entered under the line's fence.
 type CheckpointSeen struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3219,7 +3236,9 @@ type CheckpointSeen struct {
 	Checkpoint *v1.Checkpoint `protobuf:"bytes,1,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
 	// It changes only aside_path, aside_message and lacks_stand_in of the entry with that path and manifest hash
 	// (feature level 11).
-	Moved         bool `protobuf:"varint,2,opt,name=moved,proto3" json:"moved,omitempty"`
+	Moved bool `protobuf:"varint,2,opt,name=moved,proto3" json:"moved,omitempty"`
+	// It changes only kept_copy of the entry with that path (feature level 13).
+	Copied        bool `protobuf:"varint,3,opt,name=copied,proto3" json:"copied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3264,6 +3283,13 @@ func (x *CheckpointSeen) GetCheckpoint() *v1.Checkpoint {
 func (x *CheckpointSeen) GetMoved() bool {
 	if x != nil {
 		return x.Moved
+	}
+	return false
+}
+
+func (x *CheckpointSeen) GetCopied() bool {
+	if x != nil {
+		return x.Copied
 	}
 	return false
 }
@@ -3363,7 +3389,9 @@ type Progressed struct {
 	// The last training step told, which a second training makes lower than step (feature level 11).
 	LastStep uint64 `protobuf:"varint,8,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
 	// The losses since the last report; unset if there were none (feature level 12).
-	LossRange     *v1.LossRange `protobuf:"bytes,9,opt,name=loss_range,json=lossRange,proto3" json:"loss_range,omitempty"`
+	LossRange *v1.LossRange `protobuf:"bytes,9,opt,name=loss_range,json=lossRange,proto3" json:"loss_range,omitempty"`
+	// What rounding has left out of loss_micros, in units of 1e-15 (feature level 13).
+	LossFemtos    int32 `protobuf:"zigzag32,10,opt,name=loss_femtos,json=lossFemtos,proto3" json:"loss_femtos,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3461,6 +3489,13 @@ func (x *Progressed) GetLossRange() *v1.LossRange {
 	return nil
 }
 
+func (x *Progressed) GetLossFemtos() int32 {
+	if x != nil {
+		return x.LossFemtos
+	}
+	return 0
+}
+
 // StepEnded reports all tasks of a step on one node.
 type StepEnded struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3491,7 +3526,9 @@ type StepEnded struct {
 	// The batch script was not executed because of the agent's directory, so nothing of the job has run. Feature level 9.
 	ScriptUnusable bool `protobuf:"varint,410,opt,name=script_unusable,json=scriptUnusable,proto3" json:"script_unusable,omitempty"`
 	// The first error among the tasks here. node_count is 1 if it is known to be from this node (feature level 11).
-	FirstError    *v1.ProgramError `protobuf:"bytes,13,opt,name=first_error,json=firstError,proto3" json:"first_error,omitempty"`
+	FirstError *v1.ProgramError `protobuf:"bytes,13,opt,name=first_error,json=firstError,proto3" json:"first_error,omitempty"`
+	// Whether a process on this node has looked at the attempt's notice file (feature level 13).
+	NoticeSight   v1.NoticeSight `protobuf:"varint,411,opt,name=notice_sight,json=noticeSight,proto3,enum=muster.api.v1.NoticeSight" json:"notice_sight,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3622,6 +3659,13 @@ func (x *StepEnded) GetFirstError() *v1.ProgramError {
 		return x.FirstError
 	}
 	return nil
+}
+
+func (x *StepEnded) GetNoticeSight() v1.NoticeSight {
+	if x != nil {
+		return x.NoticeSight
+	}
+	return v1.NoticeSight(0)
 }
 
 // AttemptReaped reports that no process, mount or device of an attempt is left.
@@ -7854,7 +7898,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x05fence\x18\x03 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12.\n" +
 	"\x05state\x18\x04 \x01(\x0e2\x18.muster.api.v1.StepStateR\x05state\x12\x1a\n" +
 	"\bsentence\x18\x05 \x01(\tR\bsentence\x12\"\n" +
-	"\fnot_prepared\x18\xa4\x03 \x01(\bR\vnotPrepared\"\xc0\t\n" +
+	"\fnot_prepared\x18\xa4\x03 \x01(\bR\vnotPrepared\"\xf2\t\n" +
 	"\n" +
 	"TaskReport\x12\x1d\n" +
 	"\n" +
@@ -7884,19 +7928,21 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\afinding\x18\x10 \x01(\v2\x16.muster.api.v1.FindingH\x00R\afinding\x12?\n" +
 	"\ftraining_end\x18\x11 \x01(\v2\x1a.muster.api.v1.TrainingEndH\x00R\vtrainingEnd\x12;\n" +
 	"\vlast_losses\x18\x1e \x01(\v2\x18.muster.api.v1.LossRangeH\x00R\n" +
-	"lastLossesB\a\n" +
-	"\x05event\"a\n" +
+	"lastLosses\x120\n" +
+	"\x12evaluated_replaced\x18\xa5\x03 \x01(\bH\x00R\x11evaluatedReplacedB\a\n" +
+	"\x05event\"y\n" +
 	"\x0eCheckpointSeen\x129\n" +
 	"\n" +
 	"checkpoint\x18\x01 \x01(\v2\x19.muster.api.v1.CheckpointR\n" +
 	"checkpoint\x12\x14\n" +
-	"\x05moved\x18\x02 \x01(\bR\x05moved\"\x9e\x01\n" +
+	"\x05moved\x18\x02 \x01(\bR\x05moved\x12\x16\n" +
+	"\x06copied\x18\x03 \x01(\bR\x06copied\"\x9e\x01\n" +
 	"\x04Hung\x12\x19\n" +
 	"\bsilent_s\x18\x01 \x01(\rR\asilentS\x12\x17\n" +
 	"\x04rank\x18\x02 \x01(\rH\x00R\x04rank\x88\x01\x01\x12\x1a\n" +
 	"\bsentence\x18\x03 \x01(\tR\bsentence\x12=\n" +
 	"\fsilent_since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\vsilentSinceB\a\n" +
-	"\x05_rank\"\x82\x03\n" +
+	"\x05_rank\"\xa3\x03\n" +
 	"\n" +
 	"Progressed\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12$\n" +
@@ -7913,8 +7959,11 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"interval_s\x18\a \x01(\rR\tintervalS\x12\x1b\n" +
 	"\tlast_step\x18\b \x01(\x04R\blastStep\x127\n" +
 	"\n" +
-	"loss_range\x18\t \x01(\v2\x18.muster.api.v1.LossRangeR\tlossRangeB\x0e\n" +
-	"\f_loss_micros\"\x82\x05\n" +
+	"loss_range\x18\t \x01(\v2\x18.muster.api.v1.LossRangeR\tlossRange\x12\x1f\n" +
+	"\vloss_femtos\x18\n" +
+	" \x01(\x11R\n" +
+	"lossFemtosB\x0e\n" +
+	"\f_loss_micros\"\xc2\x05\n" +
 	"\tStepEnded\x12\x17\n" +
 	"\astep_id\x18\x01 \x01(\rR\x06stepId\x12-\n" +
 	"\x05exits\x18\x02 \x03(\v2\x17.muster.api.v1.TaskExitR\x05exits\x12\x1d\n" +
@@ -7933,7 +7982,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\fpublications\x18\f \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\x12(\n" +
 	"\x0fscript_unusable\x18\x9a\x03 \x01(\bR\x0escriptUnusable\x12<\n" +
 	"\vfirst_error\x18\r \x01(\v2\x1b.muster.api.v1.ProgramErrorR\n" +
-	"firstError\"E\n" +
+	"firstError\x12>\n" +
+	"\fnotice_sight\x18\x9b\x03 \x01(\x0e2\x1a.muster.api.v1.NoticeSightR\vnoticeSight\"E\n" +
 	"\rAttemptReaped\x124\n" +
 	"\tgpu_usage\x18\x01 \x01(\v2\x17.muster.api.v1.GpuUsageR\bgpuUsage\"\xee\x02\n" +
 	"\rHangInspected\x12\x16\n" +
@@ -8359,65 +8409,66 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*v1.FailedTask)(nil),               // 120: muster.api.v1.FailedTask
 	(*v1.StorageFault)(nil),             // 121: muster.api.v1.StorageFault
 	(*v1.ProgramError)(nil),             // 122: muster.api.v1.ProgramError
-	(*v1.GpuUsage)(nil),                 // 123: muster.api.v1.GpuUsage
-	(*v1.RankProgress)(nil),             // 124: muster.api.v1.RankProgress
-	(*v1.Stack)(nil),                    // 125: muster.api.v1.Stack
-	(*v1.CollectiveLag)(nil),            // 126: muster.api.v1.CollectiveLag
-	(*v1.WorkSigns)(nil),                // 127: muster.api.v1.WorkSigns
-	(*v1.RepairResult)(nil),             // 128: muster.api.v1.RepairResult
-	(*v1.Instance)(nil),                 // 129: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 130: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 131: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 132: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 133: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 134: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 135: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 136: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 137: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 138: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 139: muster.api.v1.AcceptHardwareRequest
-	(*v1.RecordRepairRequest)(nil),      // 140: muster.api.v1.RecordRepairRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 141: muster.api.v1.ChangeAccountsRequest
-	(*v1.FollowedFile)(nil),             // 142: muster.api.v1.FollowedFile
-	(*v1.PutBlobRequest)(nil),           // 143: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 144: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 145: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 146: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 147: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 148: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 149: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 150: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 151: muster.api.v1.Account
-	(*v1.User)(nil),                     // 152: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 153: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 154: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 155: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 156: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 157: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 158: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 159: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 160: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 161: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 162: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 163: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 164: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 165: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 166: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 167: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 168: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 169: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 170: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 171: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 172: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 173: muster.api.v1.PoolStatus
-	(*MachineRecord)(nil),               // 174: muster.log.v1.MachineRecord
-	(*v1.ReservationUsage)(nil),         // 175: muster.api.v1.ReservationUsage
-	(*v1.Incident)(nil),                 // 176: muster.api.v1.Incident
-	(*v1.NodeEvent)(nil),                // 177: muster.api.v1.NodeEvent
-	(*v1.Job)(nil),                      // 178: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 179: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 180: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 181: muster.api.v1.Node
+	(v1.NoticeSight)(0),                 // 123: muster.api.v1.NoticeSight
+	(*v1.GpuUsage)(nil),                 // 124: muster.api.v1.GpuUsage
+	(*v1.RankProgress)(nil),             // 125: muster.api.v1.RankProgress
+	(*v1.Stack)(nil),                    // 126: muster.api.v1.Stack
+	(*v1.CollectiveLag)(nil),            // 127: muster.api.v1.CollectiveLag
+	(*v1.WorkSigns)(nil),                // 128: muster.api.v1.WorkSigns
+	(*v1.RepairResult)(nil),             // 129: muster.api.v1.RepairResult
+	(*v1.Instance)(nil),                 // 130: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 131: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 132: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 133: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 134: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 135: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 136: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 137: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 138: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 139: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 140: muster.api.v1.AcceptHardwareRequest
+	(*v1.RecordRepairRequest)(nil),      // 141: muster.api.v1.RecordRepairRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 142: muster.api.v1.ChangeAccountsRequest
+	(*v1.FollowedFile)(nil),             // 143: muster.api.v1.FollowedFile
+	(*v1.PutBlobRequest)(nil),           // 144: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 145: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 146: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 147: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 148: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 149: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 150: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 151: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 152: muster.api.v1.Account
+	(*v1.User)(nil),                     // 153: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 154: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 155: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 156: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 157: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 158: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 159: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 160: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 161: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 162: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 163: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 164: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 165: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 166: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 167: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 168: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 169: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 170: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 171: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 172: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 173: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 174: muster.api.v1.PoolStatus
+	(*MachineRecord)(nil),               // 175: muster.log.v1.MachineRecord
+	(*v1.ReservationUsage)(nil),         // 176: muster.api.v1.ReservationUsage
+	(*v1.Incident)(nil),                 // 177: muster.api.v1.Incident
+	(*v1.NodeEvent)(nil),                // 178: muster.api.v1.NodeEvent
+	(*v1.Job)(nil),                      // 179: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 180: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 181: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 182: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
@@ -8552,121 +8603,122 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	121, // 129: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
 	93,  // 130: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
 	122, // 131: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
-	123, // 132: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	124, // 133: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
-	73,  // 134: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
-	125, // 135: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
-	126, // 136: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
-	127, // 137: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
-	128, // 138: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
-	121, // 139: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	129, // 140: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	21,  // 141: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	129, // 142: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	130, // 143: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	128, // 144: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
-	131, // 145: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	129, // 146: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	37,  // 147: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	93,  // 148: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	132, // 149: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	73,  // 150: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	73,  // 151: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	116, // 152: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	133, // 153: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	89,  // 154: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	134, // 155: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	135, // 156: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	136, // 157: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	137, // 158: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	138, // 159: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	139, // 160: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	140, // 161: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
-	95,  // 162: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	93,  // 163: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	141, // 164: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	142, // 165: muster.log.v1.Configure.followed_file:type_name -> muster.api.v1.FollowedFile
-	143, // 166: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	144, // 167: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	52,  // 168: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	51,  // 169: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	89,  // 170: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	145, // 171: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	146, // 172: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	73,  // 173: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	141, // 174: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	147, // 175: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	93,  // 176: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	148, // 177: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	149, // 178: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	150, // 179: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	93,  // 180: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	151, // 181: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	152, // 182: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	153, // 183: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	154, // 184: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	155, // 185: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	156, // 186: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	157, // 187: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	149, // 188: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	158, // 189: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	159, // 190: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	160, // 191: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	161, // 192: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	162, // 193: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	163, // 194: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	164, // 195: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	165, // 196: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	166, // 197: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	167, // 198: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	168, // 199: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	169, // 200: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	170, // 201: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	171, // 202: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	172, // 203: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	173, // 204: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	174, // 205: muster.log.v1.Entry.machine:type_name -> muster.log.v1.MachineRecord
-	56,  // 206: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	175, // 207: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	176, // 208: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
-	177, // 209: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
-	74,  // 210: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 211: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	73,  // 212: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	73,  // 213: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	93,  // 214: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	73,  // 215: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
-	95,  // 216: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	93,  // 217: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	73,  // 218: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	93,  // 219: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	73,  // 220: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	7,   // 221: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	9,   // 222: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	38,  // 223: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	64,  // 224: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
-	69,  // 225: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	65,  // 226: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	178, // 227: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	179, // 228: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	180, // 229: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	181, // 230: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	144, // 231: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	63,  // 232: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	62,  // 233: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	70,  // 234: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	68,  // 235: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	67,  // 236: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	61,  // 237: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	93,  // 238: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	116, // 239: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	93,  // 240: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	93,  // 241: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	242, // [242:242] is the sub-list for method output_type
-	242, // [242:242] is the sub-list for method input_type
-	242, // [242:242] is the sub-list for extension type_name
-	242, // [242:242] is the sub-list for extension extendee
-	0,   // [0:242] is the sub-list for field type_name
+	123, // 132: muster.log.v1.StepEnded.notice_sight:type_name -> muster.api.v1.NoticeSight
+	124, // 133: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	125, // 134: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
+	73,  // 135: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
+	126, // 136: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
+	127, // 137: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
+	128, // 138: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
+	129, // 139: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
+	121, // 140: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	130, // 141: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	21,  // 142: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	130, // 143: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	131, // 144: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	129, // 145: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
+	132, // 146: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	130, // 147: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	37,  // 148: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	93,  // 149: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	133, // 150: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	73,  // 151: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	73,  // 152: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	116, // 153: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	134, // 154: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	89,  // 155: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	135, // 156: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	136, // 157: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	137, // 158: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	138, // 159: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	139, // 160: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	140, // 161: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	141, // 162: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
+	95,  // 163: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	93,  // 164: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	142, // 165: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	143, // 166: muster.log.v1.Configure.followed_file:type_name -> muster.api.v1.FollowedFile
+	144, // 167: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	145, // 168: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	52,  // 169: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	51,  // 170: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	89,  // 171: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	146, // 172: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	147, // 173: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	73,  // 174: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	142, // 175: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	148, // 176: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	93,  // 177: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	149, // 178: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	150, // 179: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	151, // 180: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	93,  // 181: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	152, // 182: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	153, // 183: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	154, // 184: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	155, // 185: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	156, // 186: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	157, // 187: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	158, // 188: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	150, // 189: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	159, // 190: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	160, // 191: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	161, // 192: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	162, // 193: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	163, // 194: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	164, // 195: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	165, // 196: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	166, // 197: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	167, // 198: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	168, // 199: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	169, // 200: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	170, // 201: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	171, // 202: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	172, // 203: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	173, // 204: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	174, // 205: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	175, // 206: muster.log.v1.Entry.machine:type_name -> muster.log.v1.MachineRecord
+	56,  // 207: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	176, // 208: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	177, // 209: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
+	178, // 210: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
+	74,  // 211: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 212: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	73,  // 213: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	73,  // 214: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	93,  // 215: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	73,  // 216: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
+	95,  // 217: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	93,  // 218: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	73,  // 219: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	93,  // 220: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	73,  // 221: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	7,   // 222: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	9,   // 223: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	38,  // 224: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	64,  // 225: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
+	69,  // 226: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	65,  // 227: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	179, // 228: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	180, // 229: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	181, // 230: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	182, // 231: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	145, // 232: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	63,  // 233: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	62,  // 234: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	70,  // 235: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	68,  // 236: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	67,  // 237: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	61,  // 238: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	93,  // 239: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	116, // 240: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	93,  // 241: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	93,  // 242: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	243, // [243:243] is the sub-list for method output_type
+	243, // [243:243] is the sub-list for method input_type
+	243, // [243:243] is the sub-list for extension type_name
+	243, // [243:243] is the sub-list for extension extendee
+	0,   // [0:243] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -8763,6 +8815,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*TaskReport_Finding)(nil),
 		(*TaskReport_TrainingEnd)(nil),
 		(*TaskReport_LastLosses)(nil),
+		(*TaskReport_EvaluatedReplaced)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[23].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[24].OneofWrappers = []any{}

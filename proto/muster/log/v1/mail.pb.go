@@ -101,7 +101,9 @@ type MailQueue struct {
 	// Messages that were given up after repeated failures of the program.
 	Abandoned uint64 `protobuf:"varint,5,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
 	// When a message was last given up.
-	AbandonTime   *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=abandon_time,json=abandonTime,proto3" json:"abandon_time,omitempty"`
+	AbandonTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=abandon_time,json=abandonTime,proto3" json:"abandon_time,omitempty"`
+	// The messages that were dropped or given up, by mail type, since the last hour without such a loss (feature level 13).
+	Lost          []*v1.DroppedEvents `protobuf:"bytes,7,rep,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -178,13 +180,22 @@ func (x *MailQueue) GetAbandonTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *MailQueue) GetLost() []*v1.DroppedEvents {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
 // MailBacklog counts the waiting messages about one user's jobs.
 type MailBacklog struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// User id.
 	Uid uint32 `protobuf:"varint,1,opt,name=uid,proto3" json:"uid,omitempty"`
 	// Number of messages; at least 1.
-	Messages      uint32 `protobuf:"varint,2,opt,name=messages,proto3" json:"messages,omitempty"`
+	Messages uint32 `protobuf:"varint,2,opt,name=messages,proto3" json:"messages,omitempty"`
+	// A search of these messages has found none that could make space for a final one (feature level 13).
+	HasOnlyFinal  bool `protobuf:"varint,3,opt,name=has_only_final,json=hasOnlyFinal,proto3" json:"has_only_final,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -231,6 +242,13 @@ func (x *MailBacklog) GetMessages() uint32 {
 		return x.Messages
 	}
 	return 0
+}
+
+func (x *MailBacklog) GetHasOnlyFinal() bool {
+	if x != nil {
+		return x.HasOnlyFinal
+	}
+	return false
 }
 
 // Mail is one message that waits for the mail program.
@@ -492,22 +510,24 @@ var File_muster_log_v1_mail_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_mail_proto_rawDesc = "" +
 	"\n" +
-	"\x18muster/log/v1/mail.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17muster/api/v1/job.proto\"r\n" +
+	"\x18muster/log/v1/mail.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17muster/api/v1/job.proto\x1a\x1bmuster/api/v1/webhook.proto\"r\n" +
 	"\n" +
 	"ReportMail\x12\x12\n" +
 	"\x04sent\x18\x01 \x03(\tR\x04sent\x12\x1c\n" +
 	"\tabandoned\x18\x02 \x03(\tR\tabandoned\x122\n" +
-	"\aelapsed\x18\x03 \x03(\v2\x18.muster.log.v1.MailTimerR\aelapsed\"\x98\x02\n" +
+	"\aelapsed\x18\x03 \x03(\v2\x18.muster.log.v1.MailTimerR\aelapsed\"\xca\x02\n" +
 	"\tMailQueue\x12#\n" +
 	"\rlast_sequence\x18\x01 \x01(\x04R\flastSequence\x126\n" +
 	"\bbacklogs\x18\x02 \x03(\v2\x1a.muster.log.v1.MailBacklogR\bbacklogs\x12\x18\n" +
 	"\adropped\x18\x03 \x01(\x04R\adropped\x127\n" +
 	"\tdrop_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdropTime\x12\x1c\n" +
 	"\tabandoned\x18\x05 \x01(\x04R\tabandoned\x12=\n" +
-	"\fabandon_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vabandonTime\";\n" +
+	"\fabandon_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vabandonTime\x120\n" +
+	"\x04lost\x18\a \x03(\v2\x1c.muster.api.v1.DroppedEventsR\x04lost\"a\n" +
 	"\vMailBacklog\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x1a\n" +
-	"\bmessages\x18\x02 \x01(\rR\bmessages\"\xd7\x01\n" +
+	"\bmessages\x18\x02 \x01(\rR\bmessages\x12$\n" +
+	"\x0ehas_only_final\x18\x03 \x01(\bR\fhasOnlyFinal\"\xd7\x01\n" +
 	"\x04Mail\x12+\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x17.muster.api.v1.MailTypeR\x04type\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12$\n" +
@@ -551,25 +571,27 @@ var file_muster_log_v1_mail_proto_goTypes = []any{
 	(*ArrayMail)(nil),             // 4: muster.log.v1.ArrayMail
 	(*MailTimer)(nil),             // 5: muster.log.v1.MailTimer
 	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
-	(v1.MailType)(0),              // 7: muster.api.v1.MailType
-	(*v1.Job)(nil),                // 8: muster.api.v1.Job
-	(v1.JobState)(0),              // 9: muster.api.v1.JobState
+	(*v1.DroppedEvents)(nil),      // 7: muster.api.v1.DroppedEvents
+	(v1.MailType)(0),              // 8: muster.api.v1.MailType
+	(*v1.Job)(nil),                // 9: muster.api.v1.Job
+	(v1.JobState)(0),              // 10: muster.api.v1.JobState
 }
 var file_muster_log_v1_mail_proto_depIdxs = []int32{
-	5, // 0: muster.log.v1.ReportMail.elapsed:type_name -> muster.log.v1.MailTimer
-	2, // 1: muster.log.v1.MailQueue.backlogs:type_name -> muster.log.v1.MailBacklog
-	6, // 2: muster.log.v1.MailQueue.drop_time:type_name -> google.protobuf.Timestamp
-	6, // 3: muster.log.v1.MailQueue.abandon_time:type_name -> google.protobuf.Timestamp
-	7, // 4: muster.log.v1.Mail.type:type_name -> muster.api.v1.MailType
-	6, // 5: muster.log.v1.Mail.time:type_name -> google.protobuf.Timestamp
-	8, // 6: muster.log.v1.Mail.job:type_name -> muster.api.v1.Job
-	4, // 7: muster.log.v1.Mail.array:type_name -> muster.log.v1.ArrayMail
-	9, // 8: muster.log.v1.ArrayMail.states:type_name -> muster.api.v1.JobState
-	9, // [9:9] is the sub-list for method output_type
-	9, // [9:9] is the sub-list for method input_type
-	9, // [9:9] is the sub-list for extension type_name
-	9, // [9:9] is the sub-list for extension extendee
-	0, // [0:9] is the sub-list for field type_name
+	5,  // 0: muster.log.v1.ReportMail.elapsed:type_name -> muster.log.v1.MailTimer
+	2,  // 1: muster.log.v1.MailQueue.backlogs:type_name -> muster.log.v1.MailBacklog
+	6,  // 2: muster.log.v1.MailQueue.drop_time:type_name -> google.protobuf.Timestamp
+	6,  // 3: muster.log.v1.MailQueue.abandon_time:type_name -> google.protobuf.Timestamp
+	7,  // 4: muster.log.v1.MailQueue.lost:type_name -> muster.api.v1.DroppedEvents
+	8,  // 5: muster.log.v1.Mail.type:type_name -> muster.api.v1.MailType
+	6,  // 6: muster.log.v1.Mail.time:type_name -> google.protobuf.Timestamp
+	9,  // 7: muster.log.v1.Mail.job:type_name -> muster.api.v1.Job
+	4,  // 8: muster.log.v1.Mail.array:type_name -> muster.log.v1.ArrayMail
+	10, // 9: muster.log.v1.ArrayMail.states:type_name -> muster.api.v1.JobState
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_mail_proto_init() }

@@ -157,6 +157,7 @@ type SettleRestore struct {
 	//	*SettleRestore_Hold
 	//	*SettleRestore_Finish
 	//	*SettleRestore_Recommit
+	//	*SettleRestore_Revoke
 	Step          isSettleRestore_Step `protobuf_oneof:"step"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -251,6 +252,15 @@ func (x *SettleRestore) GetRecommit() *PastAttempt {
 	return nil
 }
 
+func (x *SettleRestore) GetRevoke() *LostRevocations {
+	if x != nil {
+		if x, ok := x.Step.(*SettleRestore_Revoke); ok {
+			return x.Revoke
+		}
+	}
+	return nil
+}
+
 type isSettleRestore_Step interface {
 	isSettleRestore_Step()
 }
@@ -280,6 +290,11 @@ type SettleRestore_Recommit struct {
 	Recommit *PastAttempt `protobuf:"bytes,6,opt,name=recommit,proto3,oneof"`
 }
 
+type SettleRestore_Revoke struct {
+	// Take away again the access that most nodes remember as revoked (feature level 13).
+	Revoke *LostRevocations `protobuf:"bytes,7,opt,name=revoke,proto3,oneof"`
+}
+
 func (*SettleRestore_Adopt) isSettleRestore_Step() {}
 
 func (*SettleRestore_End) isSettleRestore_Step() {}
@@ -289,6 +304,8 @@ func (*SettleRestore_Hold) isSettleRestore_Step() {}
 func (*SettleRestore_Finish) isSettleRestore_Step() {}
 
 func (*SettleRestore_Recommit) isSettleRestore_Step() {}
+
+func (*SettleRestore_Revoke) isSettleRestore_Step() {}
 
 // AdoptAttempt describes an attempt that runs. If the state knows it, only its steps and a longer time limit are taken.
 type AdoptAttempt struct {
@@ -788,7 +805,9 @@ type Inventory struct {
 	// Highest node number that the node has heard of.
 	LastNodeNumber uint32 `protobuf:"varint,6,opt,name=last_node_number,json=lastNodeNumber,proto3" json:"last_node_number,omitempty"`
 	// Highest job id that the node had heard of before the restore.
-	LastJobId     uint32 `protobuf:"varint,7,opt,name=last_job_id,json=lastJobId,proto3" json:"last_job_id,omitempty"`
+	LastJobId uint32 `protobuf:"varint,7,opt,name=last_job_id,json=lastJobId,proto3" json:"last_job_id,omitempty"`
+	// Set, even if empty, by a node that heard from the controllers after the restored state (feature level 13).
+	Revocations   *LostRevocations `protobuf:"bytes,8,opt,name=revocations,proto3" json:"revocations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -872,11 +891,91 @@ func (x *Inventory) GetLastJobId() uint32 {
 	return 0
 }
 
+func (x *Inventory) GetRevocations() *LostRevocations {
+	if x != nil {
+		return x.Revocations
+	}
+	return nil
+}
+
+// LostRevocations is access that was taken away after the restored state, which therefore grants it again.
+type LostRevocations struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Hosts that were removed, or replaced by another under the same name.
+	RevokedHosts []*v1.RevokedHost `protobuf:"bytes,1,rep,name=revoked_hosts,json=revokedHosts,proto3" json:"revoked_hosts,omitempty"`
+	// Hosts that lost their trust.
+	UntrustedHosts []string `protobuf:"bytes,2,rep,name=untrusted_hosts,json=untrustedHosts,proto3" json:"untrusted_hosts,omitempty"`
+	// Login names of users who lost the admin level of an operator.
+	OperatorUsers []string `protobuf:"bytes,3,rep,name=operator_users,json=operatorUsers,proto3" json:"operator_users,omitempty"`
+	// Users who were taken out of Settings.operator_uids.
+	AdminUids     []uint32 `protobuf:"varint,4,rep,packed,name=admin_uids,json=adminUids,proto3" json:"admin_uids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostRevocations) Reset() {
+	*x = LostRevocations{}
+	mi := &file_muster_log_v1_restore_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostRevocations) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostRevocations) ProtoMessage() {}
+
+func (x *LostRevocations) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_restore_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostRevocations.ProtoReflect.Descriptor instead.
+func (*LostRevocations) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_restore_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *LostRevocations) GetRevokedHosts() []*v1.RevokedHost {
+	if x != nil {
+		return x.RevokedHosts
+	}
+	return nil
+}
+
+func (x *LostRevocations) GetUntrustedHosts() []string {
+	if x != nil {
+		return x.UntrustedHosts
+	}
+	return nil
+}
+
+func (x *LostRevocations) GetOperatorUsers() []string {
+	if x != nil {
+		return x.OperatorUsers
+	}
+	return nil
+}
+
+func (x *LostRevocations) GetAdminUids() []uint32 {
+	if x != nil {
+		return x.AdminUids
+	}
+	return nil
+}
+
 var File_muster_log_v1_restore_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_restore_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/log/v1/restore.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\"\xb3\x03\n" +
+	"\x1bmuster/log/v1/restore.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/host.proto\x1a\x17muster/api/v1/job.proto\"\xb3\x03\n" +
 	"\aRestore\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x16\n" +
@@ -888,14 +987,15 @@ const file_muster_log_v1_restore_proto_rawDesc = "" +
 	"\x10last_node_number\x18\a \x01(\rR\x0elastNodeNumber\x12<\n" +
 	"\x0eformer_members\x18\b \x03(\v2\x15.muster.api.v1.MemberR\rformerMembers\x12;\n" +
 	"\vsettle_time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"settleTime\"\xc2\x02\n" +
+	"settleTime\"\xfc\x02\n" +
 	"\rSettleRestore\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x123\n" +
 	"\x05adopt\x18\x02 \x01(\v2\x1b.muster.log.v1.AdoptAttemptH\x00R\x05adopt\x12.\n" +
 	"\x03end\x18\x03 \x01(\v2\x1a.muster.log.v1.PastAttemptH\x00R\x03end\x120\n" +
 	"\x04hold\x18\x04 \x01(\v2\x1a.muster.log.v1.HoldStartedH\x00R\x04hold\x126\n" +
 	"\x06finish\x18\x05 \x01(\v2\x1c.muster.log.v1.FinishRestoreH\x00R\x06finish\x128\n" +
-	"\brecommit\x18\x06 \x01(\v2\x1a.muster.log.v1.PastAttemptH\x00R\brecommitB\x06\n" +
+	"\brecommit\x18\x06 \x01(\v2\x1a.muster.log.v1.PastAttemptH\x00R\brecommit\x128\n" +
+	"\x06revoke\x18\a \x01(\v2\x1e.muster.log.v1.LostRevocationsH\x00R\x06revokeB\x06\n" +
 	"\x04step\"\xae\x03\n" +
 	"\fAdoptAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
@@ -946,7 +1046,7 @@ const file_muster_log_v1_restore_proto_rawDesc = "" +
 	"\fimex_channel\x18\b \x01(\rR\vimexChannel\x12)\n" +
 	"\x05steps\x18\t \x03(\v2\x13.muster.api.v1.StepR\x05steps\x12\x14\n" +
 	"\x05blobs\x18\n" +
-	" \x03(\fR\x05blobs\"\xc6\x02\n" +
+	" \x03(\fR\x05blobs\"\x88\x03\n" +
 	"\tInventory\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12.\n" +
 	"\x04live\x18\x02 \x03(\v2\x1a.muster.log.v1.LiveAttemptR\x04live\x12.\n" +
@@ -955,7 +1055,14 @@ const file_muster_log_v1_restore_proto_rawDesc = "" +
 	"knownSince\x123\n" +
 	"\x16known_since_first_join\x18\x05 \x01(\bR\x13knownSinceFirstJoin\x12(\n" +
 	"\x10last_node_number\x18\x06 \x01(\rR\x0elastNodeNumber\x12\x1e\n" +
-	"\vlast_job_id\x18\a \x01(\rR\tlastJobIdB8Z6github.com/muster-hpc/muster/proto/muster/log/v1;logv1b\x06proto3"
+	"\vlast_job_id\x18\a \x01(\rR\tlastJobId\x12@\n" +
+	"\vrevocations\x18\b \x01(\v2\x1e.muster.log.v1.LostRevocationsR\vrevocations\"\xc1\x01\n" +
+	"\x0fLostRevocations\x12?\n" +
+	"\rrevoked_hosts\x18\x01 \x03(\v2\x1a.muster.api.v1.RevokedHostR\frevokedHosts\x12'\n" +
+	"\x0funtrusted_hosts\x18\x02 \x03(\tR\x0euntrustedHosts\x12%\n" +
+	"\x0eoperator_users\x18\x03 \x03(\tR\roperatorUsers\x12\x1d\n" +
+	"\n" +
+	"admin_uids\x18\x04 \x03(\rR\tadminUidsB8Z6github.com/muster-hpc/muster/proto/muster/log/v1;logv1b\x06proto3"
 
 var (
 	file_muster_log_v1_restore_proto_rawDescOnce sync.Once
@@ -969,7 +1076,7 @@ func file_muster_log_v1_restore_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_restore_proto_rawDescData
 }
 
-var file_muster_log_v1_restore_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_muster_log_v1_restore_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_muster_log_v1_restore_proto_goTypes = []any{
 	(*Restore)(nil),               // 0: muster.log.v1.Restore
 	(*SettleRestore)(nil),         // 1: muster.log.v1.SettleRestore
@@ -979,52 +1086,57 @@ var file_muster_log_v1_restore_proto_goTypes = []any{
 	(*PastAttempt)(nil),           // 5: muster.log.v1.PastAttempt
 	(*LiveAttempt)(nil),           // 6: muster.log.v1.LiveAttempt
 	(*Inventory)(nil),             // 7: muster.log.v1.Inventory
-	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
-	(*v1.Revision)(nil),           // 9: muster.api.v1.Revision
-	(*v1.Member)(nil),             // 10: muster.api.v1.Member
-	(*v1.Job)(nil),                // 11: muster.api.v1.Job
-	(*v1.Fence)(nil),              // 12: muster.api.v1.Fence
-	(*v1.Placement)(nil),          // 13: muster.api.v1.Placement
-	(*v1.PreparedNode)(nil),       // 14: muster.api.v1.PreparedNode
-	(*v1.Step)(nil),               // 15: muster.api.v1.Step
-	(*v1.Checkpoint)(nil),         // 16: muster.api.v1.Checkpoint
-	(*v1.NodeGroup)(nil),          // 17: muster.api.v1.NodeGroup
+	(*LostRevocations)(nil),       // 8: muster.log.v1.LostRevocations
+	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
+	(*v1.Revision)(nil),           // 10: muster.api.v1.Revision
+	(*v1.Member)(nil),             // 11: muster.api.v1.Member
+	(*v1.Job)(nil),                // 12: muster.api.v1.Job
+	(*v1.Fence)(nil),              // 13: muster.api.v1.Fence
+	(*v1.Placement)(nil),          // 14: muster.api.v1.Placement
+	(*v1.PreparedNode)(nil),       // 15: muster.api.v1.PreparedNode
+	(*v1.Step)(nil),               // 16: muster.api.v1.Step
+	(*v1.Checkpoint)(nil),         // 17: muster.api.v1.Checkpoint
+	(*v1.NodeGroup)(nil),          // 18: muster.api.v1.NodeGroup
+	(*v1.RevokedHost)(nil),        // 19: muster.api.v1.RevokedHost
 }
 var file_muster_log_v1_restore_proto_depIdxs = []int32{
-	8,  // 0: muster.log.v1.Restore.time:type_name -> google.protobuf.Timestamp
-	9,  // 1: muster.log.v1.Restore.state_revision:type_name -> muster.api.v1.Revision
-	8,  // 2: muster.log.v1.Restore.state_time:type_name -> google.protobuf.Timestamp
-	10, // 3: muster.log.v1.Restore.former_members:type_name -> muster.api.v1.Member
-	8,  // 4: muster.log.v1.Restore.settle_time:type_name -> google.protobuf.Timestamp
+	9,  // 0: muster.log.v1.Restore.time:type_name -> google.protobuf.Timestamp
+	10, // 1: muster.log.v1.Restore.state_revision:type_name -> muster.api.v1.Revision
+	9,  // 2: muster.log.v1.Restore.state_time:type_name -> google.protobuf.Timestamp
+	11, // 3: muster.log.v1.Restore.former_members:type_name -> muster.api.v1.Member
+	9,  // 4: muster.log.v1.Restore.settle_time:type_name -> google.protobuf.Timestamp
 	2,  // 5: muster.log.v1.SettleRestore.adopt:type_name -> muster.log.v1.AdoptAttempt
 	5,  // 6: muster.log.v1.SettleRestore.end:type_name -> muster.log.v1.PastAttempt
 	3,  // 7: muster.log.v1.SettleRestore.hold:type_name -> muster.log.v1.HoldStarted
 	4,  // 8: muster.log.v1.SettleRestore.finish:type_name -> muster.log.v1.FinishRestore
 	5,  // 9: muster.log.v1.SettleRestore.recommit:type_name -> muster.log.v1.PastAttempt
-	11, // 10: muster.log.v1.AdoptAttempt.job:type_name -> muster.api.v1.Job
-	12, // 11: muster.log.v1.AdoptAttempt.fence:type_name -> muster.api.v1.Fence
-	13, // 12: muster.log.v1.AdoptAttempt.placement:type_name -> muster.api.v1.Placement
-	14, // 13: muster.log.v1.AdoptAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	8,  // 14: muster.log.v1.AdoptAttempt.start_time:type_name -> google.protobuf.Timestamp
-	15, // 15: muster.log.v1.AdoptAttempt.steps:type_name -> muster.api.v1.Step
-	5,  // 16: muster.log.v1.HoldStarted.attempts:type_name -> muster.log.v1.PastAttempt
-	12, // 17: muster.log.v1.PastAttempt.fence:type_name -> muster.api.v1.Fence
-	8,  // 18: muster.log.v1.PastAttempt.end_time:type_name -> google.protobuf.Timestamp
-	9,  // 19: muster.log.v1.PastAttempt.publications:type_name -> muster.api.v1.Revision
-	16, // 20: muster.log.v1.PastAttempt.committed:type_name -> muster.api.v1.Checkpoint
-	5,  // 21: muster.log.v1.LiveAttempt.attempt:type_name -> muster.log.v1.PastAttempt
-	11, // 22: muster.log.v1.LiveAttempt.job:type_name -> muster.api.v1.Job
-	17, // 23: muster.log.v1.LiveAttempt.share:type_name -> muster.api.v1.NodeGroup
-	8,  // 24: muster.log.v1.LiveAttempt.start_time:type_name -> google.protobuf.Timestamp
-	15, // 25: muster.log.v1.LiveAttempt.steps:type_name -> muster.api.v1.Step
-	6,  // 26: muster.log.v1.Inventory.live:type_name -> muster.log.v1.LiveAttempt
-	5,  // 27: muster.log.v1.Inventory.past:type_name -> muster.log.v1.PastAttempt
-	9,  // 28: muster.log.v1.Inventory.known_since:type_name -> muster.api.v1.Revision
-	29, // [29:29] is the sub-list for method output_type
-	29, // [29:29] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	8,  // 10: muster.log.v1.SettleRestore.revoke:type_name -> muster.log.v1.LostRevocations
+	12, // 11: muster.log.v1.AdoptAttempt.job:type_name -> muster.api.v1.Job
+	13, // 12: muster.log.v1.AdoptAttempt.fence:type_name -> muster.api.v1.Fence
+	14, // 13: muster.log.v1.AdoptAttempt.placement:type_name -> muster.api.v1.Placement
+	15, // 14: muster.log.v1.AdoptAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	9,  // 15: muster.log.v1.AdoptAttempt.start_time:type_name -> google.protobuf.Timestamp
+	16, // 16: muster.log.v1.AdoptAttempt.steps:type_name -> muster.api.v1.Step
+	5,  // 17: muster.log.v1.HoldStarted.attempts:type_name -> muster.log.v1.PastAttempt
+	13, // 18: muster.log.v1.PastAttempt.fence:type_name -> muster.api.v1.Fence
+	9,  // 19: muster.log.v1.PastAttempt.end_time:type_name -> google.protobuf.Timestamp
+	10, // 20: muster.log.v1.PastAttempt.publications:type_name -> muster.api.v1.Revision
+	17, // 21: muster.log.v1.PastAttempt.committed:type_name -> muster.api.v1.Checkpoint
+	5,  // 22: muster.log.v1.LiveAttempt.attempt:type_name -> muster.log.v1.PastAttempt
+	12, // 23: muster.log.v1.LiveAttempt.job:type_name -> muster.api.v1.Job
+	18, // 24: muster.log.v1.LiveAttempt.share:type_name -> muster.api.v1.NodeGroup
+	9,  // 25: muster.log.v1.LiveAttempt.start_time:type_name -> google.protobuf.Timestamp
+	16, // 26: muster.log.v1.LiveAttempt.steps:type_name -> muster.api.v1.Step
+	6,  // 27: muster.log.v1.Inventory.live:type_name -> muster.log.v1.LiveAttempt
+	5,  // 28: muster.log.v1.Inventory.past:type_name -> muster.log.v1.PastAttempt
+	10, // 29: muster.log.v1.Inventory.known_since:type_name -> muster.api.v1.Revision
+	8,  // 30: muster.log.v1.Inventory.revocations:type_name -> muster.log.v1.LostRevocations
+	19, // 31: muster.log.v1.LostRevocations.revoked_hosts:type_name -> muster.api.v1.RevokedHost
+	32, // [32:32] is the sub-list for method output_type
+	32, // [32:32] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_restore_proto_init() }
@@ -1038,6 +1150,7 @@ func file_muster_log_v1_restore_proto_init() {
 		(*SettleRestore_Hold)(nil),
 		(*SettleRestore_Finish)(nil),
 		(*SettleRestore_Recommit)(nil),
+		(*SettleRestore_Revoke)(nil),
 	}
 	file_muster_log_v1_restore_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
@@ -1046,7 +1159,7 @@ func file_muster_log_v1_restore_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_restore_proto_rawDesc), len(file_muster_log_v1_restore_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -44,8 +44,10 @@ type ChangeTokens struct {
 	Origin v1.CredentialOrigin `protobuf:"varint,402,opt,name=origin,proto3,enum=muster.api.v1.CredentialOrigin" json:"origin,omitempty"`
 	// With create_link: when the caller's token expires, if an agent or the OIDC issuer issued it.
 	CredentialExpireTime *timestamppb.Timestamp `protobuf:"bytes,403,opt,name=credential_expire_time,json=credentialExpireTime,proto3" json:"credential_expire_time,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// With create: the controller's name service knows the user under this name and uid (feature level 13).
+	UserResolves  bool `protobuf:"varint,404,opt,name=user_resolves,json=userResolves,proto3" json:"user_resolves,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangeTokens) Reset() {
@@ -158,6 +160,13 @@ func (x *ChangeTokens) GetCredentialExpireTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *ChangeTokens) GetUserResolves() bool {
+	if x != nil {
+		return x.UserResolves
+	}
+	return false
+}
+
 type isChangeTokens_Change interface {
 	isChangeTokens_Change()
 }
@@ -201,7 +210,7 @@ var File_muster_log_v1_token_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_token_proto_rawDesc = "" +
 	"\n" +
-	"\x19muster/log/v1/token.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cmuster/api/v1/identity.proto\"\xd8\x03\n" +
+	"\x19muster/log/v1/token.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cmuster/api/v1/identity.proto\"\xfe\x03\n" +
 	"\fChangeTokens\x12;\n" +
 	"\x06create\x18\x01 \x01(\v2!.muster.api.v1.CreateTokenRequestH\x00R\x06create\x12\x18\n" +
 	"\x06revoke\x18\x02 \x01(\tH\x00R\x06revoke\x12E\n" +
@@ -213,7 +222,8 @@ const file_muster_log_v1_token_proto_rawDesc = "" +
 	"\x03uid\x18\x04 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x05 \x01(\rR\x03gid\x128\n" +
 	"\x06origin\x18\x92\x03 \x01(\x0e2\x1f.muster.api.v1.CredentialOriginR\x06origin\x12Q\n" +
-	"\x16credential_expire_time\x18\x93\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x14credentialExpireTimeB\b\n" +
+	"\x16credential_expire_time\x18\x93\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x14credentialExpireTime\x12$\n" +
+	"\ruser_resolves\x18\x94\x03 \x01(\bR\fuserResolvesB\b\n" +
 	"\x06changeB8Z6github.com/muster-hpc/muster/proto/muster/log/v1;logv1b\x06proto3"
 
 var (

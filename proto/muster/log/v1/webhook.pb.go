@@ -203,7 +203,9 @@ type WebhookRecord struct {
 	// As in WebhookInfo.
 	Owner *v1.JobOwner `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
 	// Keys of the matters that it has been told of and that still last, ascending (feature level 12).
-	Announced     []string `protobuf:"bytes,5,rep,name=announced,proto3" json:"announced,omitempty"`
+	Announced []string `protobuf:"bytes,5,rep,name=announced,proto3" json:"announced,omitempty"`
+	// A search of the backlog has found no event that could make space for a final one (feature level 13).
+	HasOnlyFinal  bool `protobuf:"varint,6,opt,name=has_only_final,json=hasOnlyFinal,proto3" json:"has_only_final,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -271,6 +273,13 @@ func (x *WebhookRecord) GetAnnounced() []string {
 		return x.Announced
 	}
 	return nil
+}
+
+func (x *WebhookRecord) GetHasOnlyFinal() bool {
+	if x != nil {
+		return x.HasOnlyFinal
+	}
+	return false
 }
 
 // AnnounceAttention tells webhooks of the cluster's matters that need a person. Each webhook hears of each key once.
@@ -388,13 +397,14 @@ const file_muster_log_v1_webhook_proto_rawDesc = "" +
 	"\x05added\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\x05added\x12\x1c\n" +
 	"\tdelivered\x18\x03 \x01(\x04R\tdelivered\x12\x18\n" +
 	"\afailing\x18\x04 \x01(\bR\afailing\x12'\n" +
-	"\x0ffailure_message\x18\x05 \x01(\tR\x0efailureMessage\"\xf3\x01\n" +
+	"\x0ffailure_message\x18\x05 \x01(\tR\x0efailureMessage\"\x99\x02\n" +
 	"\rWebhookRecord\x120\n" +
 	"\awebhook\x18\x01 \x01(\v2\x16.muster.api.v1.WebhookR\awebhook\x124\n" +
 	"\x06status\x18\x02 \x01(\v2\x1c.muster.api.v1.WebhookStatusR\x06status\x12-\n" +
 	"\x05added\x18\x03 \x01(\v2\x17.muster.api.v1.RevisionR\x05added\x12-\n" +
 	"\x05owner\x18\x04 \x01(\v2\x17.muster.api.v1.JobOwnerR\x05owner\x12\x1c\n" +
-	"\tannounced\x18\x05 \x03(\tR\tannounced\"\xa4\x01\n" +
+	"\tannounced\x18\x05 \x03(\tR\tannounced\x12$\n" +
+	"\x0ehas_only_final\x18\x06 \x01(\bR\fhasOnlyFinal\"\xa4\x01\n" +
 	"\x11AnnounceAttention\x12A\n" +
 	"\amatters\x18\x01 \x03(\v2'.muster.log.v1.AnnounceAttention.MatterR\amatters\x1aL\n" +
 	"\x06Matter\x12\x10\n" +

@@ -1882,7 +1882,15 @@ type DesiredAttempt struct {
 	// The directories in which the job was found saving; only on its first node (feature level 11).
 	FoundDirectories []string `protobuf:"bytes,60,rep,name=found_directories,json=foundDirectories,proto3" json:"found_directories,omitempty"`
 	// Its supervisors stop it this many milliseconds after the lease deadline; 0 if stops_itself alone decides (feature level 12).
-	FenceDelayMs  uint32 `protobuf:"varint,560,opt,name=fence_delay_ms,json=fenceDelayMs,proto3" json:"fence_delay_ms,omitempty"`
+	FenceDelayMs uint32 `protobuf:"varint,560,opt,name=fence_delay_ms,json=fenceDelayMs,proto3" json:"fence_delay_ms,omitempty"`
+	// For an evaluation job: the checkpoint that it is told to read; only on its first node (feature level 13).
+	Evaluated *v1.Checkpoint `protobuf:"bytes,561,opt,name=evaluated,proto3" json:"evaluated,omitempty"`
+	// The checkpoint to copy, because the program may start over and destroy it; only on its first node (feature level 13).
+	Endangered *v1.Checkpoint `protobuf:"bytes,562,opt,name=endangered,proto3" json:"endangered,omitempty"`
+	// The entries that have a kept_copy; only on its first node, which removes a copy that is of no more use (feature level 13).
+	Copied []*v1.Checkpoint `protobuf:"bytes,563,rep,name=copied,proto3" json:"copied,omitempty"`
+	// The program was seen to go on from resume; only if copied has entries (feature level 13).
+	HasResumed    bool `protobuf:"varint,564,opt,name=has_resumed,json=hasResumed,proto3" json:"has_resumed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2293,6 +2301,34 @@ func (x *DesiredAttempt) GetFenceDelayMs() uint32 {
 		return x.FenceDelayMs
 	}
 	return 0
+}
+
+func (x *DesiredAttempt) GetEvaluated() *v1.Checkpoint {
+	if x != nil {
+		return x.Evaluated
+	}
+	return nil
+}
+
+func (x *DesiredAttempt) GetEndangered() *v1.Checkpoint {
+	if x != nil {
+		return x.Endangered
+	}
+	return nil
+}
+
+func (x *DesiredAttempt) GetCopied() []*v1.Checkpoint {
+	if x != nil {
+		return x.Copied
+	}
+	return nil
+}
+
+func (x *DesiredAttempt) GetHasResumed() bool {
+	if x != nil {
+		return x.HasResumed
+	}
+	return false
 }
 
 // DesiredWatch is what a node needs of a ProgressWatch.
@@ -4642,7 +4678,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x04rank\x18\x04 \x01(\rR\x04rank\x12%\n" +
 	"\x0emaster_address\x18\x05 \x01(\tR\rmasterAddress\x12\x1f\n" +
 	"\vmaster_port\x18\x06 \x01(\rR\n" +
-	"masterPort\"\xc9\x13\n" +
+	"masterPort\"\x95\x15\n" +
 	"\x0eDesiredAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12-\n" +
@@ -4708,7 +4744,14 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tpair_test\x182 \x01(\v2\x1f.muster.node.v1.DesiredPairTestR\bpairTest\x122\n" +
 	"\x05watch\x183 \x01(\v2\x1c.muster.node.v1.DesiredWatchR\x05watch\x12+\n" +
 	"\x11found_directories\x18< \x03(\tR\x10foundDirectories\x12%\n" +
-	"\x0efence_delay_ms\x18\xb0\x04 \x01(\rR\ffenceDelayMs\"\xf5\x01\n" +
+	"\x0efence_delay_ms\x18\xb0\x04 \x01(\rR\ffenceDelayMs\x128\n" +
+	"\tevaluated\x18\xb1\x04 \x01(\v2\x19.muster.api.v1.CheckpointR\tevaluated\x12:\n" +
+	"\n" +
+	"endangered\x18\xb2\x04 \x01(\v2\x19.muster.api.v1.CheckpointR\n" +
+	"endangered\x122\n" +
+	"\x06copied\x18\xb3\x04 \x03(\v2\x19.muster.api.v1.CheckpointR\x06copied\x12 \n" +
+	"\vhas_resumed\x18\xb4\x04 \x01(\bR\n" +
+	"hasResumed\"\xf5\x01\n" +
 	"\fDesiredWatch\x12@\n" +
 	"\x0elast_sign_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\flastSignTime\x12#\n" +
 	"\rmeasures_work\x18\x02 \x01(\bR\fmeasuresWork\x12.\n" +
@@ -5084,69 +5127,72 @@ var file_muster_node_v1_node_proto_depIdxs = []int32{
 	67,  // 57: muster.node.v1.DesiredAttempt.last_save:type_name -> muster.api.v1.Checkpoint
 	18,  // 58: muster.node.v1.DesiredAttempt.pair_test:type_name -> muster.node.v1.DesiredPairTest
 	20,  // 59: muster.node.v1.DesiredAttempt.watch:type_name -> muster.node.v1.DesiredWatch
-	74,  // 60: muster.node.v1.DesiredWatch.last_sign_time:type_name -> google.protobuf.Timestamp
-	67,  // 61: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
-	51,  // 62: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
-	19,  // 63: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
-	15,  // 64: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
-	52,  // 65: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
-	50,  // 66: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
-	74,  // 67: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
-	9,   // 68: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
-	11,  // 69: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
-	49,  // 70: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
-	75,  // 71: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
-	76,  // 72: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
-	77,  // 73: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
-	74,  // 74: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
-	78,  // 75: muster.node.v1.SyncResponse.repair:type_name -> muster.api.v1.NodeRepair
-	1,   // 76: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	24,  // 77: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,   // 78: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,   // 79: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	79,  // 80: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	79,  // 81: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	8,   // 82: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	48,  // 83: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	74,  // 84: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	35,  // 85: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	68,  // 86: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	74,  // 87: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	74,  // 88: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	74,  // 89: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,   // 90: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	80,  // 91: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
-	13,  // 92: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	22,  // 93: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	3,   // 94: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	13,  // 95: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	45,  // 96: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	37,  // 97: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	39,  // 98: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	23,  // 99: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	26,  // 100: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	28,  // 101: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	30,  // 102: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	32,  // 103: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	34,  // 104: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	41,  // 105: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	5,   // 106: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	22,  // 107: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	46,  // 108: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	38,  // 109: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	40,  // 110: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	25,  // 111: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	27,  // 112: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	29,  // 113: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	31,  // 114: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	33,  // 115: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	36,  // 116: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	42,  // 117: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	106, // [106:118] is the sub-list for method output_type
-	94,  // [94:106] is the sub-list for method input_type
-	94,  // [94:94] is the sub-list for extension type_name
-	94,  // [94:94] is the sub-list for extension extendee
-	0,   // [0:94] is the sub-list for field type_name
+	67,  // 60: muster.node.v1.DesiredAttempt.evaluated:type_name -> muster.api.v1.Checkpoint
+	67,  // 61: muster.node.v1.DesiredAttempt.endangered:type_name -> muster.api.v1.Checkpoint
+	67,  // 62: muster.node.v1.DesiredAttempt.copied:type_name -> muster.api.v1.Checkpoint
+	74,  // 63: muster.node.v1.DesiredWatch.last_sign_time:type_name -> google.protobuf.Timestamp
+	67,  // 64: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
+	51,  // 65: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
+	19,  // 66: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
+	15,  // 67: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
+	52,  // 68: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
+	50,  // 69: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
+	74,  // 70: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
+	9,   // 71: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
+	11,  // 72: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
+	49,  // 73: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
+	75,  // 74: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
+	76,  // 75: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
+	77,  // 76: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
+	74,  // 77: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
+	78,  // 78: muster.node.v1.SyncResponse.repair:type_name -> muster.api.v1.NodeRepair
+	1,   // 79: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	24,  // 80: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,   // 81: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,   // 82: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	79,  // 83: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	79,  // 84: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	8,   // 85: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	48,  // 86: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	74,  // 87: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	35,  // 88: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	68,  // 89: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	74,  // 90: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	74,  // 91: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	74,  // 92: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,   // 93: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	80,  // 94: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
+	13,  // 95: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	22,  // 96: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	3,   // 97: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	13,  // 98: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	45,  // 99: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	37,  // 100: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	39,  // 101: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	23,  // 102: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	26,  // 103: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	28,  // 104: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	30,  // 105: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	32,  // 106: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	34,  // 107: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	41,  // 108: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	5,   // 109: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	22,  // 110: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	46,  // 111: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	38,  // 112: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	40,  // 113: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	25,  // 114: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	27,  // 115: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	29,  // 116: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	31,  // 117: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	33,  // 118: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	36,  // 119: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	42,  // 120: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	109, // [109:121] is the sub-list for method output_type
+	97,  // [97:109] is the sub-list for method input_type
+	97,  // [97:97] is the sub-list for extension type_name
+	97,  // [97:97] is the sub-list for extension extendee
+	0,   // [0:97] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }

@@ -131,9 +131,13 @@ type JobSearchFilter struct {
 	// Jobs that were submitted before this.
 	SubmittedBefore *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=submitted_before,json=submittedBefore,proto3" json:"submitted_before,omitempty"`
 	// Only the elements of this array, with one row for each record instead of one for the array.
-	ArrayJobId    uint32 `protobuf:"varint,12,opt,name=array_job_id,json=arrayJobId,proto3" json:"array_job_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ArrayJobId uint32 `protobuf:"varint,12,opt,name=array_job_id,json=arrayJobId,proto3" json:"array_job_id,omitempty"`
+	// Only unfinished jobs that need a person for one of these reasons.
+	Interventions []v1.Intervention_Kind `protobuf:"varint,13,rep,packed,name=interventions,proto3,enum=muster.api.v1.Intervention_Kind" json:"interventions,omitempty"`
+	// Accounts include their subaccounts.
+	WithSubaccounts bool `protobuf:"varint,14,opt,name=with_subaccounts,json=withSubaccounts,proto3" json:"with_subaccounts,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *JobSearchFilter) Reset() {
@@ -248,6 +252,20 @@ func (x *JobSearchFilter) GetArrayJobId() uint32 {
 		return x.ArrayJobId
 	}
 	return 0
+}
+
+func (x *JobSearchFilter) GetInterventions() []v1.Intervention_Kind {
+	if x != nil {
+		return x.Interventions
+	}
+	return nil
+}
+
+func (x *JobSearchFilter) GetWithSubaccounts() bool {
+	if x != nil {
+		return x.WithSubaccounts
+	}
+	return false
 }
 
 // SearchJobsRequest asks for one page.
@@ -508,8 +526,10 @@ type JobRow struct {
 	Elements []*JobStateCount `protobuf:"bytes,20,rep,name=elements,proto3" json:"elements,omitempty"`
 	// For the row of an array: more elements may match below history_limited_at.
 	ElementsIncomplete bool `protobuf:"varint,21,opt,name=elements_incomplete,json=elementsIncomplete,proto3" json:"elements_incomplete,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The time for which the current or last attempt was suspended; unset in the row of an array.
+	Suspension    *v1.Suspension `protobuf:"bytes,22,opt,name=suspension,proto3" json:"suspension,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobRow) Reset() {
@@ -689,6 +709,13 @@ func (x *JobRow) GetElementsIncomplete() bool {
 	return false
 }
 
+func (x *JobRow) GetSuspension() *v1.Suspension {
+	if x != nil {
+		return x.Suspension
+	}
+	return nil
+}
+
 // SearchJobsResponse is one page, with counts over all pages.
 type SearchJobsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -803,7 +830,7 @@ var File_muster_query_v1_job_search_proto protoreflect.FileDescriptor
 
 const file_muster_query_v1_job_search_proto_rawDesc = "" +
 	"\n" +
-	" muster/query/v1/job_search.proto\x12\x0fmuster.query.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\"\xde\x03\n" +
+	" muster/query/v1/job_search.proto\x12\x0fmuster.query.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\"\xd1\x04\n" +
 	"\x0fJobSearchFilter\x12/\n" +
 	"\x06states\x18\x01 \x03(\x0e2\x17.muster.api.v1.JobStateR\x06states\x12\x12\n" +
 	"\x04mine\x18\x02 \x01(\bR\x04mine\x12\x14\n" +
@@ -821,7 +848,9 @@ const file_muster_query_v1_job_search_proto_rawDesc = "" +
 	"endedSince\x12E\n" +
 	"\x10submitted_before\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\x0fsubmittedBefore\x12 \n" +
 	"\farray_job_id\x18\f \x01(\rR\n" +
-	"arrayJobId\"\xa3\x02\n" +
+	"arrayJobId\x12F\n" +
+	"\rinterventions\x18\r \x03(\x0e2 .muster.api.v1.Intervention.KindR\rinterventions\x12)\n" +
+	"\x10with_subaccounts\x18\x0e \x01(\bR\x0fwithSubaccounts\"\xa3\x02\n" +
 	"\x11SearchJobsRequest\x128\n" +
 	"\x06filter\x18\x01 \x01(\v2 .muster.query.v1.JobSearchFilterR\x06filter\x12/\n" +
 	"\x04sort\x18\x02 \x01(\x0e2\x1b.muster.query.v1.JobSortKeyR\x04sort\x12\x1e\n" +
@@ -837,7 +866,7 @@ const file_muster_query_v1_job_search_proto_rawDesc = "" +
 	"\x04jobs\x18\x02 \x01(\x04R\x04jobs\"W\n" +
 	"\x0eJobReasonCount\x121\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x12\n" +
-	"\x04jobs\x18\x02 \x01(\x04R\x04jobs\"\x82\x06\n" +
+	"\x04jobs\x18\x02 \x01(\x04R\x04jobs\"\xbd\x06\n" +
 	"\x06JobRow\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -864,7 +893,10 @@ const file_muster_query_v1_job_search_proto_rawDesc = "" +
 	"arrayJobId\x12#\n" +
 	"\rarray_indexes\x18\x13 \x01(\tR\farrayIndexes\x12:\n" +
 	"\belements\x18\x14 \x03(\v2\x1e.muster.query.v1.JobStateCountR\belements\x12/\n" +
-	"\x13elements_incomplete\x18\x15 \x01(\bR\x12elementsIncomplete\"\x8e\x03\n" +
+	"\x13elements_incomplete\x18\x15 \x01(\bR\x12elementsIncomplete\x129\n" +
+	"\n" +
+	"suspension\x18\x16 \x01(\v2\x19.muster.api.v1.SuspensionR\n" +
+	"suspension\"\x8e\x03\n" +
 	"\x12SearchJobsResponse\x12+\n" +
 	"\x04rows\x18\x01 \x03(\v2\x17.muster.query.v1.JobRowR\x04rows\x12\x1d\n" +
 	"\n" +
@@ -920,37 +952,41 @@ var file_muster_query_v1_job_search_proto_goTypes = []any{
 	(v1.JobState)(0),              // 7: muster.api.v1.JobState
 	(v1.WaitReason)(0),            // 8: muster.api.v1.WaitReason
 	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
-	(*v1.ReadOptions)(nil),        // 10: muster.api.v1.ReadOptions
-	(*v1.ReadInfo)(nil),           // 11: muster.api.v1.ReadInfo
+	(v1.Intervention_Kind)(0),     // 10: muster.api.v1.Intervention.Kind
+	(*v1.ReadOptions)(nil),        // 11: muster.api.v1.ReadOptions
+	(*v1.Suspension)(nil),         // 12: muster.api.v1.Suspension
+	(*v1.ReadInfo)(nil),           // 13: muster.api.v1.ReadInfo
 }
 var file_muster_query_v1_job_search_proto_depIdxs = []int32{
 	7,  // 0: muster.query.v1.JobSearchFilter.states:type_name -> muster.api.v1.JobState
 	8,  // 1: muster.query.v1.JobSearchFilter.reasons:type_name -> muster.api.v1.WaitReason
 	9,  // 2: muster.query.v1.JobSearchFilter.ended_since:type_name -> google.protobuf.Timestamp
 	9,  // 3: muster.query.v1.JobSearchFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	1,  // 4: muster.query.v1.SearchJobsRequest.filter:type_name -> muster.query.v1.JobSearchFilter
-	0,  // 5: muster.query.v1.SearchJobsRequest.sort:type_name -> muster.query.v1.JobSortKey
-	10, // 6: muster.query.v1.SearchJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	7,  // 7: muster.query.v1.JobStateCount.state:type_name -> muster.api.v1.JobState
-	8,  // 8: muster.query.v1.JobReasonCount.reason:type_name -> muster.api.v1.WaitReason
-	7,  // 9: muster.query.v1.JobRow.state:type_name -> muster.api.v1.JobState
-	8,  // 10: muster.query.v1.JobRow.reason:type_name -> muster.api.v1.WaitReason
-	9,  // 11: muster.query.v1.JobRow.submit_time:type_name -> google.protobuf.Timestamp
-	9,  // 12: muster.query.v1.JobRow.start_time:type_name -> google.protobuf.Timestamp
-	9,  // 13: muster.query.v1.JobRow.end_time:type_name -> google.protobuf.Timestamp
-	3,  // 14: muster.query.v1.JobRow.elements:type_name -> muster.query.v1.JobStateCount
-	5,  // 15: muster.query.v1.SearchJobsResponse.rows:type_name -> muster.query.v1.JobRow
-	3,  // 16: muster.query.v1.SearchJobsResponse.states:type_name -> muster.query.v1.JobStateCount
-	4,  // 17: muster.query.v1.SearchJobsResponse.reasons:type_name -> muster.query.v1.JobReasonCount
-	3,  // 18: muster.query.v1.SearchJobsResponse.unfinished:type_name -> muster.query.v1.JobStateCount
-	11, // 19: muster.query.v1.SearchJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	2,  // 20: muster.query.v1.JobSearchService.SearchJobs:input_type -> muster.query.v1.SearchJobsRequest
-	6,  // 21: muster.query.v1.JobSearchService.SearchJobs:output_type -> muster.query.v1.SearchJobsResponse
-	21, // [21:22] is the sub-list for method output_type
-	20, // [20:21] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	10, // 4: muster.query.v1.JobSearchFilter.interventions:type_name -> muster.api.v1.Intervention.Kind
+	1,  // 5: muster.query.v1.SearchJobsRequest.filter:type_name -> muster.query.v1.JobSearchFilter
+	0,  // 6: muster.query.v1.SearchJobsRequest.sort:type_name -> muster.query.v1.JobSortKey
+	11, // 7: muster.query.v1.SearchJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	7,  // 8: muster.query.v1.JobStateCount.state:type_name -> muster.api.v1.JobState
+	8,  // 9: muster.query.v1.JobReasonCount.reason:type_name -> muster.api.v1.WaitReason
+	7,  // 10: muster.query.v1.JobRow.state:type_name -> muster.api.v1.JobState
+	8,  // 11: muster.query.v1.JobRow.reason:type_name -> muster.api.v1.WaitReason
+	9,  // 12: muster.query.v1.JobRow.submit_time:type_name -> google.protobuf.Timestamp
+	9,  // 13: muster.query.v1.JobRow.start_time:type_name -> google.protobuf.Timestamp
+	9,  // 14: muster.query.v1.JobRow.end_time:type_name -> google.protobuf.Timestamp
+	3,  // 15: muster.query.v1.JobRow.elements:type_name -> muster.query.v1.JobStateCount
+	12, // 16: muster.query.v1.JobRow.suspension:type_name -> muster.api.v1.Suspension
+	5,  // 17: muster.query.v1.SearchJobsResponse.rows:type_name -> muster.query.v1.JobRow
+	3,  // 18: muster.query.v1.SearchJobsResponse.states:type_name -> muster.query.v1.JobStateCount
+	4,  // 19: muster.query.v1.SearchJobsResponse.reasons:type_name -> muster.query.v1.JobReasonCount
+	3,  // 20: muster.query.v1.SearchJobsResponse.unfinished:type_name -> muster.query.v1.JobStateCount
+	13, // 21: muster.query.v1.SearchJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	2,  // 22: muster.query.v1.JobSearchService.SearchJobs:input_type -> muster.query.v1.SearchJobsRequest
+	6,  // 23: muster.query.v1.JobSearchService.SearchJobs:output_type -> muster.query.v1.SearchJobsResponse
+	23, // [23:24] is the sub-list for method output_type
+	22, // [22:23] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_muster_query_v1_job_search_proto_init() }

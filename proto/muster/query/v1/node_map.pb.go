@@ -53,6 +53,10 @@ const (
 	NodeStatus_NODE_STATUS_POWERING_DOWN NodeStatus = 11
 	// A pool's node without a machine.
 	NodeStatus_NODE_STATUS_POWERED_DOWN NodeStatus = 12
+	// Healthy and without jobs, in a maintenance reservation that has begun.
+	NodeStatus_NODE_STATUS_MAINTENANCE NodeStatus = 13
+	// Healthy and without jobs, in another reservation that has begun.
+	NodeStatus_NODE_STATUS_RESERVED NodeStatus = 14
 )
 
 // Enum value maps for NodeStatus.
@@ -71,6 +75,8 @@ var (
 		10: "NODE_STATUS_POWERING_UP",
 		11: "NODE_STATUS_POWERING_DOWN",
 		12: "NODE_STATUS_POWERED_DOWN",
+		13: "NODE_STATUS_MAINTENANCE",
+		14: "NODE_STATUS_RESERVED",
 	}
 	NodeStatus_value = map[string]int32{
 		"NODE_STATUS_UNSPECIFIED":    0,
@@ -86,6 +92,8 @@ var (
 		"NODE_STATUS_POWERING_UP":    10,
 		"NODE_STATUS_POWERING_DOWN":  11,
 		"NODE_STATUS_POWERED_DOWN":   12,
+		"NODE_STATUS_MAINTENANCE":    13,
+		"NODE_STATUS_RESERVED":       14,
 	}
 )
 
@@ -679,7 +687,7 @@ const file_muster_query_v1_node_map_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x06 \x03(\tR\n" +
 	"partitions\x12+\n" +
-	"\x04info\x18\a \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info*\xe9\x02\n" +
+	"\x04info\x18\a \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info*\xa0\x03\n" +
 	"\n" +
 	"NodeStatus\x12\x1b\n" +
 	"\x17NODE_STATUS_UNSPECIFIED\x10\x00\x12\x14\n" +
@@ -695,7 +703,9 @@ const file_muster_query_v1_node_map_proto_rawDesc = "" +
 	"\x17NODE_STATUS_POWERING_UP\x10\n" +
 	"\x12\x1d\n" +
 	"\x19NODE_STATUS_POWERING_DOWN\x10\v\x12\x1c\n" +
-	"\x18NODE_STATUS_POWERED_DOWN\x10\f2l\n" +
+	"\x18NODE_STATUS_POWERED_DOWN\x10\f\x12\x1b\n" +
+	"\x17NODE_STATUS_MAINTENANCE\x10\r\x12\x18\n" +
+	"\x14NODE_STATUS_RESERVED\x10\x0e2l\n" +
 	"\x0eNodeMapService\x12Z\n" +
 	"\n" +
 	"GetNodeMap\x12\".muster.query.v1.GetNodeMapRequest\x1a#.muster.query.v1.GetNodeMapResponse\"\x03\x90\x02\x01B<Z:github.com/muster-hpc/muster/proto/muster/query/v1;queryv1b\x06proto3"

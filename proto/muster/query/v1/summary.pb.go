@@ -133,7 +133,9 @@ type Capacity struct {
 	// On a node that is down, or free and found unusable by a health check.
 	Down uint64 `protobuf:"varint,4,opt,name=down,proto3" json:"down,omitempty"`
 	// On a pool's node that is powered down, starting or stopping.
-	PoweredDown   uint64 `protobuf:"varint,470,opt,name=powered_down,json=poweredDown,proto3" json:"powered_down,omitempty"`
+	PoweredDown uint64 `protobuf:"varint,470,opt,name=powered_down,json=poweredDown,proto3" json:"powered_down,omitempty"`
+	// Free, but only for the jobs of a reservation that has begun.
+	Reserved      uint64 `protobuf:"varint,471,opt,name=reserved,proto3" json:"reserved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -199,6 +201,13 @@ func (x *Capacity) GetDown() uint64 {
 func (x *Capacity) GetPoweredDown() uint64 {
 	if x != nil {
 		return x.PoweredDown
+	}
+	return 0
+}
+
+func (x *Capacity) GetReserved() uint64 {
+	if x != nil {
+		return x.Reserved
 	}
 	return 0
 }
@@ -563,13 +572,14 @@ var File_muster_query_v1_summary_proto protoreflect.FileDescriptor
 const file_muster_query_v1_summary_proto_rawDesc = "" +
 	"\n" +
 	"\x1dmuster/query/v1/summary.proto\x12\x0fmuster.query.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\x1a\x18muster/api/v1/pool.proto\"\x13\n" +
-	"\x11GetSummaryRequest\"\x8f\x01\n" +
+	"\x11GetSummaryRequest\"\xac\x01\n" +
 	"\bCapacity\x12\x15\n" +
 	"\x06in_use\x18\x01 \x01(\x04R\x05inUse\x12\x12\n" +
 	"\x04idle\x18\x02 \x01(\x04R\x04idle\x12 \n" +
 	"\vunavailable\x18\x03 \x01(\x04R\vunavailable\x12\x12\n" +
 	"\x04down\x18\x04 \x01(\x04R\x04down\x12\"\n" +
-	"\fpowered_down\x18\xd6\x03 \x01(\x04R\vpoweredDown\"\x8f\x01\n" +
+	"\fpowered_down\x18\xd6\x03 \x01(\x04R\vpoweredDown\x12\x1b\n" +
+	"\breserved\x18\xd7\x03 \x01(\x04R\breserved\"\x8f\x01\n" +
 	"\vNodeProblem\x124\n" +
 	"\x04kind\x18\x01 \x01(\x0e2 .muster.query.v1.NodeProblemKindR\x04kind\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x124\n" +

@@ -274,7 +274,9 @@ type StepPlan struct {
 	// Device file that the tasks see alone in its directory: the IMEX channel of the job. Needs root. From version 5.
 	PrivateDevice *PrivateDevice `protobuf:"bytes,30,opt,name=private_device,json=privateDevice,proto3" json:"private_device,omitempty"`
 	// Containers of the tasks; a task that none of them lists runs on the node itself. From version 6.
-	Containers    []*ContainerPlan `protobuf:"bytes,310,rep,name=containers,proto3" json:"containers,omitempty"`
+	Containers []*ContainerPlan `protobuf:"bytes,310,rep,name=containers,proto3" json:"containers,omitempty"`
+	// Fail the step if work_dir cannot be entered, instead of using /tmp. Tasks in containers have directories of their own.
+	NeedsWorkDir  bool `protobuf:"varint,311,opt,name=needs_work_dir,json=needsWorkDir,proto3" json:"needs_work_dir,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -510,6 +512,13 @@ func (x *StepPlan) GetContainers() []*ContainerPlan {
 		return x.Containers
 	}
 	return nil
+}
+
+func (x *StepPlan) GetNeedsWorkDir() bool {
+	if x != nil {
+		return x.NeedsWorkDir
+	}
+	return false
 }
 
 // Witness is a program that finds out whether a node that has heard of no controller is alone in that. It prints the new deadline on the
@@ -3442,7 +3451,7 @@ var File_muster_supervisor_v1_supervisor_proto protoreflect.FileDescriptor
 
 const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\n" +
-	"%muster/supervisor/v1/supervisor.proto\x12\x14muster.supervisor.v1\x1a\x18muster/api/v1/exit.proto\x1a\x17muster/api/v1/job.proto\x1a\x1fmuster/supervisor/v1/pmix.proto\"\xbe\t\n" +
+	"%muster/supervisor/v1/supervisor.proto\x12\x14muster.supervisor.v1\x1a\x18muster/api/v1/exit.proto\x1a\x17muster/api/v1/job.proto\x1a\x1fmuster/supervisor/v1/pmix.proto\"\xe5\t\n" +
 	"\bStepPlan\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05label\x18\x02 \x01(\tR\x05label\x124\n" +
@@ -3477,7 +3486,8 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\x0eprivate_device\x18\x1e \x01(\v2#.muster.supervisor.v1.PrivateDeviceR\rprivateDevice\x12D\n" +
 	"\n" +
 	"containers\x18\xb6\x02 \x03(\v2#.muster.supervisor.v1.ContainerPlanR\n" +
-	"containersB\a\n" +
+	"containers\x12%\n" +
+	"\x0eneeds_work_dir\x18\xb7\x02 \x01(\bR\fneedsWorkDirB\a\n" +
 	"\x05_niceJ\x04\b\x18\x10\x19J\x04\b\x19\x10\x1a\"_\n" +
 	"\aWitness\x12\x18\n" +
 	"\acommand\x18\x01 \x03(\tR\acommand\x12\x1b\n" +

@@ -119,7 +119,8 @@ type ClusterServiceClient interface {
 	ChangeMember(context.Context, *v1.ChangeMemberRequest) (*v1.ChangeMemberResponse, error)
 	// PutBlob uploads one piece of a blob. Any user. Sending a piece again does no harm.
 	PutBlob(context.Context, *v1.PutBlobRequest) (*v1.PutBlobResponse, error)
-	// GetBlob returns a blob to the owner of a job that refers to it, to a node that runs such a job, or to an operator.
+	// GetBlob returns a blob to the owner of a job that refers to it, or to a node that runs such a job. Operators get
+	// scripts and inputs too, but no environments.
 	GetBlob(context.Context, *v1.GetBlobRequest) (*v1.GetBlobResponse, error)
 }
 
@@ -144,7 +145,8 @@ type ClusterServiceHandler interface {
 	ChangeMember(context.Context, *v1.ChangeMemberRequest) (*v1.ChangeMemberResponse, error)
 	// PutBlob uploads one piece of a blob. Any user. Sending a piece again does no harm.
 	PutBlob(context.Context, *v1.PutBlobRequest) (*v1.PutBlobResponse, error)
-	// GetBlob returns a blob to the owner of a job that refers to it, to a node that runs such a job, or to an operator.
+	// GetBlob returns a blob to the owner of a job that refers to it, or to a node that runs such a job. Operators get
+	// scripts and inputs too, but no environments.
 	GetBlob(context.Context, *v1.GetBlobRequest) (*v1.GetBlobResponse, error)
 }
 
