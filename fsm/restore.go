@@ -259,6 +259,7 @@ func (m *Machine) finishRestore(restore *logv1.Restore, finish *logv1.FinishRest
 			m.changeJob(job, func(s *apiv1.JobStatus) { s.Reason, s.Sentence = standing(s), "" })
 		}
 	}
+	m.warnOfLostPins()
 	m.cancelRestoredLaunches(restore)
 	if above := finish.GetJobIdsAbove(); above < maxJobID {
 		m.s.ReserveJobIDs(above)

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"slices"
+
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -13,7 +15,9 @@ const (
 		"check it, then run `scontrol update JobId=ID Requeue=1`"
 	warnEvaluationLost = "its checkpoints are no longer evaluated, because the script of --evaluate is lost"
 	warnElementsLost   = "only the running elements of its array are kept; submit the others again"
-	warnMayHaveRun     = "it may have been released and run since the restored state; check its output before you release it"
+	warnPinsLost       = "pins may be lost, so --checkpoint-keep spares its checkpoints from before the restore; " +
+		"pin what must stay, then run `muster checkpoint prune ID`"
+	warnMayHaveRun = "it may have been released and run since the restored state; check its output before you release it"
 )
 
 // warnAfterRestore adds a warning to those of a job.
@@ -26,6 +30,19 @@ func (m *Machine) warnAfterRestore(s *apiv1.JobStatus, warning string) {
 		warning = earlier + "; " + warning
 	}
 	s.RestoreWarningMessage = warning
+}
+
+// warnOfLostPins tells the jobs that delete their old checkpoints how to confirm the deletion of those from before a restore.
+func (m *Machine) warnOfLostPins() {
+	if m.s.Level() < level.OwnSaves {
+		return
+	}
+	for _, job := range slices.Collect(m.s.ActiveJobs()) {
+		mayHaveSaved := job.Status.Attempt > 0 || job.Status.RestoreHold != apiv1.RestoreHold_RESTORE_HOLD_UNSPECIFIED
+		if job.Spec.Checkpoint.GetKeep() > 0 && mayHaveSaved {
+			m.changeJob(job, func(s *apiv1.JobStatus) { m.warnAfterRestore(s, warnPinsLost) })
+		}
+	}
 }
 
 // forbidRequeue takes an adopted job's right to be requeued.

@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -11,7 +12,7 @@ import (
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
-func TestNoCheckpointIsDeletedUntilARestoreIsSettled(t *testing.T) {
+func TestRetentionDeletesNothingOlderThanARestore(t *testing.T) {
 	c := newCluster(t, 1)
 	alice := c.user(1000, "alice")
 	job := batch("a")
@@ -31,8 +32,7 @@ func TestNoCheckpointIsDeletedUntilARestoreIsSettled(t *testing.T) {
 		order := Desired(c.members[0].View(), 1)[0]
 		return len(order.Prunable) + len(order.Retention.GetPrunable())
 	}
-	before := countPrunable()
-	if before == 0 {
+	if countPrunable() == 0 {
 		t.Fatal("retention removes nothing even without a restore")
 	}
 
@@ -47,7 +47,19 @@ func TestNoCheckpointIsDeletedUntilARestoreIsSettled(t *testing.T) {
 
 	c.apply(memberPrincipal, &logv1.Command{DecidedInTerm: c.term, Op: &logv1.Command_SettleRestore{SettleRestore: &logv1.SettleRestore{
 		Incarnation: incarnation, Step: &logv1.SettleRestore_Finish{Finish: &logv1.FinishRestore{}}}}})
-	if n := countPrunable(); n != before {
-		t.Errorf("%d removals are ordered after the restore is settled, want %d", n, before)
+	if n := countPrunable(); n != 0 {
+		t.Errorf("%d removals of checkpoints that may have been pinned are ordered after the restore is settled", n)
+	}
+	if warning := c.members[0].View().Job(id).Status.RestoreWarningMessage; !strings.Contains(warning, "muster checkpoint prune") {
+		t.Errorf("the job's warning is %q", warning)
+	}
+
+	for step := uint64(5); step <= 6; step++ {
+		if _, err := commit(t, alice, saved(id, fence, step, fmt.Sprint("/data/step-", step))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if prunable := Desired(c.members[0].View(), 1)[0].Retention.GetPrunable(); len(prunable) != 1 || prunable[0].Step != 5 {
+		t.Errorf("retention removes %v, want only step 5", prunable)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/proto/frameworks"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
@@ -29,6 +30,9 @@ func orderRetention(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.A
 		return
 	}
 	policy := checkpoint.Policy{Keep: options.Keep, Job: d.Job}
+	if hasAllJobs && state.Level() >= level.OwnSaves {
+		policy.Hold = savedBefore(fsm.LastRestore(state), view.Ledger(d.Job.Id))
+	}
 	prunable := checkpoint.Removed(checkpoint.Plan(view.Ledger(d.Job.Id), policy))
 	if len(prunable) > 0 && hasAllJobs { // looking at the other jobs is worth its cost only now
 		prunable = checkpoint.Removed(checkpoint.Plan(fsm.AttributedLedger(state, d.Job), policy))
@@ -39,6 +43,20 @@ func orderRetention(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.A
 	d.Retention.Prunable = prunable
 	unchecked := slices.DeleteFunc(slices.Clone(prunable), mayBeBestModel)
 	d.Prunable = unchecked[:min(len(unchecked), maxCandidates)]
+}
+
+// savedBefore returns the checkpoints whose pins a restore, which may be nil, may have lost. Only `muster checkpoint prune` deletes them.
+func savedBefore(restore *logv1.Restore, ledger []*apiv1.Checkpoint) map[string]string {
+	if restore == nil {
+		return nil
+	}
+	older := map[string]string{}
+	for _, c := range ledger {
+		if checkpoint.Point(c).SaveTime.AsTime().Before(restore.Time.AsTime()) {
+			older[c.Path] = "it is older than the last restore"
+		}
+	}
+	return older
 }
 
 // bestCommitted returns the best checkpoint that a job has committed; nil if there is none. Unlike the others, no scan finds it again
