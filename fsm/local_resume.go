@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -35,11 +36,47 @@ func describeMissedLocal(v *View, a *apiv1.Attempt) string {
 	if v.Level() < level.MissedLocalCheckpoints {
 		return ""
 	}
-	missed := acceptLocalResume(v, a, lastStartedBefore(v, a).GetLocalCheckpoint())
+	missed := expectedLocal(v, a)
 	if missed == nil {
 		return ""
 	}
 	return fmt.Sprintf("the newest local checkpoint (%d) was not used, because a part of it was lost or was not fetched in time", missed.Step)
+}
+
+// expectedLocal returns the local checkpoint that a starting attempt would resume from if its nodes had every part; nil if there is none.
+func expectedLocal(v *View, a *apiv1.Attempt) *apiv1.ResumePoint {
+	last := lastStartedBefore(v, a)
+	newest := last.GetLocalCheckpoint()
+	if v.Level() >= level.OwnSaves {
+		newest = cmp.Or(newest, last.GetLocalResume())
+	}
+	return acceptLocalResume(v, a, newest)
+}
+
+// unfetchedLocal returns expectedLocal if the attempt's nodes may still have it. A job that has released its nodes, or has lost all of
+// them, has no part left that a person could bring back.
+func unfetchedLocal(v *View, a *apiv1.Attempt) *apiv1.ResumePoint {
+	last := lastStartedBefore(v, a)
+	if v.Level() < level.OwnSaves || last.GetAction() != actionInPlace {
+		return nil
+	}
+	ranBefore := setOf(records.NodesOf(last.Placement))
+	if !slices.ContainsFunc(records.NodesOf(a.Placement), func(node uint32) bool { return ranBefore[node] }) {
+		return nil
+	}
+	return expectedLocal(v, a)
+}
+
+// MayNeedLocalDirs reports whether a job's local directories stay although it has released its nodes: it was held for lack of a
+// checkpoint, and may fetch one from them when it is released.
+func MayNeedLocalDirs(v *View, id uint32) bool {
+	const keepFor = 24 * time.Hour // They take space from other jobs.
+	job := v.Job(id)
+	if v.Level() < level.OwnSaves || job.GetStatus().GetState() != jobPending {
+		return false
+	}
+	held := v.Attempt(id, job.Status.Attempt)
+	return held.GetLackedCheckpoint() && v.StateTime().Sub(held.EndTime.AsTime()) < keepFor
 }
 
 // doubtAboutLocal says why the attempt after last does not resume from a local checkpoint; "" if it does. shared may be nil.

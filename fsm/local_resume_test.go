@@ -89,3 +89,53 @@ func TestLocalSavesCountAsProgress(t *testing.T) {
 		}
 	}
 }
+
+func TestARunDoesNotStartOverBecauseItsLocalCheckpointWasNotFetched(t *testing.T) {
+	for name, c := range map[string]struct {
+		isProtected, hasSharedSave, hasResumed bool
+		nodes                                  []uint32
+		isHeld                                 bool
+	}{
+		"nothing else is saved":        {isProtected: true, nodes: []uint32{1, 3}, isHeld: true},
+		"it had resumed from that one": {isProtected: true, hasResumed: true, nodes: []uint32{1, 3}, isHeld: true},
+		"shared storage has a save":    {isProtected: true, hasSharedSave: true, nodes: []uint32{1, 3}},
+		"no node with a part is left":  {isProtected: true, nodes: []uint32{3, 4}},
+		"the job has no --auto-resume": {nodes: []uint32{1, 3}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			spec := runSpec()
+			spec.Checkpoint = &apiv1.CheckpointOptions{LocalDirMb: 100, Directories: []string{"/d"}}
+			spec.Recovery = &apiv1.RecoveryPolicy{AutoResume: &c.isProtected}
+			r, job, fence := startGang(t, spec)
+			if c.hasSharedSave {
+				r.commit(job, fence, 100)
+			}
+			r.ms += 60_000
+			r.report(1, job, fence, &apiv1.ResumePoint{Attempt: 1, Step: 200, SaveTime: r.stamp()})
+			if c.hasResumed {
+				r.restartWithLocalSet(job, 1, 200, 1, 2)
+			}
+			r.restartWithLocalSet(job, 0, 0, c.nodes...)
+			held := r.m.lastAttempt(r.m.s.Job(job))
+			if isHeld := r.status(job).Held != 0; isHeld != c.isHeld {
+				t.Fatalf("the job is %s", text(r.status(job)))
+			}
+			if !c.isHeld {
+				return
+			}
+			for _, n := range c.nodes {
+				r.report(n, job, held.Fence, &logv1.AttemptReaped{})
+			}
+			if !MayNeedLocalDirs(r.check(), job) {
+				t.Error("the parts are deleted while the job is held")
+			}
+			r.must(alice, &logv1.UpdateJobs{Request: &apiv1.UpdateJobRequest{JobIds: []uint32{job}, Change: &apiv1.UpdateJobRequest_Hold{Hold: false}}})
+			p := r.placement(0xff, 0xf, c.nodes...)
+			r.placeOn(job, p)
+			r.must(member, &logv1.StartAttempt{JobId: job, Fence: r.m.lastAttempt(r.m.s.Job(job)).Fence, Prepared: prepared(p)})
+			if r.status(job).State != jobRunning || MayNeedLocalDirs(r.check(), job) {
+				t.Errorf("after its release the job is %s", text(r.status(job)))
+			}
+		})
+	}
+}

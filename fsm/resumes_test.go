@@ -55,9 +55,9 @@ func TestAJobThatHasLostItsCheckpointIsHeldUntilItsRelease(t *testing.T) {
 	}
 }
 
-func TestALostLocalCheckpointHoldsAJobOnlyIfASharedOneIsLostToo(t *testing.T) {
+func TestBelowLevel13ALostLocalCheckpointHoldsAJobOnlyIfASharedOneIsLostToo(t *testing.T) {
 	for _, sharedSteps := range [][]uint64{nil, {10}} {
-		s := startScript(t, level.Max, func(spec *apiv1.JobSpec) { spec.Checkpoint.LocalDirMb = 100 })
+		s := startScript(t, level.OwnSaves-1, func(spec *apiv1.JobSpec) { spec.Checkpoint.LocalDirMb = 100 })
 		s.save("/out", sharedSteps...)
 		s.tell(&apiv1.ResumePoint{Attempt: 1, Step: 15, SaveTime: s.stamp()})
 		if s.attempt().LocalCheckpoint == nil {

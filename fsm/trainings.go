@@ -130,7 +130,7 @@ func (m *Machine) holdIfCheckpointIsLost(starting *apiv1.Attempt) bool {
 	if m.s.Level() < level.VerifiedResumes {
 		return false
 	}
-	reason := resumes.ReasonToHold(&m.s.View, starting)
+	reason := resumes.ReasonToHold(&m.s.View, starting, unfetchedLocal(&m.s.View, starting))
 	if reason == "" {
 		return false
 	}

@@ -12,8 +12,8 @@ import (
 )
 
 // ReasonToHold is for an attempt that has its resume point and is about to start. It returns the cause and the remedy
-// if the attempt must not start, and otherwise nothing.
-func ReasonToHold(v *state.View, a *apiv1.Attempt) string {
+// if the attempt must not start, and otherwise nothing. unfetched is the local checkpoint that its nodes should have had, or nil.
+func ReasonToHold(v *state.View, a *apiv1.Attempt, unfetched *apiv1.ResumePoint) string {
 	lastRun, rollback, wasReleased := sinceLastRun(v, a)
 	job := v.Job(a.JobId)
 	fromJob := job.Spec.Checkpoint.GetFromJobId()
@@ -32,6 +32,8 @@ func ReasonToHold(v *state.View, a *apiv1.Attempt) string {
 			"Muster could not copy the chosen checkpoint to its path (muster checkpoint list %d names both); "+
 			"make that copy if the program loads that path, and run: muster release %d", job.Id, job.Id)
 	case a.Resume != nil || a.LocalResume != nil || mayFindItsOwn(v, job):
+	case unfetched != nil && policy.Watches(job.Spec, policy.LostSaves):
+		return describeUnfetched(v, a, unfetched)
 	case fromJob != 0 && lastRun == nil:
 		cause = fmt.Sprintf("job %d, which it continues, has left no checkpoint to resume from", fromJob)
 	case policy.Watches(job.Spec, policy.LostSaves) && hadCheckpoints(v, lastRun):
@@ -108,8 +110,8 @@ func isPartial(c *apiv1.Checkpoint) bool {
 }
 
 // hadCheckpoints reports whether an attempt, which may be nil, has resumed or saved. A torn file without a step in its
-// name counts, because it may have replaced a complete one that no scan saw. Local checkpoints do not count: every
-// preemption or change of size discards them, and a person could not bring them back.
+// name counts, because it may have replaced a complete one that no scan saw. Local checkpoints do not count here:
+// every preemption or change of size discards them, and a person could not bring them back.
 func hadCheckpoints(v *state.View, a *apiv1.Attempt) bool {
 	if a == nil {
 		return false

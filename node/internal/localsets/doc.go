@@ -11,7 +11,7 @@
 //   - A set is offered for a resume only when every node has its own part of it.
 //   - The newest replicated set is deleted only when a newer one is replicated, or when an attempt starts from another checkpoint.
 //   - Files below a job's directory are read and written with the rights of its user, and no link leads out of it.
-//   - All of this is a cache. Whatever fails, the attempt still starts, from shared storage.
+//   - All of this is a cache. Whatever fails, the election ends, and the controllers start the attempt from shared storage or hold it.
 //
 // Package node calls it. Follow, Choice, IsFetching, IdleJobs and Release do no I/O, and may be called with Agent.mu held.
 package localsets

@@ -26,6 +26,8 @@ const retryFirst, retryMost = 20 * time.Millisecond, 2 * time.Second
 const (
 	// featuresLevel is the feature level from which controllers know of branches, replicated sets and slow fetches.
 	featuresLevel = 10
+	// retriesLevel is the feature level from which a restart waits for a part that cannot be read.
+	retriesLevel = 13
 	// maxElection bounds the wait for a fetch that trickles: 180 GB at 100 MB/s.
 	maxElection = 30 * time.Minute
 	// announceEvery bounds the log entries that local checkpoints cost.
@@ -52,6 +54,9 @@ func (a Attempt) isRunning() bool {
 }
 
 func (a Attempt) hasFeatures() bool { return a.Order.GetFeatureLevel() >= featuresLevel }
+
+// retries reports whether the attempt prepares, and waits a while for a part that cannot be read or fetched.
+func (a Attempt) retries() bool { return !a.isRunning() && a.Order.GetFeatureLevel() >= retriesLevel }
 
 // resumed is the set from which a running attempt has started; the zero value if none.
 func (a Attempt) resumed() setID {
@@ -150,7 +155,8 @@ func (s *session) run(ctx context.Context, previous <-chan struct{}) {
 		helper.Go(func() { s.announceSets(ctx) })
 	}
 	<-previous
-	for err := s.open(); err != nil; err = s.open() {
+	waitsUntil := time.Now().Add(s.Patience / 2) // The first node waits for this node's report.
+	for err := s.open(waitsUntil); err != nil; err = s.open(waitsUntil) {
 		s.log.Debug("cannot open a job's local directory; retrying", "err", err)
 		if !wake.Sleep(ctx, retryMost) {
 			return
@@ -196,7 +202,7 @@ func (s *session) limitElection(ctx context.Context) {
 		break
 	}
 	if s.decide(nil) {
-		s.log.Warn("the nodes did not assemble a local checkpoint in time; the job resumes from shared storage")
+		s.log.Warn("the nodes did not assemble a local checkpoint in time; the job resumes from shared storage, if it has saved there")
 	}
 }
 
@@ -207,7 +213,8 @@ func (s *session) announceSets(ctx context.Context) {
 	}
 }
 
-func (s *session) open() error {
+// open loads the store. Until waitsUntil it fails if a part cannot be read.
+func (s *session) open(waitsUntil time.Time) error {
 	user, err := s.User()
 	if err != nil {
 		return err
@@ -217,8 +224,12 @@ func (s *session) open() error {
 	}
 	limit := s.Order.GetJob().GetSpec().GetCheckpoint().GetLocalDirMb() << 20
 	s.store = &store{dir: s.manager.Dir(s.job()), user: user, limit: limit, protected: s.resumed()}
-	if err := s.store.load(s.Attempt); err != nil {
-		s.log.Warn("cannot remove unusable parts of local checkpoints", "err", err)
+	err = s.store.load(s.Attempt)
+	if errors.Is(err, errUnread) && time.Now().Before(waitsUntil) {
+		return err
+	}
+	if err != nil {
+		s.log.Warn("cannot read or remove some parts of local checkpoints", "err", err)
 	}
 	return nil
 }

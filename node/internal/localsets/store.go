@@ -18,6 +18,14 @@ import (
 // maxParts bounds the parts on a node, and so a report, while sets are not being completed. Three sets and their copies are usual.
 const maxParts = 16
 
+var errUnread = errors.New("a part cannot be read")
+
+// isUnread reports whether an error of readPart says nothing about the part's files.
+func isUnread(err error) bool {
+	_, isOfFileSystem := errors.AsType[*fs.PathError](err)
+	return isOfFileSystem && !errors.Is(err, fs.ErrNotExist)
+}
+
 // store has one job's parts on this node. It is safe for concurrent use.
 type store struct {
 	dir   string
@@ -46,7 +54,8 @@ func (s *store) asUser(f func(*os.Root) error) error {
 	return s.user.Do(func() error { return f(root) })
 }
 
-// load finds the parts that are intact and wanted, and deletes all others. Between two attempts it deletes interrupted saves too.
+// load finds the parts that are intact and wanted, and deletes all others. Between two attempts it deletes interrupted saves too, but
+// leaves a part that it cannot read, and returns errUnread.
 func (s *store) load(a Attempt) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -59,6 +68,10 @@ func (s *store) load(a Attempt) error {
 		for _, e := range entries {
 			dir := path.Join(setsDir, e.Name())
 			manifest, _, unusable := readPart(root, dir)
+			if isUnread(unusable) && a.retries() {
+				err = errors.Join(err, fmt.Errorf("%w: %w", errUnread, unusable))
+				continue
+			}
 			if unusable != nil || !a.wants(manifest.Part) || len(s.parts) == maxParts {
 				err = errors.Join(err, root.RemoveAll(dir))
 				continue

@@ -14,6 +14,8 @@ import (
 const (
 	// fetchTries and fetchPause outlast a restart of the other agent.
 	fetchTries, fetchPause = 3, time.Second
+	// retryPatiences is for how many times Attempt.Patience a restart repeats a fetch. Its nodes are idle meanwhile.
+	retryPatiences = 2
 	// avoidFor is how long a fast address is not tried after it has failed. Not every network connects all nodes.
 	avoidFor = 10 * time.Minute
 	// maxYield is long enough for TCP to repeat a lost Sync. If the lease is still not renewed, the copies are not the cause. Sender and
@@ -56,8 +58,19 @@ func (s *session) fetch(ctx context.Context, plan *nodev1.LocalPlan) (err error)
 		plan = &nodev1.LocalPlan{Fetch: plan.Fetch, Source: address}
 		break
 	}
+	var failingSince time.Time
 	for try := 1; ; try++ {
-		if err = from(plan.Source); err == nil || try == fetchTries || !wake.Sleep(ctx, fetchPause) {
+		if err = from(plan.Source); err == nil {
+			return nil
+		}
+		if try == 1 {
+			failingSince = time.Now()
+		}
+		mayWait := s.retries() && time.Since(failingSince) < retryPatiences*s.Patience
+		if mayWait {
+			hasProgressed.Store(true) // The first node waits too.
+		}
+		if try >= fetchTries && !mayWait || !wake.Sleep(ctx, fetchPause) {
 			return err
 		}
 	}

@@ -1,10 +1,14 @@
 package localsets
 
 import (
+	"errors"
 	"fmt"
+	"math"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -137,4 +141,43 @@ func TestARestartRemovesInterruptedSavesAndNothingElse(t *testing.T) {
 	if want := []string{filepath.Join(dir, "cache-30"), filepath.Join(dir, "step-0005")}; !slices.Equal(left, want) {
 		t.Errorf("%v is left, want %v", left, want)
 	}
+}
+
+func TestARestartRepeatsAFailedFetchButNotForEver(t *testing.T) {
+	g := newGang(t, 2)
+	g.level, g.patience = retriesLevel, 4*fetchPause
+	g.wantStart(0)
+	g.replicate(10, 0)
+	g.lose(1)
+	var failures atomic.Int32
+	failures.Store(fetchTries + 1)
+	g.throttle.Store(new(func() {
+		if failures.Add(-1) >= 0 {
+			panic(http.ErrAbortHandler)
+		}
+	}))
+	g.wantStart(10)
+
+	g.lose(1)
+	g.patience = fetchPause
+	failures.Store(math.MaxInt32)
+	g.wantStart(0)
+}
+
+func TestARestartDoesNotDeleteAPartThatItCannotRead(t *testing.T) {
+	g := newGang(t, 1)
+	g.level = retriesLevel
+	g.wantStart(0)
+	g.replicate(10, 0)
+	g.lose()
+	// A link to itself fails to open, for root too.
+	manifest := filepath.Join(g.nodes[0].Dir(testJob), setsDir, "1.10.0", manifestFile)
+	must(t, os.Rename(manifest, manifest+".away"))
+	must(t, os.Symlink(manifestFile, manifest))
+	loading := &store{dir: g.nodes[0].Dir(testJob), user: testUser}
+	if err := loading.load(Attempt{Order: g.order(0, nodev1.WorkState_WORK_STATE_PREPARED, nil)}); !errors.Is(err, errUnread) {
+		t.Errorf("the load returns %v", err)
+	}
+	must(t, os.Rename(manifest+".away", manifest))
+	g.wantStart(10)
 }

@@ -289,7 +289,7 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 		return response
 	}
 	response.EndedImageJobs = endedJobs(view, h.request.ImageJobs)
-	response.ReleasedJobs = releasedJobs(view.Node(h.request.Node), h.request.LocalDirJobs)
+	response.ReleasedJobs = releasedJobs(view, view.Node(h.request.Node), h.request.LocalDirJobs)
 	response.Position, response.Restore = fsm.PositionOf(view), fsm.OpenRestore(view)
 	settings := view.Settings()
 	if orders := h.ordersEndingLostWork(view); orders != nil {
@@ -380,13 +380,13 @@ func endedJobs(view *fsm.View, ids []uint32) []uint32 {
 }
 
 // releasedJobs returns the jobs among ids that neither run on a node nor keep it, so that it may delete their local directories.
-func releasedJobs(node *apiv1.Node, ids []uint32) (released []uint32) {
+func releasedJobs(view *fsm.View, node *apiv1.Node, ids []uint32) (released []uint32) {
 	for _, id := range ids[:min(len(ids), maxImageJobs)] {
 		isJobs := func(owner uint64) bool {
 			job, _ := state.UnpackAttempt(owner)
 			return job == id
 		}
-		if !slices.ContainsFunc(node.GetOwners(), isJobs) {
+		if !slices.ContainsFunc(node.GetOwners(), isJobs) && !fsm.MayNeedLocalDirs(view, id) {
 			released = append(released, id)
 		}
 	}
