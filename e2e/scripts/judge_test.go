@@ -20,12 +20,18 @@ type outcome struct {
 	record string
 	// starts counts the starts of the script, in all its jobs.
 	starts int
-	// hasFinished is set if the script has reached its end, and its last job has completed.
+	// hasFinished is set if the script has reached its end, and its last job has ended as the script intends.
 	hasFinished bool
+	// hasSucceeded is set if its last job has completed, or an afterok successor has run.
+	hasSucceeded bool
+	// isFollowed is set if an afterany successor has run.
+	isFollowed bool
 	// results has the final weights and the scores, by their names.
 	results map[string]string
 	// harms says which sound files were lost or misdirected.
 	harms []string
+	// resumedNaN lists the trainings that have loaded a save with NaN.
+	resumedNaN []string
 	// traces are the names of all files, and the lines of the output without their numbers.
 	traces []string
 }
@@ -37,12 +43,14 @@ type entry struct {
 	path, content   string
 }
 
-// readOutcome reads the directory of a run. kept is the number of saves in the job's declared retention, or 0.
-func readOutcome(dir fs.FS, hasCompleted bool, kept int) outcome {
-	record, _ := fs.ReadFile(dir, "record") // It is missing if the script never started.
+// readOutcome reads the directory of a run by one of its records. kept is the number of saves in the job's declared retention, or 0.
+func readOutcome(dir fs.FS, recordName string, isOver bool, kept int) outcome {
+	record, _ := fs.ReadFile(dir, recordName) // It is missing if the script never started.
 	o := outcome{record: string(record), results: map[string]string{}, traces: readTraces(dir)}
 	sound := map[string]entry{} // The files that the program has left in place, by their paths.
 	hasDiverged := map[string]bool{}
+	highest := map[string]int{} // The highest step of which a training has had a sound save.
+	var rollback entry          // The rollback that the next start must follow.
 	for line := range strings.Lines(o.record) {
 		var e entry
 		_, _ = fmt.Sscan(line, &e.event, &e.training, &e.step, &e.path, &e.content) // The script's lines have only the event.
@@ -50,13 +58,21 @@ func readOutcome(dir fs.FS, hasCompleted bool, kept int) outcome {
 		case "began":
 			o.starts++
 		case "ended":
-			o.hasFinished = hasCompleted
+			o.hasFinished = isOver
 		case "result":
 			o.results[e.training+"/"+e.path] = e.content
 		case "saved", "pointed":
 			if e.content != nan {
 				sound[e.path] = e
+				highest[e.training] = max(highest[e.training], e.step)
 			}
+		case "has":
+			if e.step < highest[e.training] {
+				o.harms = append(o.harms, fmt.Sprintf("%s has lost its step %d", e.training, highest[e.training]))
+			}
+		case "rolled-back":
+			rollback = e
+			maps.DeleteFunc(sound, func(_ string, save entry) bool { return save.step > e.step })
 		case "removed":
 			delete(sound, e.path)
 		case "diverged":
@@ -64,6 +80,13 @@ func readOutcome(dir fs.FS, hasCompleted bool, kept int) outcome {
 		case "overlapped":
 			o.harms = append(o.harms, e.training+" ran twice at once")
 		case "resumed":
+			if e.content == nan && e.step > 0 {
+				o.resumedNaN = append(o.resumedNaN, e.training)
+			}
+			if rollback.step > 0 && e.step != rollback.step {
+				o.harms = append(o.harms, fmt.Sprintf("%s resumed from step %d after a rollback to %d", e.training, e.step, rollback.step))
+			}
+			rollback = entry{}
 			// The last save before a NaN may be doubted.
 			if skipped := countLaterSaves(sound, e); skipped > 1 || skipped == 1 && !hasDiverged[e.training] {
 				o.harms = append(o.harms, fmt.Sprintf("%s resumed from step %d, although a later save was sound", e.training, e.step))
@@ -106,7 +129,9 @@ var varying = regexp.MustCompile(`\d+|srun: (Job \d+ step creation|Step created)
 func readTraces(dir fs.FS) []string {
 	var traces []string
 	_ = fs.WalkDir(dir, ".", func(path string, _ fs.DirEntry, _ error) error { // It returns only this function's errors.
-		traces = append(traces, "the file "+path)
+		if !strings.HasPrefix(path, "backup/neighbour") { // The copy depends on how far the neighbour has got.
+			traces = append(traces, "the file "+path)
+		}
 		return nil
 	})
 	output, _ := fs.ReadFile(dir, "output") // It is missing if the script never started.
@@ -120,7 +145,7 @@ func readTraces(dir fs.FS) []string {
 // findWorse says in which ways a run with --auto-resume is worse than the same run with --requeue. right has the results of
 // the undisturbed run with --requeue.
 func findWorse(auto, plain outcome, right map[string]string) []string {
-	worse := without(auto.harms, plain.harms)
+	var worse []string
 	for _, name := range slices.Sorted(maps.Keys(right)) {
 		got, other, want := auto.results[name], plain.results[name], right[name]
 		switch isOtherWrong := other != "" && other != want; {
@@ -132,8 +157,14 @@ func findWorse(auto, plain outcome, right map[string]string) []string {
 		}
 	}
 	// It is better to stop than to finish with a wrong result.
-	if plain.hasFinished && maps.Equal(plain.results, right) && !auto.hasFinished {
+	if !plain.hasFinished || !maps.Equal(plain.results, right) {
+		return worse
+	}
+	if !auto.hasFinished {
 		worse = append(worse, "it has stopped, although it finishes with --requeue")
+	}
+	if plain.isFollowed && !auto.isFollowed {
+		worse = append(worse, "its afterany successor has not run")
 	}
 	return worse
 }

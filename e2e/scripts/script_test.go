@@ -23,18 +23,28 @@ type script struct {
 	// launch is the command of that function, and flags are its options. afterLaunch are lines that go by its $code.
 	launch             string
 	flags, afterLaunch []string
+	// afterNotice is a line that precedes those.
+	afterNotice string
 	// soundTrainings are those that end well if nothing disturbs them.
 	soundTrainings []string
+	// lastTraining is the one that the script runs last.
+	lastTraining string
 
 	// options go with --auto-resume. kept is the value of --checkpoint-keep among them, or 0.
 	options []string
 	kept    int
+	// sharedOptions go with --requeue too.
+	sharedOptions []string
+	// neighbour is the command of another job in the same directory, if there is one.
+	neighbour string
+	// logFormat is that of a training's lines.
+	logFormat string
 	// hidesNaN is set if neither the log nor the weights can show a NaN.
 	hidesNaN bool
 	// declarations are the lines of a policy file that the script may need.
 	declarations []string
-	// fault is the value of $FAULT in a disturbed run.
-	fault string
+	// fault is what a disturbed run meets.
+	fault fault
 
 	random *rand.Rand
 }
@@ -48,7 +58,9 @@ func compose(seed uint64) *script {
 	s.chooseOutput()
 	s.chooseWait()
 	s.chooseOptions()
+	s.chooseProtocol()
 	s.chooseFault()
+	s.chooseCompany()
 	return s
 }
 
@@ -70,6 +82,8 @@ func (s *script) sometimes(n int, trait string) bool {
 
 func (s *script) has(trait string) bool { return slices.Contains(s.traits, trait) }
 
+func (s *script) hasAny(traits ...string) bool { return slices.ContainsFunc(traits, s.has) }
+
 func (s *script) declare(line string) {
 	if !slices.Contains(s.declarations, line) {
 		s.declarations = append(s.declarations, line)
@@ -87,18 +101,22 @@ func (s *script) chooseShell() {
 	if s.sometimes(4, "tee") {
 		s.launch += " 2>&1 | tee -a train.log"
 	}
+	if s.sometimes(6, "set -x") {
+		s.prologue = append(s.prologue, "set -x", ": 'after RuntimeError: CUDA error: out of memory, halve the batch'")
+	}
 }
 
 func (s *script) chooseTrainings() {
-	switch s.pick("", "stages", "sweep") {
+	switch s.pick("", "", "stages", "sweep") {
 	case "":
-		s.soundTrainings, s.body = []string{"model"}, []string{"run --name model"}
+		s.soundTrainings, s.body, s.lastTraining = []string{"model"}, []string{"run --name model"}, "model"
 	case "stages":
 		first := "run --name pre"
 		if s.sometimes(2, "stage marker") {
 			first = "if [ ! -e pre.done ]; then run --name pre && touch pre.done || exit; fi"
 		}
 		s.soundTrainings, s.body = []string{"pre", "sft"}, []string{first, "run --name sft --base pre"}
+		s.lastTraining = "sft"
 	case "sweep":
 		s.chooseSweep()
 	}
@@ -106,6 +124,7 @@ func (s *script) chooseTrainings() {
 
 func (s *script) chooseSweep() {
 	trials := []string{"low", "mid", "high"}
+	s.lastTraining = "high"
 	bad, call := s.oneOf(trials...), "run --name $trial"
 	kind := s.pick("", "diverging trial", "diverging trial", "oversized trial")
 	switch kind {
@@ -199,10 +218,13 @@ func (s *script) chooseSaves() {
 func (s *script) chooseOutput() {
 	format := s.oneOf("step: {step}  loss: {loss}", "iter {step}: loss {loss}, time 75.00ms", "step {step}/40 | loss {loss} | lr 3e-4",
 		`{"step": {step}, "train/loss": {loss}}`, "[rank0] global_step={step} train_loss={loss}", "finished batch {step}")
-	if s.sometimes(5, "two counters") {
+	if s.sometimes(6, "stops early") {
+		format = "step {step}/80 loss {loss}"
+	} else if s.sometimes(5, "two counters") {
 		format = "update {step} | loss {loss}"
 		s.flags = append(s.flags, "--samples-per-step", "2048")
 	}
+	s.logFormat = format
 	s.hidesNaN = !strings.Contains(format, "{loss}") && !s.has("trainer")
 	s.flags = append(s.flags, "--log", "'"+format+"'")
 	if s.sometimes(5, "overflow") {
@@ -221,6 +243,9 @@ func (s *script) chooseOutput() {
 			"srun hostname",
 			"tail -n 3 train.log 2>/dev/null || true"))
 	}
+	if s.sometimes(6, "replays a log") {
+		s.prologue = append(s.prologue, s.replayDivergedRun())
+	}
 	if s.sometimes(2, "postscript") {
 		s.epilogue = append(s.epilogue, s.oneOf(
 			"srun cp -a out backup",
@@ -228,6 +253,15 @@ func (s *script) chooseOutput() {
 			"echo 'baseline: step 5000 loss nan'",
 			"grep -h 40 train.log 2>/dev/null || true"))
 	}
+}
+
+// replayDivergedRun returns a command that prints the log of an earlier run, which ends in NaN.
+func (s *script) replayDivergedRun() string {
+	line := strings.NewReplacer("{step}", "%d", "{loss}", "%s").Replace(s.logFormat)
+	if !strings.Contains(s.logFormat, "{loss}") {
+		line += " %.0s"
+	}
+	return fmt.Sprintf(`{ printf '%[1]s\n' $(seq -f '%%g 2.5' 1 9); printf '%[1]s\n' $(seq -f '%%g nan' 10 39); } > old.log; cat old.log`, line)
 }
 
 func (s *script) chooseWait() {
@@ -262,27 +296,16 @@ func (s *script) chooseOptions() {
 	}
 }
 
-func (s *script) chooseFault() {
-	kind := s.oneOf("crash", "torn-save", "nan", "nan", "requeue", "kill", "kill-in-save")
-	step := 10 * s.random.IntN(4)
-	if strings.HasSuffix(kind, "-save") {
-		step += 10
-	} else {
-		step += 3 + s.random.IntN(6) // It is clear then which saves precede the fault.
-	}
-	s.fault = fmt.Sprint(kind, " ", s.oneOf(s.soundTrainings...), " ", step)
-}
-
 // text returns the script. The options are in its header, so that a successor has them too.
 func (s *script) text(options []string) string {
 	return strings.Join(slices.Concat(
 		[]string{"#!/bin/bash", "#SBATCH " + strings.Join(options, " "), "echo began >> record", "export SUPERVISOR=$PPID"},
 		s.prologue,
-		[]string{"flags=(" + strings.Join(s.flags, " ") + ")", "run() {", "code=0", s.launch + " || code=$?"},
+		[]string{"flags=(" + strings.Join(s.flags, " ") + ")", "run() {", "code=0", s.launch + " || code=$?", s.afterNotice},
 		s.afterLaunch,
 		[]string{"return $code", "}"},
 		s.body,
 		s.epilogue,
-		[]string{"echo ended >> record\n"},
+		[]string{"echo ended >> record", s.gate()},
 	), "\n")
 }

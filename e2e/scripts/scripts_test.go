@@ -54,7 +54,7 @@ func (s *summary) note(remark string, seed uint64) {
 	s.seeds[remark] = append(s.seeds[remark], seed)
 }
 
-func TestNoScriptIsWorseOffWithAutoResume(t *testing.T) {
+func TestScriptsAreSafeAndNoWorseOffWithAutoResume(t *testing.T) {
 	seeds, site := chooseSeeds(t), startSite(t)
 	all := summary{seeds: map[string][]uint64{}}
 	var group errgroup.Group // The seeds mostly wait, so -parallel would allow too few.
@@ -79,33 +79,41 @@ func TestNoScriptIsWorseOffWithAutoResume(t *testing.T) {
 func compare(t *testing.T, site site, seed uint64, note func(remark string)) {
 	script := compose(seed)
 	t.Logf("%s; the fault is %q", strings.Join(script.traits, ", "), script.fault)
-	autoResume := append([]string{"--auto-resume"}, script.options...)
 	defer func() {
 		if t.Failed() {
-			t.Logf("repeat it with: MUSTER_SEEDS=%d go test -tags integration -count 1 -v ./e2e/scripts\n%s", seed, script.text(autoResume))
+			t.Logf("repeat it with: MUSTER_SEEDS=%d go test -tags integration -count 1 -v ./e2e/scripts\n%s", seed, script.text(script.options))
 		}
 	}()
-	submit := func(name, fault, policy string, options ...string) *run {
-		return site.submit(t, fmt.Sprint(seed, "-", name), script, fault, policy, options...)
+	submit := func(name, mode string, f fault, policy string) *run {
+		return site.submit(t, submission{name: fmt.Sprint(seed, "-", name), script: script, mode: mode, fault: f, policy: policy})
 	}
-	plain, auto := submit("plain", "", "", "--requeue"), submit("auto", "", "", autoResume...)
-	plainHit, autoHit := submit("plain-hit", script.fault, "", "--requeue"), submit("auto-hit", script.fault, "", autoResume...)
-	observed := submit("observed", "", "", append([]string{"--auto-resume=observe"}, script.options...)...)
+	plain, plainHit := submit("plain", requeueMode, fault{}, ""), submit("plain-hit", requeueMode, script.fault, "")
+	auto, autoHit := submit("auto", protectedMode, fault{}, ""), submit("auto-hit", protectedMode, script.fault, "")
+	observed := submit("observed", observedMode, fault{}, "")
 	await(plain, auto, plainHit, autoHit, observed)
 
-	if !plain.hasFinished || len(plain.harms) > 0 || !strings.Contains(plainHit.record, "\nfault ") {
+	if !plain.hasFinished || len(plain.harms) > 0 && !script.has("ignores its saves") || !strings.Contains(plainHit.record, "\nfault ") {
 		t.Fatalf("with --requeue the script must finish unharmed, and meet its fault: %v\n%s", plain.harms, plain.describe())
 	}
 	if differences := findDifferences(observed.outcome, plain.outcome); len(differences) > 0 {
 		t.Errorf("--auto-resume=observe is not like --requeue: %s\n%s", strings.Join(differences, "; "), observed.describe())
 	}
 
+	judgeRules := func(r *run) {
+		if violations := r.findViolations(plain.results); len(violations) > 0 {
+			t.Errorf("%s violates a rule: %s\n%s", r.name, strings.Join(violations, "; "), r.describe())
+		}
+	}
+	judgeRules(auto)
+	judgeRules(autoHit)
 	isWorse := func(auto, other *run) bool { return len(findWorse(auto.outcome, other.outcome, plain.results)) > 0 }
 	if (isWorse(auto, plain) || isWorse(autoHit, plainHit)) && len(script.declarations) > 0 {
 		note("need " + strings.Join(script.declarations, " and "))
 		policy := strings.Join(script.declarations, "\n") + "\n"
-		auto, autoHit = submit("declared", "", policy, autoResume...), submit("declared-hit", script.fault, policy, autoResume...)
+		auto, autoHit = submit("declared", protectedMode, fault{}, policy), submit("declared-hit", protectedMode, script.fault, policy)
 		await(auto, autoHit)
+		judgeRules(auto)
+		judgeRules(autoHit)
 	}
 	for _, pair := range [][2]*run{{auto, plain}, {autoHit, plainHit}} {
 		if worse := findWorse(pair[0].outcome, pair[1].outcome, plain.results); len(worse) > 0 {
@@ -115,6 +123,12 @@ func compare(t *testing.T, site site, seed uint64, note func(remark string)) {
 
 	if needless := auto.starts - plain.starts; needless > 0 {
 		note(fmt.Sprintf("have %d needless restarts when undisturbed", needless))
+	}
+	if autoHit.isHeld() {
+		note("are held after the fault " + script.fault.kind)
+	}
+	if script.expect(nil, script.fault, autoHit.policy).isBlind {
+		note("hide their fault from Muster")
 	}
 	if isWorse(plainHit, autoHit) {
 		note("get past their fault better with --auto-resume")

@@ -30,7 +30,7 @@ func linkTo(target string) *fstest.MapFile {
 	return &fstest.MapFile{Data: []byte(target), Mode: fs.ModeSymlink}
 }
 
-func TestTheJudgeFindsWhatIsWorseAndNothingElse(t *testing.T) {
+func TestTheJudgeFindsWhatIsWrongOrWorseAndNothingElse(t *testing.T) {
 	loseOldest := func(dir fstest.MapFS) { delete(dir, "out/10/trainer_state.json") }
 	loseNewest := func(dir fstest.MapFS) { delete(dir, "out/20") }
 	misdirect := func(dir fstest.MapFS) { dir["out/best"] = linkTo("20") }
@@ -39,13 +39,21 @@ func TestTheJudgeFindsWhatIsWorseAndNothingElse(t *testing.T) {
 	for name, c := range map[string]struct {
 		auto, plain fstest.MapFS
 		isHeld      bool
+		isBlind     bool
 		kept        int
 		want        string
 	}{
 		"the same":               {auto: right, plain: right},
 		"a harmless restart":     {auto: imitate("began\nresumed a 20 - w20\n" + rightEnd), plain: right},
 		"a lost save":            {auto: imitate(rightEnd, loseNewest), plain: right, want: "out/20 no longer"},
-		"a loss in both":         {auto: imitate(rightEnd, loseNewest), plain: imitate(rightEnd, loseNewest)},
+		"a loss in both":         {auto: imitate(rightEnd, loseNewest), plain: imitate(rightEnd, loseNewest), want: "out/20 no longer"},
+		"an overwritten best":    {auto: imitate("has a 10 - -\n" + rightEnd), plain: right, want: "has lost its step 20"},
+		"a kept best":            {auto: imitate("has a 20 - -\n" + rightEnd), plain: right},
+		"a rollback":             {auto: imitate("rolled-back a 10\nresumed a 10 - w10\n"+rightEnd, loseNewest), plain: right},
+		"an ignored rollback":    {auto: imitate("rolled-back a 10\nresumed a 20 - w20\n" + rightEnd), plain: right, want: "after a rollback"},
+		"a start from NaN":       {auto: imitate("resumed a 30 - nan\n" + rightEnd), plain: right, want: "from a save with NaN"},
+		"success in both":        {auto: stopped, plain: stopped, want: "counts as a success"},
+		"a hidden NaN in both":   {auto: wrong, plain: wrong, isBlind: true},
 		"own retention":          {auto: imitate("removed a 0 out/20 -\n"+rightEnd, loseNewest), plain: right},
 		"a NaN save is gone":     {auto: imitate("saved a 30 out/30 nan\n" + rightEnd), plain: right},
 		"declared retention":     {auto: imitate(unlinked+rightEnd, loseOldest), plain: right, kept: 1},
@@ -59,14 +67,16 @@ func TestTheJudgeFindsWhatIsWorseAndNothingElse(t *testing.T) {
 		"an overlap":             {auto: imitate("overlapped a 0 - -\n" + rightEnd), plain: right, want: "twice at once"},
 		"wrong, not right":       {auto: wrong, plain: right, want: "is nan instead of w20"},
 		"wrong, not stopped":     {auto: wrong, plain: stopped, want: "is nan instead of w20"},
-		"wrong in both":          {auto: wrong, plain: wrong},
-		"stopped, not wrong":     {auto: stopped, plain: wrong},
-		"stopped in both":        {auto: stopped, plain: stopped},
+		"wrong in both":          {auto: wrong, plain: wrong, want: "counts as a success"},
+		"stopped, not wrong":     {auto: stopped, plain: wrong, isHeld: true},
+		"stopped in both":        {auto: stopped, plain: stopped, isHeld: true},
 		"a missing result":       {auto: imitate("ended\n"), plain: right, want: "a/model is missing"},
 		"held after its end":     {auto: right, plain: right, isHeld: true, want: "it has stopped"},
 	} {
-		auto, plain := readOutcome(c.auto, !c.isHeld, c.kept), readOutcome(c.plain, true, 0)
-		got := strings.Join(findWorse(auto, plain, readOutcome(right, true, 0).results), "; ")
+		auto, plain := readOutcome(c.auto, "record", !c.isHeld, c.kept), readOutcome(c.plain, "record", true, 0)
+		auto.hasSucceeded = !c.isHeld
+		e := expectation{right: readOutcome(right, "record", true, 0).results, sound: []string{"a"}, isBlind: c.isBlind}
+		got := strings.Join(append(findWorse(auto, plain, e.right), findViolations(auto, e)...), "; ")
 		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%s: the judge says %q, want %q", name, got, c.want)
 		}
@@ -84,9 +94,17 @@ func TestTheJudgeFindsEveryTraceOfAnObserver(t *testing.T) {
 		"out/20 no longer has step 20":  imitate(rightEnd, write("out/20", "w10")),
 		"its record or its end differs": imitate("began\n" + rightEnd),
 	} {
-		differences := findDifferences(readOutcome(observed, true, 0), readOutcome(imitate(rightEnd), true, 0))
+		differences := findDifferences(readOutcome(observed, "record", true, 0), readOutcome(imitate(rightEnd), "record", true, 0))
 		if got := strings.Join(differences, "; "); got != want {
 			t.Errorf("the judge says %q, want %q", got, want)
+		}
+	}
+}
+
+func TestTheJudgeFindsAnEvaluationOfOtherWeights(t *testing.T) {
+	for output, isWrong := range map[string]bool{"read 20 told 20\n": false, "read 20 told \n": false, "read 30 told 20\n": true, "": true} {
+		if got := findMisreading(output); len(got) > 0 != isWrong {
+			t.Errorf("%q: the judge says %q", output, got)
 		}
 	}
 }

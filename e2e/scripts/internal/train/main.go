@@ -1,4 +1,4 @@
-// Command train stands in for a training program. It knows nothing of Muster, and takes almost no processor time.
+// Command train stands in for a training program. It takes almost no processor time, and by default knows nothing of Muster.
 //
 // Its weights are a hash of the base model and of all steps, so a run that resumes correctly ends with the weights of an
 // undisturbed one. It appends what it does to the file "record", as lines of "EVENT TRAINING STEP PATH CONTENT".
@@ -36,6 +36,7 @@ const (
 
 var (
 	name = flag.String("name", "", "the training, which saves in out/NAME")
+	book = flag.String("record", "record", "the file of its record")
 	base = flag.String("base", "", "start from the newest save of this training")
 
 	layout    = flag.String("layout", "trainer", "trainer, numbered or overwritten")
@@ -45,6 +46,13 @@ var (
 	uploads   = flag.Bool("upload", false, "move each save to a bucket, and resume from there")
 	fallsBack = flag.Bool("fall-back", false, "load an older save if the newest is torn")
 	perStep   = flag.Int("samples-per-step", 1, "number the saves by samples")
+	ignores   = flag.Bool("ignore-saves", false, "begin anew at every start")
+	lingers   = flag.Duration("linger", 0, "pause in the middle of the last save")
+
+	obeys        = flag.Bool("obey-notice", false, "save and exit with 0 once the notice file exists")
+	loadsNamed   = flag.Bool("load-named", false, "resume from the save that Muster names")
+	savesLocally = flag.Bool("local", false, "commit local checkpoints between the saves")
+	evaluates    = flag.Bool("evaluate", false, "evaluate the save that Muster names, instead of training")
 
 	format     = flag.String("log", "", "the log line, with {step} and {loss}")
 	aside      = flag.String("also-print", "", "a line that follows each save")
@@ -67,22 +75,28 @@ type state struct {
 func main() {
 	log.SetFlags(0)
 	flag.Parse()
+	if *evaluates {
+		evaluate()
+		return
+	}
 	check(os.MkdirAll(directoryOf(*name), 0o755))
 	noteOverlap()
 	terminated := make(chan os.Signal, 1)
 	if *savesOnEnd {
 		signal.Notify(terminated, syscall.SIGTERM)
 	}
+	if *obeys {
+		go watchNotices(terminated)
+	}
 
 	s := resume()
-	record("resumed", s.step, "-", s.weights)
 	for s.step < lastStep {
 		s = train(s)
 		pause := quickStep
 		if s.weights == nan {
 			pause = slowStep
 		}
-		if strikes("requeue", s.step) { // The test requeues the job when it sees the fault in the record.
+		if isUsersTurn(s) {
 			pause = time.Hour
 		}
 		select {
@@ -101,9 +115,21 @@ func main() {
 }
 
 func resume() state {
-	if s, isFound := loadNewest(*name); isFound {
-		return s
+	if *ignores {
+		return begin()
 	}
+	s, isFound := loadOffered()
+	if !isFound {
+		s, isFound = loadNewest(*name)
+	}
+	if !isFound {
+		s = begin()
+	}
+	record("resumed", s.step, "-", s.weights)
+	return s
+}
+
+func begin() state {
 	if *base == "" {
 		return state{weights: mix("", *name)}
 	}
@@ -124,7 +150,7 @@ func train(s state) state {
 		killSupervisor()
 	case isBadStep && *name == *oversized:
 		crash("torch.OutOfMemoryError: CUDA out of memory. Tried to allocate 2.00 GiB")
-	case isBadStep && *name == *diverging, strikes("nan", s.step):
+	case isBadStep && *name == *diverging, strikes("nan", s.step), strikes("inherited-nan", s.step):
 		s.weights = nan
 		record("diverged", s.step, "-", nan)
 	}
@@ -143,6 +169,9 @@ func finishStep(s state) {
 		if *aside != "" {
 			fmt.Println(*aside)
 		}
+	}
+	if *savesLocally && s.step%saveInterval == localInterval {
+		saveLocally(s)
 	}
 	if *uploads && s.step%saveInterval == 2 {
 		upload()
@@ -180,13 +209,33 @@ func noteOverlap() {
 	}
 }
 
-// strikes reports whether $FAULT, which is "KIND TRAINING STEP", is due. A fault strikes once.
+// isFault compares with $FAULT, which is "KIND TRAINING STEP".
+func isFault(kind string, step int) bool {
+	return os.Getenv("FAULT") == fmt.Sprint(kind, " ", *name, " ", step)
+}
+
+// strikes reports whether the fault is due. A fault strikes once.
 func strikes(kind string, step int) bool {
-	if os.Getenv("FAULT") != fmt.Sprint(kind, " ", *name, " ", step) || os.Mkdir("struck", 0o755) != nil {
+	if !isFault(kind, step) || os.Mkdir("struck", 0o755) != nil {
 		return false
 	}
 	record("fault", step, "-", kind)
 	return true
+}
+
+// isUsersTurn reports whether the program waits for what the test does to its job, and asks for that in the record.
+func isUsersTurn(s state) bool {
+	for _, act := range []string{"requeue", "drain", "resubmit", "roll-back"} {
+		if strikes(act, s.step) {
+			record("awaits", s.step, "-", act)
+			return true
+		}
+	}
+	hasLeftNaN := isFault("inherited-nan", s.step-saveInterval) && os.Mkdir("left", 0o755) == nil
+	if hasLeftNaN {
+		record("awaits", s.step, "-", "resubmit")
+	}
+	return hasLeftNaN
 }
 
 // killSupervisor stands in for the death of a node, which the other jobs there would not survive. The script names its own
@@ -201,7 +250,7 @@ func killSupervisor() {
 }
 
 func record(event string, step int, path, content string) {
-	file, err := os.OpenFile("record", os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+	file, err := os.OpenFile(*book, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	check(err)
 	_, err = fmt.Fprintln(file, event, *name, step, path, content)
 	check(err)

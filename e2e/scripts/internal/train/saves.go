@@ -3,11 +3,13 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 )
 
 // This file has what the program does with its saves. Each removal is recorded before it happens, and each write afterwards.
@@ -71,7 +73,7 @@ func loadNewest(training string) (s state, isFound bool) {
 
 func save(s state) {
 	path := pathOf(*name, fmt.Sprint(s.step**perStep))
-	if *layout == "overwritten" {
+	if *layout == "overwritten" && !*ignores {
 		keepBackup(path)
 	}
 	record("removed", s.step, path, "-")
@@ -82,8 +84,14 @@ func save(s state) {
 		if strikes("kill-in-save", s.step) {
 			killSupervisor()
 		}
+		if s.step == lastStep {
+			time.Sleep(*lingers)
+		}
 	})
 	record("saved", s.step, path, s.weights)
+	if *ignores {
+		record("has", findHighestStep(), "-", "-")
+	}
 
 	switch *pointer {
 	case "link":
@@ -101,6 +109,17 @@ func save(s state) {
 	if *keep > 0 {
 		prune()
 	}
+}
+
+// findHighestStep looks at every file below the working directory, hidden ones too, for the best state that a person could recover.
+func findHighestStep() (highest int) {
+	check(filepath.WalkDir(".", func(path string, _ fs.DirEntry, _ error) error {
+		if s, isWhole := load(path); isWhole && s.weights != nan {
+			highest = max(highest, s.step)
+		}
+		return nil
+	}))
+	return highest
 }
 
 func link(path, target string, s state) {

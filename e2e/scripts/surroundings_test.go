@@ -1,0 +1,106 @@
+//go:build integration
+
+package scripts
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// This file chooses what surrounds a script: its use of Muster's protocol, its fault, and other jobs.
+
+// fault is what happens to one training at one step. The zero value is an undisturbed run.
+type fault struct {
+	kind, training string
+	step           int
+}
+
+// String returns the value of $FAULT.
+func (f fault) String() string { return fmt.Sprint(f.kind, " ", f.training, " ", f.step) }
+
+// continuesItself reports whether the script gets past an early end of its program.
+func (s *script) continuesItself() bool { return len(s.afterLaunch) > 0 }
+
+func (s *script) isChain() bool { return s.hasAny("chain", "chain in advance") }
+
+// isSimple reports whether there is one training, which only Muster starts again. Muster names one save for each attempt.
+func (s *script) isSimple() bool { return !s.hasAny("stages", "sweep") && !s.continuesItself() }
+
+func (s *script) chooseProtocol() {
+	if !s.isSimple() || s.has("uploader") {
+		return
+	}
+	switch s.pick("", "loads the named save", "local checkpoints", "ignores its saves") {
+	case "loads the named save":
+		s.flags = append(s.flags, "--load-named")
+	case "local checkpoints":
+		s.flags = append(s.flags, "--local")
+		s.sharedOptions = append(s.sharedOptions, "--local-dir=10M")
+	case "ignores its saves":
+		s.flags = append(s.flags, "--ignore-saves")
+	}
+}
+
+func (s *script) chooseFault() {
+	kinds := []string{"crash", "crash", "torn-save", "nan", "nan", "requeue", "kill", "kill-in-save", "drain", "resubmit"}
+	keepsAllSaves := !s.hasAny("overwritten", "uploader", "own retention", "declared retention")
+	if s.isSimple() && keepsAllSaves && !s.hasAny("no directory", "ignores its saves") {
+		if !s.has("two counters") {
+			kinds = append(kinds, "roll-back", "roll-back", "roll-back")
+		}
+		kinds = append(kinds, "inherited-nan", "inherited-nan", "inherited-nan")
+	}
+	// It is clear which saves precede a fault between them.
+	s.fault = fault{kind: s.oneOf(kinds...), training: s.oneOf(s.soundTrainings...), step: 10*s.random.IntN(4) + 3 + s.random.IntN(6)}
+	switch s.fault.kind {
+	case "torn-save", "kill-in-save":
+		s.fault.step += 10 - s.fault.step%10
+	case "roll-back", "inherited-nan":
+		s.fault.step = 20 + s.fault.step%10
+	case "drain":
+		s.flags = append(s.flags, "--obey-notice")
+		s.afterNotice = `if [ -e "$MUSTER_NOTICE_FILE" ]; then exit 0; fi`
+	}
+	if s.isResubmitted() && !s.has("no directory") {
+		s.sometimes(2, "from-job")
+	}
+}
+
+func (s *script) isResubmitted() bool {
+	return slices.Contains([]string{"resubmit", "inherited-nan"}, s.fault.kind)
+}
+
+func (s *script) chooseCompany() {
+	if kind := s.pick("", "", "", "", "neighbour", "diverging neighbour"); kind != "" {
+		// Its saves have higher numbers than the script's, and the last is half written for a while.
+		s.neighbour = fmt.Sprintf("srun train %s --name neighbour --record %s --samples-per-step 4096 --linger 8s --log '%s'",
+			s.layoutFlag(), neighbourRecord, s.logFormat)
+		if kind == "diverging neighbour" {
+			s.neighbour += " --diverging neighbour"
+		}
+	}
+	s.sometimes(4, "evaluations")
+	if !s.isChain() && !s.isResubmitted() {
+		s.sometimes(2, "successors")
+		s.sometimes(8, "quality gate")
+	}
+}
+
+func (s *script) layoutFlag() string {
+	return "--layout " + s.flags[slices.Index(s.flags, "--layout")+1]
+}
+
+// gate returns the script's last line.
+func (s *script) gate() string {
+	if s.has("quality gate") {
+		return "echo 'the score 0.61 is below the threshold'; exit 1\n"
+	}
+	return ""
+}
+
+// evaluation returns the script of --evaluate. It opens its save only after the training has made further ones.
+func (s *script) evaluation(name string) string {
+	return fmt.Sprintf("#!/bin/bash\n#SBATCH --job-name=%s --output=evaluation-%%j --mem=100M\nsleep 2\ntrain %s --evaluate\n",
+		name, strings.Join(s.flags, " "))
+}
