@@ -183,7 +183,7 @@ func (a *Agent) prepare(ctx context.Context, s *step) (*run.Handle, error) {
 	if err := a.checkpoints.MakeLocalDir(order, rights.User{UID: who.uid, GID: who.gid}); err != nil {
 		return nil, err
 	}
-	if src.workDirAbsent {
+	if src.filesFallBack {
 		if err := a.renameFiles(s, src); err != nil {
 			return nil, err
 		}
@@ -268,7 +268,7 @@ type source struct {
 	scriptBlob, environmentBlob, workDir string
 	stdinPath, stdoutPath, stderrPath    string
 	openAppend, openTruncate             bool
-	batch, workDirAbsent                 bool
+	batch, filesFallBack                 bool
 	umask                                uint32
 	options                              *apiv1.TaskOptions
 }
@@ -331,9 +331,9 @@ func (a *Agent) renameFiles(s *step, src source) error {
 	return writeStep(s.dir, s.record)
 }
 
-// dir is where relative names begin: the working directory, or /tmp if that does not exist, where the tasks then run.
+// dir is where relative names begin: the working directory, or below keptWorkDirLevel /tmp if that does not exist.
 func (s source) dir() string {
-	if s.workDirAbsent || s.workDir == "" {
+	if s.filesFallBack || s.workDir == "" {
 		return "/tmp"
 	}
 	return s.workDir
@@ -423,7 +423,7 @@ func (a *Agent) plan(s *step, src source, who account, l *binding.Layout, in env
 		Label: label(s.key, s.id), Node: a.cfg.Spec.GetName(), Uid: who.uid, Gid: who.gid, Groups: who.groups, Umask: src.umask, WorkDir: src.workDir,
 		TimeLimitMs: uint64(limit / time.Millisecond), Warnings: warnings, KillGraceMs: order.GetKillGraceS() * 1000,
 		StopsItself: order.GetStopsItself(), KillOnBadExit: src.options.GetKillOnBadExit(), Cookie: s.record.GetCookie(),
-		BootId: a.kernelBoot, TaskProgramTimeoutMs: a.taskProgramTimeoutMS(),
+		BootId: a.kernelBoot, TaskProgramTimeoutMs: a.taskProgramTimeoutMS(), NeedsWorkDir: needsWorkDir(order, src.workDir),
 	}
 	s.toldLimit = limit
 	if order.GetStopsItself() {

@@ -109,7 +109,7 @@ func (a *Agent) awaitStepStorage(ctx context.Context, order *nodev1.DesiredAttem
 	return err
 }
 
-// checkStepStorage checks the directories that a step needs, and notes in src whether its working directory is absent. It runs after
+// checkStepStorage checks the directories that a step needs, and notes in src whether its files fall back on /tmp. It runs after
 // the prolog, which may mount file systems.
 func (a *Agent) checkStepStorage(ctx context.Context, order *nodev1.DesiredAttempt, src *source) error {
 	request, err := a.storageRequest(order)
@@ -125,7 +125,7 @@ func (a *Agent) checkStepStorage(ctx context.Context, order *nodev1.DesiredAttem
 	if err != nil {
 		return err
 	}
-	src.workDirAbsent = workDir.Absent()
+	src.filesFallBack = workDir.Absent() && order.GetFeatureLevel() < keptWorkDirLevel
 	dirs := a.paths.fileDirs(order, *src)
 	switch {
 	case attemptPrepares:

@@ -156,6 +156,8 @@ func (p *prepared) fill(plan *supervisorv1.StepPlan) *fault {
 		return openFault("working directory", p.workDir, err)
 	} else if err != nil && len(plan.GetContainers()) > 0 { // Containers have working directories of their own.
 		p.workDir = fallbackDir
+	} else if err != nil && plan.GetNeedsWorkDir() {
+		return openFault("working directory", p.workDir, err)
 	} else if err != nil {
 		p.sentence = fmt.Sprintf("The working directory %s cannot be entered (%s); %s is used instead.",
 			plan.GetWorkDir(), errnoText(err), fallbackDir)
