@@ -63,5 +63,9 @@ func Preview(v *View, c *logv1.Configure) (*View, *apiv1.ErrorDetail) {
 }
 
 func (m *Machine) changeReservation(c *logv1.ChangeReservation) *logv1.Result {
-	return m.reservations.Change(m.tx(), c)
+	result := m.reservations.Change(m.tx(), c)
+	if updated := c.GetRequest().GetUpdate(); updated != nil && result.Refusal == nil {
+		m.moveCapsIn(updated.Name)
+	}
+	return result
 }

@@ -1,12 +1,14 @@
 package fsm
 
 import (
+	"slices"
 	"time"
 
 	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/internal/reservations"
 	"github.com/muster-hpc/muster/fsm/internal/runs"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -52,13 +54,8 @@ func (m *Machine) reviewRun(c *logv1.ReviewRun) *logv1.Result {
 	if runs.ChangesStall(job.Status, c.IsStalled) {
 		job = m.changeJob(job, func(s *apiv1.JobStatus) { runs.SetStalled(s, c.IsStalled, m.now()) })
 	}
-	book, now := m.reservations.Book(v), m.now().Seconds
-	if limit, hasMoved := runs.MovedLimit(v, book, job, a, now); hasMoved {
-		job = m.changeJob(job, limit.Show)
-		a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.TimeLimitS, a.LimitNoticeS = limit.Seconds, limitNoticeS(v, job, limit) })
-		m.touchAttempt(a)
-	}
-	if warning, hasChanged := runs.ChangedWarning(v, book, job, a, now); hasChanged {
+	job, a = m.moveCap(job, a)
+	if warning, hasChanged := runs.ChangedWarning(v, m.reservations.Book(v), job, a, m.now().Seconds); hasChanged {
 		job = m.changeJob(job, func(s *apiv1.JobStatus) { s.EndWarning = warning })
 		if warning != nil {
 			notify.RunEndsSoon(m.tx(), job, a)
@@ -66,6 +63,30 @@ func (m *Machine) reviewRun(c *logv1.ReviewRun) *logv1.Result {
 		}
 	}
 	return &logv1.Result{Attempt: a.Number}
+}
+
+// moveCap gives an attempt the limit that its bounds call for now.
+func (m *Machine) moveCap(job *apiv1.Job, a *apiv1.Attempt) (*apiv1.Job, *apiv1.Attempt) {
+	v := &m.s.View
+	if limit, hasMoved := runs.MovedLimit(v, m.reservations.Book(v), job, a, m.now().Seconds); hasMoved {
+		job = m.changeJob(job, limit.Show)
+		a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.TimeLimitS, a.LimitNoticeS = limit.Seconds, limitNoticeS(v, job, limit) })
+		m.touchAttempt(a)
+	}
+	return job, a
+}
+
+// moveCapsIn makes the jobs in a reservation follow its new end at once. It may be gone before the leader's next review, and the
+// operator's next command may reserve its nodes.
+func (m *Machine) moveCapsIn(reservation string) {
+	if m.s.Level() < level.KeptBounds {
+		return
+	}
+	for _, a := range slices.Collect(m.s.LiveAttempts()) {
+		if a.Reservation == reservation {
+			m.moveCap(m.s.Job(a.JobId), a)
+		}
+	}
 }
 
 // endAtCap turns the time limit of a capped attempt into a preemption, if its job can go on later. Such an end counts

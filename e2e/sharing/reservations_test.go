@@ -23,7 +23,7 @@ func TestReservationsOfCoresGPUsAndLicenses(t *testing.T) {
 	s.WaitState(patience, first, "RUNNING")
 	second := s.submit("--reservation=r --gpus=1")
 	s.await("muster why "+second, "(?s)needs 1 node.*job "+first)
-	s.prints("scontrol update ReservationName=r Duration-=30", "1 of its jobs may run beyond its end")
+	s.prints("scontrol update ReservationName=r Duration-=30", "1 of its jobs are stopped at its end")
 	s.cancel(second, first)
 	s.run(remove)
 	s.WaitState(patience, outside, "RUNNING")

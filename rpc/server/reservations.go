@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/preempt"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -132,7 +133,7 @@ func (s reservationService) ChangeReservation(ctx context.Context, request *apiv
 // warnOfEffects says what the change of a reservation means for running jobs.
 func (s reservationService) warnOfEffects(ctx context.Context, before, after *fsm.View, name string) []string {
 	r := reservationOf(after, name)
-	return slices.Concat(overrun(ctx, after, r), outlasting(ctx, after, r), s.warnOfStranded(ctx, before, after))
+	return slices.Concat(overrun(ctx, after, r), outlasting(ctx, before, r), s.warnOfStranded(ctx, before, after))
 }
 
 // overrun says which jobs may still run when a reservation begins.
@@ -193,7 +194,8 @@ func keepsItsNodes(view *fsm.View, r *apiv1.Reservation) bool {
 	return fsm.CheckReservation(view, update, old.Nodes) == nil
 }
 
-// outlasting warns of a reservation's own jobs that may run beyond its end. r may be nil.
+// outlasting warns of a reservation's own jobs whose time limits reach beyond its new end. view is from before the change, and r may
+// be nil.
 func outlasting(ctx context.Context, view *fsm.View, r *apiv1.Reservation) []string {
 	var beyond []*apiv1.Attempt
 	for a := range view.LiveAttempts() {
@@ -204,6 +206,10 @@ func outlasting(ctx context.Context, view *fsm.View, r *apiv1.Reservation) []str
 	}
 	if len(beyond) == 0 {
 		return nil
+	}
+	if view.Level() >= level.KeptBounds {
+		return []string{fmt.Sprintf("%d of its jobs are stopped at its end, or once they have had their notice, unless you extend it "+
+			"or give it the flag FLEX: %s", len(beyond), nameJobs(ctx, view, beyond))}
 	}
 	return []string{fmt.Sprintf("%d of its jobs may run beyond its end, and cannot restart in it after that: %s", len(beyond), nameJobs(ctx, view, beyond))}
 }

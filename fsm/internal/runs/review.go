@@ -48,12 +48,12 @@ func originOf(a *apiv1.Attempt) int64 {
 func EndOf(a *apiv1.Attempt) int64 { return originOf(a) + int64(a.TimeLimitS) }
 
 // MovedLimit returns the limit that the causes of a running attempt's cap call for now. It returns false if that is the
-// present one. An attempt without a cap never gets one: it has started on the promise of its whole limit.
+// present one. An attempt that has started with its whole limit gets a cap only if its own reservation ends sooner than it did.
 func MovedLimit(v *state.View, book *reserve.Book, job *apiv1.Job, a *apiv1.Attempt, now int64) (Limit, bool) {
 	s := job.Status
 	// Below the feature level, a restart in a reservation got a shorter limit that the job did not show.
 	hasHiddenCap := a.Reservation != "" && a.TimeLimitS < s.TimeLimitS && job.Spec.Deadline == nil
-	if !isReviewed(v, a) || s.Cap == nil && !hasHiddenCap {
+	if !isReviewed(v, a) || s.Cap == nil && !hasHiddenCap && !outlastsReservation(v, book, a, now) {
 		return Limit{}, false
 	}
 	origin, grantedS := originOf(a), int64(a.TimeLimitS)
@@ -63,10 +63,36 @@ func MovedLimit(v *state.View, book *reserve.Book, job *apiv1.Job, a *apiv1.Atte
 	search := boundSearch{v: v, book: book, job: job, a: a, now: now, origin: origin, grantedS: grantedS}
 	limit := search.findLimit()
 	if limit.Seconds < a.TimeLimitS { // The job gets its whole notice, even if the bound comes sooner.
-		limit.Seconds = uint32(min(max(int64(limit.Seconds), now-origin+int64(a.LimitNoticeS)+1), grantedS))
+		limit.Seconds = uint32(min(max(int64(limit.Seconds), now-origin+int64(owedNoticeS(v, job, a))+1), grantedS))
 	}
 	hasSameCause := limit.Cap.GetCause() == s.Cap.GetCause() && limit.Cap.GetName() == s.Cap.GetName()
 	return limit, !hasSameCause || limit.Seconds != a.TimeLimitS || limit.Seconds != s.TimeLimitS
+}
+
+// outlastsReservation reports whether a running attempt's limit lies beyond the end of its reservation. It counts from the placement,
+// when the job did fit: the time that its start took is no reason for a cap.
+func outlastsReservation(v *state.View, book *reserve.Book, a *apiv1.Attempt, now int64) bool {
+	r := book.Named(a.Reservation)
+	if r == nil || r.Flex || v.Level() < level.KeptBounds {
+		return false
+	}
+	span, isLeft := reserve.At(r, now)
+	if !isLeft {
+		span = reserve.First(r)
+	}
+	startS := a.StartTime.Seconds - a.PlaceTime.Seconds
+	return span.Begin <= now && EndOf(a)-startS > span.End
+}
+
+// owedNoticeS returns the notice that an attempt gets before a cap. One that is only now being capped has none stored.
+func owedNoticeS(v *state.View, job *apiv1.Job, a *apiv1.Attempt) uint32 {
+	switch {
+	case job.Status.Cap != nil || v.Level() < level.KeptBounds || !Continues(v, job.Spec):
+		return a.LimitNoticeS
+	case job.Spec.WarnSignal != nil:
+		return max(1, job.Spec.WarnSignal.LeadS)
+	}
+	return NoticeS(v, job.Id)
 }
 
 // ChangedWarning returns the warning that a running job should have now, which may be nil. It returns false if the job
