@@ -50,7 +50,11 @@ func (a *Agent) findFirstError(ctx context.Context, s *step) firsterror.Result {
 	}
 	ended.Files = outputFilesOf(order, files, final, dir, owner)
 	ended.Files = append(ended.Files, a.listFoundFiles(s, order, final, owner)...)
-	return a.firstErrors.Find(ctx, ended)
+	found := a.firstErrors.Find(ctx, ended)
+	if found.Error != nil && order.GetFeatureLevel() < finishedRunsLevel {
+		found.Error.EndsOutput = false
+	}
+	return found
 }
 
 // watchRedirections notes where a step's processes send their errors, until stop is called.

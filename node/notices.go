@@ -17,6 +17,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // notices is the hook that tells a job when it is about to be ended, and which of its replica groups run. It changes
@@ -64,7 +65,7 @@ func (h notices) forget(event hook.Attempt) {
 	path := h.records.noticeFile(event.Job, event.Fence.GetAttempt())
 	h.records.write("cannot remove the notice file of a finished job", event.Job, func() error {
 		return errors.Join(
-			notice.Withdraw(path),
+			notice.Remove(path),
 			notice.Withdraw(path+environ.MembersSuffix),
 			notice.Withdraw(path+jobwatch.OffsetsSuffix),
 		)
@@ -89,13 +90,17 @@ func (h notices) giveNotice(at *attempt, order *nodev1.DesiredAttempt) {
 	}
 	job, path := order.GetJob(), h.records.noticeFile(order.GetJob().GetId(), order.GetFence().GetAttempt())
 	at.notices.given, at.notices.signalAt = n, h.boot()+never
+	write, withdraw := notice.Write, notice.Withdraw
+	if watchesNotice(order) {
+		write, withdraw = notice.WriteWatched, notice.WithdrawWatched
+	}
 	if n == nil {
 		h.log.Info("a job's termination notice was withdrawn", "job", job.GetId())
-		h.records.write("cannot remove a withdrawn notice file", job.GetId(), func() error { return notice.Withdraw(path) })
+		h.records.write("cannot remove a withdrawn notice file", job.GetId(), func() error { return withdraw(path) })
 	} else {
 		h.log.Info("a job has a termination notice", "job", job.GetId(), "at", clustertime.ToLocal(notice.End(n)), "why", n.GetSentence())
 		h.records.write("cannot deliver a job's termination notice", job.GetId(), func() error {
-			return notice.Write(path, job.GetOwner().GetUid(), job.GetOwner().GetGid(), n)
+			return write(path, job.GetOwner().GetUid(), job.GetOwner().GetGid(), n)
 		})
 		// Without any lead, the signal would race with the SIGTERM that ends the job.
 		lead := time.Duration(max(job.GetSpec().GetWarnSignal().GetLeadS(), 1)) * time.Second
@@ -111,6 +116,29 @@ func (h notices) giveNotice(at *attempt, order *nodev1.DesiredAttempt) {
 		s.newLimit = true
 		s.kick.Notify()
 	}
+}
+
+// finishedRunsLevel is the feature level from which controllers ask whether a job has looked at its notice, and whether its
+// output ends with its first error.
+const finishedRunsLevel = 13
+
+func watchesNotice(order *nodev1.DesiredAttempt) bool {
+	return order.GetFeatureLevel() >= finishedRunsLevel && policy.Applies(order.GetJob().GetSpec())
+}
+
+// findNoticeSight is for a step that is over.
+func (a *Agent) findNoticeSight(s *step) apiv1.NoticeSight {
+	a.mu.Lock()
+	order := s.record.GetOrder()
+	a.mu.Unlock()
+	if !watchesNotice(order) {
+		return apiv1.NoticeSight_NOTICE_SIGHT_UNSPECIFIED
+	}
+	sight := notice.FindSight(a.records.noticeFile(s.key.job, order.GetFence().GetAttempt()))
+	if hasReadOnlyMount := len(order.GetSteps()[0].GetStep().GetContainers()) > 0; hasReadOnlyMount {
+		return max(sight, apiv1.NoticeSight_NOTICE_SIGHT_UNKNOWN)
+	}
+	return sight
 }
 
 // showMembers keeps the members file of a job with replica groups current.

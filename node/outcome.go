@@ -132,10 +132,11 @@ func (a *Agent) reportEnd(ctx context.Context, s *step) bool {
 	if found.Unread != nil && ctx.Err() == nil {
 		a.warnOfUnknownCause(ctx, s, found.Unread)
 	}
+	sight := a.findNoticeSight(s)
 	a.mu.Lock()
 	report := s.endReport(a.wanted(s))
 	if end := report.GetStepEnded(); end != nil {
-		end.FirstFailure, end.FirstError = failure, found.Error
+		end.FirstFailure, end.FirstError, end.NoticeSight = failure, found.Error, sight
 		leftOnNotice := a.noteExitOnNotice(s)
 		end.GraceSignalled = end.GraceSignalled || leftOnNotice || a.wasSignalledBeforeRollback(s.key)
 		end.Publications = a.publicationsToReport(s)

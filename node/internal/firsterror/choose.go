@@ -69,6 +69,12 @@ func isCause(kind apiv1.ErrorKind) bool {
 	return slices.Contains([]apiv1.ErrorKind{kindNode, kindService, kindScript, kindUnclear}, kind)
 }
 
+// endsOutput reports whether no ordinary line follows on a crash. A launcher's own summary follows on its report.
+func (f *finding) endsOutput() bool {
+	isLaunchersReport := !f.isFatal
+	return f.isUncaught && (f.lines == f.stream.lines || isLaunchersReport)
+}
+
 // precedence lists errors from those that explain most to those that explain least.
 var precedence = []func(*finding) bool{
 	func(f *finding) bool { return f.kind == kindNode },
@@ -183,6 +189,7 @@ func choose(found []*finding) (r Result) {
 	if first.stream.isLocal {
 		r.Error.NodeCount = 1
 	}
+	r.Error.EndsOutput = slices.ContainsFunc(found, (*finding).endsOutput)
 	for _, f := range found {
 		if f.stream == first.stream || f.stream.failedFirst {
 			r.Error.WorkerExitCode = cmp.Or(r.Error.WorkerExitCode, f.workerCode)

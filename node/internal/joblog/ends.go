@@ -35,27 +35,35 @@ func (r *reporter) reportEnd(ctx context.Context, sources []*file, step uint32, 
 	}
 	// The script may have filtered its copy of an srun's lines.
 	mayBeCopy := isScript && end.Total == r.toldEnd.Total && end.Step <= r.toldEnd.Step
-	if hasNothingToRevoke := end.Total == 0 && r.toldEnd.Total == 0; hasNothingToRevoke || mayBeCopy {
+	if mayBeCopy && (end.Total > 0 || end.Logged <= r.toldEnd.Logged && r.toldEnd.Logged > 0) {
+		return
+	}
+	told := &apiv1.TrainingEnd{Step: end.Step, TotalSteps: end.Total}
+	if r.cfg.TellsEveryEnd != nil && r.cfg.TellsEveryEnd() {
+		told.LoggedStep, told.NanLines, told.StepId = end.Logged, uint32(end.NaNLines), step
+	} else if hasNothingToRevoke := end.Total == 0 && r.toldEnd.Total == 0; hasNothingToRevoke {
 		return
 	}
 	r.toldEnd = end
-	r.cfg.Ended(ctx, &apiv1.TrainingEnd{Step: end.Step, TotalSteps: end.Total})
+	r.cfg.Ended(ctx, told)
 }
 
-// findFurthest returns the extent that is nearest to its total; the zero value if no total can be trusted.
+// findFurthest returns the extent that is nearest to its total. If no total can be trusted, Step and Total are 0.
 func findFurthest(extents []trainlog.Extent) (furthest trainlog.Extent) {
 	share := func(x trainlog.Extent) float64 { return float64(x.Step) / float64(x.Total) }
-	var stepWithoutTotal uint64
+	var withoutTotal trainlog.Extent
 	for _, x := range extents {
 		switch {
 		case x.Total == 0:
-			stepWithoutTotal = max(stepWithoutTotal, x.Step)
+			if x.Logged >= withoutTotal.Logged {
+				withoutTotal.Logged, withoutTotal.NaNLines = x.Logged, x.NaNLines
+			}
 		case furthest.Total == 0 || share(x) > share(furthest):
 			furthest = x
 		}
 	}
-	if hasGoneOnElsewhere := stepWithoutTotal > furthest.Step; hasGoneOnElsewhere {
-		return trainlog.Extent{}
+	if hasGoneOnElsewhere := withoutTotal.Logged > furthest.Step; hasGoneOnElsewhere || furthest.Total == 0 {
+		return withoutTotal
 	}
 	return furthest
 }

@@ -56,6 +56,8 @@ type Config struct {
 	Failed     func(context.Context, *apiv1.BadOutput)
 	// Ended is called before EndStep or EndScript returns, if the step has trained and there is a total to tell or to revoke.
 	Ended func(context.Context, *apiv1.TrainingEnd)
+	// TellsEveryEnd says whether Ended is also for a training without a total, and gets the fields of feature level 13. It may be nil.
+	TellsEveryEnd func() bool
 	// Warn is called at most once for each kind.
 	Warn func(context.Context, *apiv1.AttemptWarning)
 }

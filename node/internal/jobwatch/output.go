@@ -29,6 +29,9 @@ const outputEverywhereLevel = 11
 // policiesLevel is the one from which controllers accept the kind of a failure, a training's end, and excuses.
 const policiesLevel = 12
 
+// finishedRunsLevel is the one from which controllers accept the end of a training that has stated no total.
+const finishedRunsLevel = 13
+
 // OffsetsSuffix, after the name of an attempt's notice file, names the file that says where its output begins.
 const OffsetsSuffix = ".offsets"
 
@@ -182,6 +185,7 @@ func (w *Watcher) startFollower(ctx context.Context, name string, latest func() 
 				w.report(ctx, order, &logv1.TaskReport{Event: &logv1.TaskReport_TrainingEnd{TrainingEnd: end}})
 			}
 		},
+		TellsEveryEnd: func() bool { return latest().GetFeatureLevel() >= finishedRunsLevel },
 		Warn: func(ctx context.Context, warning *apiv1.AttemptWarning) {
 			if readsEverywhere(order) {
 				w.report(ctx, order, &logv1.TaskReport{Event: &logv1.TaskReport_Warning{Warning: warning}})

@@ -6,6 +6,10 @@ type Extent struct {
 	Step uint64
 	// Total is 0 if the training has stated none. Step is then its last global step with a sound loss, or 0.
 	Total uint64
+	// Logged is the step of its last line; 0 if that is not known.
+	Logged uint64
+	// NaNLines counts the losses at its end that are not finite, if earlier ones were.
+	NaNLines int
 }
 
 // extent follows the counter that states a total.
@@ -89,11 +93,15 @@ func (s *Scanner) TakeExtent() (_ Extent, hasTrained bool) {
 	hasTrained, x.isNew = x.isNew, false
 	// A single line of another loop may sum up an epoch. A second one shows another training.
 	isFollowed := x.otherRises >= 2
+	end := Extent{Step: x.step, Total: x.total, Logged: x.step}
 	switch {
 	case x.total == 0 || x.isRepeated || x.isCovered || isFollowed:
-		return Extent{Step: s.good.Step}, hasTrained
+		end = Extent{Step: s.good.Step, Logged: s.good.Step}
 	case x.mayBeFinished():
-		return Extent{x.total, x.total}, hasTrained
+		end.Step = x.total
 	}
-	return Extent{x.step, x.total}, hasTrained
+	if d := &s.divergence; d.symptom == nanLoss && d.hasFiniteLoss && !s.muting.isOn {
+		end.NaNLines = d.lines
+	}
+	return end, hasTrained
 }

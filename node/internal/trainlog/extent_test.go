@@ -55,7 +55,7 @@ func TestOnlyATrainingThatIsSurelyUnfinishedLooksShort(t *testing.T) {
 func TestAnOwnPatternMayStateTheTotal(t *testing.T) {
 	s := newScanner(t, `at (?P<step>\d+) from (?P<total>\d+)`)
 	scan(s, stepsAt("at @ from 70", 1, 2, 3))
-	if got, _ := s.TakeExtent(); got != (Extent{3, 70}) {
+	if got, _ := s.TakeExtent(); got != (Extent{Step: 3, Total: 70, Logged: 3}) {
 		t.Errorf("%+v", got)
 	}
 }
@@ -69,6 +69,29 @@ func TestAHeartbeatsTotalDoesNotOutliveItsTraining(t *testing.T) {
 		}
 		if got, hasTrained := s.TakeExtent(); !hasTrained || got.Total != c.wantTotal {
 			t.Errorf("%+v: %+v", c, got)
+		}
+	}
+}
+
+func TestTheEndOfATrainingHasItsLastLineAndItsFinalNaNs(t *testing.T) {
+	for name, c := range map[string]struct {
+		output string
+		want   Extent
+	}{
+		"the interval hides the rest": {stepsAt("step @/100 loss $", 70, 80, 90), Extent{Step: 100, Total: 100, Logged: 90}},
+		"no total":                    {stepsAt("step @ loss $", 1, 2, 3), Extent{Step: 3, Logged: 3}},
+		"it ends in NaN": {
+			steps("step @/6 loss $", 1, 3, "2.5") + steps("step @/6 loss $", 4, 6, "nan"), Extent{Step: 6, Total: 6, Logged: 6, NaNLines: 3},
+		},
+		"it has healed": {
+			steps("step @/6 loss $", 1, 3, "2.5") + steps("step @/6 loss $", 4, 4, "nan") + steps("step @/6 loss $", 5, 6, "2.5"),
+			Extent{Step: 6, Total: 6, Logged: 6},
+		},
+	} {
+		s := newScanner(t, "auto")
+		scan(s, c.output)
+		if got, _ := s.TakeExtent(); got != c.want {
+			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
 	}
 }
