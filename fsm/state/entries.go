@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"iter"
 	"strconv"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -56,12 +55,8 @@ func MailKey(uid uint32, sequence uint64) string {
 
 // OldestMail returns the entry of the oldest waiting message about a user's jobs; nil if there is none.
 func (v *View) OldestMail(uid uint32) *logv1.Entry {
-	prefix := mailPrefix(uid)
-	for key, entry := range v.entries.From(prefix) {
-		if strings.HasPrefix(key, prefix) {
-			return entry
-		}
-		break
+	for entry := range v.UserMail(uid) {
+		return entry
 	}
 	return nil
 }

@@ -72,9 +72,11 @@ func queueMail(tx txn.Tx, t apiv1.MailType, job *apiv1.Job, ran *apiv1.Attempt, 
 	}
 	queue, uid := copyMailQueue(tx.View()), job.Owner.Uid
 	defer putMailQueue(tx, queue)
+	if isMailQueueFull(queue, uid) && keepsFinalFirst(tx.View()) && slices.Contains(finalMail, t) {
+		evictMail(tx, queue, uid)
+	}
 	if isMailQueueFull(queue, uid) {
-		queue.Dropped++
-		queue.DropTime = tx.Now()
+		dropMail(tx, queue, t, job)
 		return
 	}
 	queue.LastSequence++
@@ -139,6 +141,7 @@ func removeMail(tx txn.Tx, key string, abandoned bool) {
 	queue := copyMailQueue(tx.View())
 	countMail(queue, message.Job.Owner.Uid, -1)
 	if abandoned {
+		nameLostMail(tx, queue, message.Type, message.Job)
 		queue.Abandoned++
 		queue.AbandonTime = tx.Now()
 	}
@@ -172,7 +175,7 @@ func countMail(queue *logv1.MailQueue, uid uint32, change int) {
 func copyMailQueue(v *state.View) *logv1.MailQueue {
 	old := v.MailQueue()
 	return &logv1.MailQueue{
-		LastSequence: old.GetLastSequence(), Backlogs: slices.Clone(old.GetBacklogs()),
+		LastSequence: old.GetLastSequence(), Backlogs: slices.Clone(old.GetBacklogs()), Lost: old.GetLost(),
 		Dropped: old.GetDropped(), DropTime: old.GetDropTime(), Abandoned: old.GetAbandoned(), AbandonTime: old.GetAbandonTime(),
 	}
 }

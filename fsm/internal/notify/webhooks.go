@@ -103,7 +103,7 @@ func addWebhook(tx txn.Tx, request *apiv1.AddWebhookRequest) *apiv1.ErrorDetail 
 		return txn.Refuse("WEBHOOKS_TOO_MANY", "webhooks", "the cluster has %d webhooks, which is the limit: remove one first", MaxWebhooks)
 	}
 	record.Webhook = withChatDefaults(settings, tx.State.Level())
-	reportOverflow(tx, record)
+	reportOverflow(tx, record, record.Status.Delivered)
 	putWebhook(tx, record)
 	return nil
 }
@@ -139,40 +139,45 @@ func AcknowledgeWebhook(tx txn.Tx, c *logv1.AcknowledgeWebhook) *logv1.Result {
 		status.FailingSince = cmp.Or(status.FailingSince, tx.Now())
 		status.FailureMessage = ShortenText(c.FailureMessage)
 	}
-	reportOverflow(tx, record)
+	reportOverflow(tx, record, old.Status.Delivered)
 	putWebhook(tx, record)
 	return &logv1.Result{}
 }
 
-// enqueueEvent adds an event to a webhook's backlog, or counts it as dropped. Dropping the newest event leaves the backlog
-// unchanged under a delivery in flight, so the count is exact.
+// enqueueEvent adds an event to a webhook's backlog, or records it as dropped.
 func enqueueEvent(tx txn.Tx, old *logv1.WebhookRecord, event *apiv1.WebhookEvent) {
 	record := copyWebhookRecord(old)
 	status := record.Status
-	if status.UnreportedDrops > 0 || status.Backlog >= record.Webhook.MaxBacklog {
-		status.Dropped++
-		status.UnreportedDrops++
-		status.DropTime = tx.Now()
+	goesFirst := keepsFinalFirst(tx.View()) && isFinalEvent(event)
+	if goesFirst {
+		evictEvents(tx, record)
+	}
+	if status.UnreportedDrops > 0 && !goesFirst || status.Backlog >= record.Webhook.MaxBacklog {
+		dropEvent(tx, status, event)
 	} else {
 		appendEvent(tx, record, event)
 	}
 	putWebhook(tx, record)
 }
 
-// reportOverflow ends an overflow with an event that counts the dropped ones. It waits until more than a tenth of the backlog is
-// free: otherwise a slow receiver would get nothing but such reports.
-func reportOverflow(tx txn.Tx, record *logv1.WebhookRecord) {
+// reportOverflow ends an overflow with an event that names the dropped ones. It waits until more than a tenth of the backlog is
+// free: otherwise a slow receiver would get nothing but such reports. Final events can keep the backlog full, so a report is also
+// due after each backlog's worth of deliveries. deliveredBefore is their number before this command.
+func reportOverflow(tx txn.Tx, record *logv1.WebhookRecord, deliveredBefore uint64) {
 	status, limit := record.Status, record.Webhook.MaxBacklog
-	if status.UnreportedDrops == 0 || status.Backlog >= limit-limit/10 {
+	isDue := keepsFinalFirst(tx.View()) && status.Backlog < limit && status.Delivered/uint64(limit) != deliveredBefore/uint64(limit)
+	if status.UnreportedDrops == 0 || status.Backlog >= limit-limit/10 && !isDue {
 		return
 	}
-	appendEvent(tx, record, newEvent(tx, eventOverflow, &apiv1.WebhookEventData{Dropped: status.UnreportedDrops}))
-	status.UnreportedDrops = 0
+	report := &apiv1.WebhookEventData{Dropped: status.UnreportedDrops, DroppedEvents: status.UnreportedEvents}
+	appendEvent(tx, record, newEvent(tx, eventOverflow, report))
+	status.UnreportedDrops, status.UnreportedEvents = 0, nil
 }
 
 // appendEvent stores an event and counts it in the record, which the caller stores.
 func appendEvent(tx txn.Tx, record *logv1.WebhookRecord, event *apiv1.WebhookEvent) {
 	record.Status.Backlog++
+	record.HasOnlyFinal = record.HasOnlyFinal && isFinalEvent(event)
 	key := state.WebhookEventKey(record.Webhook.Name, lastSequence(record.Status))
 	tx.State.PutEntry(&logv1.Entry{Key: key, Revision: tx.Revision, Item: &logv1.Entry_WebhookEvent{WebhookEvent: event}})
 }
@@ -191,6 +196,7 @@ func putWebhook(tx txn.Tx, record *logv1.WebhookRecord) {
 func copyWebhookRecord(old *logv1.WebhookRecord) *logv1.WebhookRecord {
 	return &logv1.WebhookRecord{
 		Webhook: old.Webhook, Status: proto.CloneOf(old.Status), Added: old.Added, Owner: old.Owner, Announced: old.Announced,
+		HasOnlyFinal: old.HasOnlyFinal,
 	}
 }
 

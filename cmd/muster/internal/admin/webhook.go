@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/ops/smallfile"
+	"github.com/muster-hpc/muster/proto/dropped"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -96,7 +97,7 @@ The default with --chat:
 	flags.BoolVar(&settings.Chat, "chat", false, "post readable messages to an incoming webhook of Slack or Mattermost")
 	flags.StringVar(&secretFile, "secret-file", "", "`file` with the signing secret, whsec_BASE64 (default: generate one)")
 	flags.StringVar(&caFile, "ca-file", "", "PEM `file` with the receiver's CA (default: the controllers' system CAs)")
-	flags.Uint32Var(&settings.MaxBacklog, "max-backlog", 0, "`number` of events that may wait before new ones are dropped (default: 10000)")
+	flags.Uint32Var(&settings.MaxBacklog, "max-backlog", 0, "`number` of events that may wait; beyond it, final ones are kept first (default: 10000)")
 	flags.BoolVar(&replace, "replace", false, "replace all settings of an existing webhook, the secret included, and keep its backlog")
 	return c
 }
@@ -175,6 +176,9 @@ func printWebhooks(a *cli.App, webhooks []*apiv1.WebhookInfo) {
 	for _, w := range webhooks {
 		if since := w.Status.GetFailingSince(); since != nil {
 			fmt.Fprintf(a.Out, "%s has been failing since %s: %s\n", w.Webhook.GetName(), describe.ISOTime(since.AsTime()), value.Safe(w.Status.FailureMessage))
+		}
+		if events := w.Status.GetUnreportedEvents(); len(events) > 0 {
+			fmt.Fprintf(a.Out, "%s has dropped %s\n", w.Webhook.GetName(), dropped.Describe(events))
 		}
 	}
 }

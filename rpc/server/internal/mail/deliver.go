@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/subprocess"
 	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/proto/dropped"
 	"github.com/muster-hpc/muster/proto/jobmail"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
@@ -193,6 +194,9 @@ func Alarms(view *fsm.View, now time.Time) []string {
 	}
 	if at := queue.GetAbandonTime(); at != nil && now.Sub(at.AsTime()) < alarmFor {
 		alarms = append(alarms, fmt.Sprintf("mail_program failed, and %d messages have been given up in total: see the leader's log", queue.Abandoned))
+	}
+	if len(alarms) > 0 && len(queue.Lost) > 0 {
+		alarms[len(alarms)-1] += "; lost: " + dropped.Describe(queue.Lost)
 	}
 	return alarms
 }

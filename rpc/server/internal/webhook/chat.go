@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/proto/dropped"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -65,7 +66,7 @@ func describeEvent(event *apiv1.WebhookEvent) (headline string, facts []string) 
 	case data.Node != nil:
 		return "Node " + words, []string{data.Node.Name, data.Node.Message}
 	case data.Dropped > 0:
-		return "Muster " + words, []string{fmt.Sprintf("%d events were dropped", data.Dropped)}
+		return "Muster " + words, []string{fmt.Sprintf("%d events were dropped", data.Dropped), dropped.Describe(data.DroppedEvents)}
 	default:
 		return "Muster " + words, []string{"cluster " + data.ClusterId}
 	}

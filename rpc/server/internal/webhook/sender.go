@@ -7,16 +7,15 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 const (
-	// A sender acknowledges after this many events or this long. Both bound what the next leader repeats; larger values mean
-	// fewer log entries.
-	maxUnacknowledged = 256
-	acknowledgeAfter  = time.Second
+	// A sender acknowledges after a state.WebhookWindow of events, or after this long. That bounds what the next leader repeats.
+	acknowledgeAfter = time.Second
 	// The pause after a failure doubles between these bounds. The longest is how late a repaired receiver is noticed.
 	firstBackoff = 500 * time.Millisecond
 	maxBackoff   = time.Minute
@@ -70,7 +69,8 @@ func (s *sender) step(ctx context.Context) {
 		return
 	}
 	event := view.WebhookEvent(name, s.delivered+1)
-	if event == nil {
+	mayMove := s.delivered >= current.Status.Delivered+state.WebhookWindow(current.Webhook) // The view lacks the last acknowledgement.
+	if event == nil || mayMove {
 		s.awaitEvent(ctx, changed)
 		return
 	}
@@ -85,10 +85,8 @@ func (s *sender) step(ctx context.Context) {
 
 func (s *sender) mustAcknowledge() bool {
 	unacknowledged := s.delivered - s.acknowledged
-	// Delivered events occupy the backlog until they are acknowledged, so a small backlog needs small batches.
-	batch := uint64(min(maxUnacknowledged, s.record.Webhook.MaxBacklog/4))
 	isOverdue := unacknowledged > 0 && !time.Now().Before(s.acknowledgeBy)
-	return unacknowledged >= batch || isOverdue
+	return unacknowledged >= state.WebhookWindow(s.record.Webhook) || isOverdue
 }
 
 func (s *sender) awaitEvent(ctx context.Context, changed <-chan struct{}) {
