@@ -400,6 +400,7 @@ func (m *Machine) letGo(job *apiv1.Job, begin *timestamppb.Timestamp) {
 	}
 	m.changeSpec(job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
 		change(s)
+		m.holdWithoutInputs(job.Status, s)
 		spec.BeginTime = begin
 		if s.Held == 0 {
 			s.Reason, s.EligibleTime = apiv1.WaitReason_WAIT_REASON_BEGIN_TIME, begin

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"fmt"
+
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
@@ -62,6 +64,19 @@ func (m *Machine) handOver(producer *apiv1.Job, ids []uint32) {
 			m.changeJob(job, func(s *apiv1.JobStatus) { outputs.GiveInputs(m.tx(), s, []*apiv1.Job{producer}) })
 		}
 	}
+}
+
+// holdWithoutInputs holds a job that could start, but would get none of its dependencies' outputs. A release lets it run so.
+func (m *Machine) holdWithoutInputs(before, s *apiv1.JobStatus) {
+	lacksInputs := func(s *apiv1.JobStatus) bool { return s.InputsWithheld && s.Dependency == "" }
+	if s.State != jobPending || !lacksInputs(s) || lacksInputs(before) {
+		return
+	}
+	s.Held, s.EligibleTime = max(s.Held, heldByUser), nil
+	s.Reason = standing(s)
+	s.Sentence = fmt.Sprintf("held, because the outputs of its dependencies exceed the limit of %d jobs or %d MiB; "+
+		"collect them in smaller groups, or release the job to run it without MUSTER_OUTPUTS", outputs.MaxInputs, outputs.MaxInputsBytes>>20)
+	m.noteHeldByMuster(s)
 }
 
 // refreshHolders replaces the earlier outputs of a job that has just completed again, in the jobs that have yet to start.

@@ -61,6 +61,7 @@ func (m *Machine) changeJob(job *apiv1.Job, change func(*apiv1.JobStatus)) *apiv
 		next.Status.Obstacle = nil // It belongs to the old reason.
 	}
 	next.Status.SpecialExit = next.Status.SpecialExit && next.Status.Held != 0
+	m.holdWithoutInputs(job.Status, next.Status)
 	showRestoreHold(job.Status, next.Status)
 	m.followIntervention(next.Status)
 	runs.Follow(next)

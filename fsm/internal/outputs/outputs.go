@@ -21,8 +21,8 @@ const (
 	MaxOutputsBytes = 1 << 20
 	// maxOutputName is the longest name of a member in bytes.
 	maxOutputName = 256
-	// MaxInputs is the most jobs whose outputs one job is given, and MaxInputsBytes the most of them: the first ones by their ids.
-	// They are written to every node of the job.
+	// MaxInputs is the most jobs whose outputs one job is given, and MaxInputsBytes the most of them. They are written to
+	// every node of the job. Beyond either limit the job gets none; below level.WholeResults, those of the lowest ids.
 	MaxInputs      = 1000
 	MaxInputsBytes = 16 << 20
 )
@@ -127,6 +127,9 @@ func FindProducers(v *state.View, job *apiv1.Job, c dependency.Condition) []*api
 		}
 	default:
 		for other := range v.ArrayRecords(c.Job, false) {
+			if v.Level() >= level.WholeResults && !IsProducerFor(other, job) {
+				continue
+			}
 			if producers = append(producers, other); len(producers) == maxGathered {
 				break
 			}
@@ -135,12 +138,13 @@ func FindProducers(v *state.View, job *apiv1.Job, c dependency.Condition) []*api
 	return slices.DeleteFunc(producers, func(p *apiv1.Job) bool { return !IsProducerFor(p, job) })
 }
 
-// maxGathered bounds the elements of an array that are looked at for outputs at once.
+// maxGathered bounds the elements of an array whose outputs are gathered at once.
 const maxGathered = 10 * MaxInputs
 
-// GiveInputs adds what jobs published to what a job is given. It stays when they are removed.
+// GiveInputs adds what jobs published to what a job is given. It stays when they are removed. If that exceeds a limit, the job
+// has no inputs from then on.
 func GiveInputs(tx txn.Tx, s *apiv1.JobStatus, producers []*apiv1.Job) {
-	if len(producers) == 0 {
+	if len(producers) == 0 || s.InputsWithheld {
 		return
 	}
 	var all []*apiv1.JobInput
@@ -154,12 +158,19 @@ func GiveInputs(tx txn.Tx, s *apiv1.JobStatus, producers []*apiv1.Job) {
 	all = append(all, s.Inputs...) // Of the same job what it published last is first.
 	slices.SortStableFunc(all, CompareInputs)
 	all = slices.CompactFunc(all, func(a, b *apiv1.JobInput) bool { return CompareInputs(a, b) == 0 })
-	size := uint64(0)
+	size, fitting := uint64(0), len(all)
 	for i, in := range all {
 		if size += tx.State.Blob(in.Blob).Size; i == MaxInputs || size > MaxInputsBytes {
-			all = all[:i]
+			fitting = i
 			break
 		}
+	}
+	// A placement adds only one input for each aftercorr, when it is too late to hold the job.
+	switch isPlaced := s.State == apiv1.JobState_JOB_STATE_CONFIGURING; {
+	case tx.State.Level() < level.WholeResults:
+		all = all[:fitting]
+	case fitting < len(all) && !isPlaced:
+		all, s.InputsWithheld = nil, true
 	}
 	for _, in := range all {
 		if !known[in] {
@@ -231,6 +242,7 @@ func RefreshInputs(tx txn.Tx, job *apiv1.Job, s *apiv1.JobStatus) {
 func ForgetInputs(tx txn.Tx, s *apiv1.JobStatus) {
 	if tx.State.Level() >= level.FreshInputs {
 		DropInputs(tx, s, func(*apiv1.JobInput) bool { return true })
+		s.InputsWithheld = false
 	}
 }
 

@@ -118,7 +118,7 @@ func (n Needs) condenseArray(array uint32, outcomes []*logv1.JobOutcome) ([]*log
 	withOutputs := 0
 	for _, e := range elements {
 		namedPart, _ := e.set.Split(named)
-		handsOn := asked.whole && e.OutputsBlob != "" && withOutputs < fsm.MaxInputs
+		handsOn := asked.whole && e.OutputsBlob != "" && withOutputs <= fsm.MaxInputs // One more shows Apply that there are too many.
 		switch {
 		case handsOn || !namedPart.Empty() || n.named[e.JobId] != nil:
 			kept = append(kept, e.JobOutcome)
