@@ -48,6 +48,33 @@ func (m *Machine) followEvaluations(job *apiv1.Job) {
 	}
 }
 
+// EvaluatedCheckpoint returns the checkpoint that an evaluation job is told to read, or nil.
+func EvaluatedCheckpoint(v *View, job *apiv1.Job) *apiv1.Checkpoint {
+	return evaluations.FindSubject(v, job)
+}
+
+// noteEvaluatedReplaced marks a running attempt, which may be nil, of an evaluation job. It returns the attempt.
+func (m *Machine) noteEvaluatedReplaced(a *apiv1.Attempt) *apiv1.Attempt {
+	if a.GetState() != attemptRunning || m.s.Job(a.JobId).Status.EvaluatedJobId == 0 {
+		return a
+	}
+	return m.changeAttempt(a, func(a *apiv1.Attempt) { a.EvaluatedReplaced = true })
+}
+
+// doubtEvaluation cancels an evaluation that has succeeded, but may have read another save than it was told. It returns the attempt too.
+func (m *Machine) doubtEvaluation(a *apiv1.Attempt, e ending) (*apiv1.Attempt, ending) {
+	if e.class != apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED {
+		return a, e
+	}
+	if evaluations.IsReplaced(&m.s.View, m.s.Job(a.JobId)) {
+		a = m.noteEvaluatedReplaced(a)
+	}
+	if a.EvaluatedReplaced {
+		e.class, e.sentence = apiv1.FailureClass_FAILURE_CLASS_CANCELLED, evaluations.ReplacedMessage
+	}
+	return a, e
+}
+
 // evaluationQueue is an evaluations.Queue.
 type evaluationQueue struct{ m *Machine }
 

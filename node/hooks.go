@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/muster-hpc/muster/node/internal/evaluated"
 	"github.com/muster-hpc/muster/node/internal/hook"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -19,6 +20,7 @@ func (a *Agent) listHooks() hook.List {
 		// What a script has trained is reported ahead of the last scan for what it has saved.
 		a.watcher.Hook(),
 		a.checkpoints.Hook(),
+		evaluated.Checker{UserOf: a.userOf, Report: a.append, Log: a.log}.Hook(),
 		a.containers.Hook(),
 	}
 }

@@ -7,4 +7,5 @@
 //     failover nor a repeated report can submit a second job.
 //   - A training has at most its backlog of unfinished evaluation jobs, and one more checkpoint that waits.
 //   - A checkpoint waits only while the training or one of its evaluations is unfinished, so every pin ends.
+//   - An evaluation does not complete if another save has taken the path of its checkpoint.
 package evaluations

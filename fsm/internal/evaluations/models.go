@@ -1,6 +1,7 @@
 package evaluations
 
 import (
+	"cmp"
 	"path"
 	"regexp"
 	"slices"
@@ -33,6 +34,14 @@ func findModel(entries []*apiv1.Checkpoint, optimizer *apiv1.Checkpoint) *apiv1.
 		}
 	}
 	return nil
+}
+
+// modelOrSelf returns the model that was saved with an optimizer's state, and any other checkpoint as it is.
+func modelOrSelf(entries []*apiv1.Checkpoint, c *apiv1.Checkpoint) *apiv1.Checkpoint {
+	if isOptimizer(c) {
+		return cmp.Or(findModel(entries, c), c)
+	}
+	return c
 }
 
 // isModelOf reports whether two paths differ only in their last names, which are those of a model and of an optimizer.

@@ -76,6 +76,8 @@ func (r *review) settleJob(id uint32) (isOver bool) {
 	at := slices.IndexFunc(r.entries, func(c *apiv1.Checkpoint) bool { return c.Evaluation.GetJobId() == id })
 	hasLostCheckpoint := at < 0 || isLost(r.entries[at])
 	switch now := job.GetStatus().GetState(); {
+	case now == apiv1.JobState_JOB_STATE_CANCELLED && r.tx.State.Attempt(id, job.Status.Attempt).GetEvaluatedReplaced():
+		r.record(at, skipped, id, ReplacedMessage)
 	case job == nil || state.Ended(now):
 		r.record(at, ended, id, strings.TrimPrefix(apiv1.JobState_name[int32(now)], "JOB_STATE_"))
 	case hasLostCheckpoint && now == apiv1.JobState_JOB_STATE_PENDING && job.Status.Attempt == 0:
@@ -118,8 +120,8 @@ func (r *review) knowsModels() bool { return r.tx.State.Level() >= level.Evaluat
 
 // subjectOf returns the part of a counted checkpoint's step that is to be evaluated.
 func (r *review) subjectOf(c *apiv1.Checkpoint) *apiv1.Checkpoint {
-	if r.knowsModels() && isOptimizer(c) {
-		return cmp.Or(findModel(r.entries, c), c)
+	if r.knowsModels() {
+		return modelOrSelf(r.entries, c)
 	}
 	return c
 }
