@@ -37,6 +37,8 @@ type Found struct {
 	WeightsOnly bool
 	// Weights is what a sample has shown, if one was asked for, or if large metadata had to be parsed anyway.
 	Weights apiv1.CheckpointWeights
+	// HasBackup tells that it is a torn file, and that a complete one beside it is named as its backup.
+	HasBackup bool
 	// OtherUser tells that it belongs to another user than the one who looked.
 	OtherUser bool
 	// Bytes is the size of its files, and Manifest their hash; see apiv1.Checkpoint.manifest_hash.

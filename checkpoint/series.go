@@ -252,6 +252,9 @@ var runDirectory = regexp.MustCompile(`(?i)(/|(^|[^a-z])(run|seed|fold|trial|tas
 
 func numbersRuns(before string) bool { return runDirectory.MatchString(before) }
 
+// IsNumbered reports whether an entry's path has its step. A program saves under any other name again and again.
+func IsNumbered(c *apiv1.Checkpoint) bool { return locate([]*apiv1.Checkpoint{c})[0].numbered() }
+
 // StepRoot returns, for each entry, the path up to the name that has its step: the entry's own path, or "D/100" for "D/100/model". What
 // names that path names the entry.
 func StepRoot(entries []*apiv1.Checkpoint) []string {

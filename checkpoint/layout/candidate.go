@@ -114,6 +114,7 @@ func (c *candidate) judge() checkpoint.Found {
 	}
 	if isTorn && !c.dir && c.parent != nil && f.Format != describedFormat {
 		f.Reason += c.describeSpare()
+		f.HasBackup = c.hasBackup()
 	}
 	f.WeightsOnly = (d == nil || f.Settling || f.Unconfirmed) && c.weightsOnly()
 	// A later sample would have to parse the metadata again.

@@ -3,6 +3,7 @@ package layout
 import (
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/checkpoint"
@@ -25,6 +26,8 @@ var (
 	stateName = regexp.MustCompile(`(?i)(^|[^a-z])(ckpt|checkpoint|snapshot|last|latest|state|resume|step|iter|epoch)`)
 	// spareName is what people call a second copy of the training state, such as model_best.pth.tar.
 	spareName = regexp.MustCompile(`(?i)^[\w.=-]*(best|backup|prev)[\w.=-]*\.pth?(\.tar)?$`)
+	// backupSuffix is what a program appends to the name of a save before it writes the next one.
+	backupSuffix = regexp.MustCompile(`(\.(bak|backup|old|prev|previous)|~)$`)
 )
 
 // singles finds checkpoints that are one file each. Not every file is one: a model without a step is where training begins, or its result.
@@ -78,12 +81,25 @@ func (c *candidate) describeSpare() string {
 		if e.dir || !spareName.MatchString(e.name) || c.look.singleLayout(e.name) != nil {
 			continue
 		}
-		spare := &candidate{look: c.look, path: path.Join(c.parent.path, e.name), name: e.name, parent: c.parent, layout: torchFile}
-		if spare.doubt(spare.list()) == nil {
+		if c.hasCompleteNeighbor(e.name) {
 			return checkpoint.SpareNote + e.name
 		}
 	}
 	return ""
+}
+
+// hasBackup reports whether the program has kept the save before a torn file, on which it probably falls back.
+func (c *candidate) hasBackup() bool {
+	return slices.ContainsFunc(c.parent.entries, func(e entry) bool {
+		isNamedAfter := e.name != c.name && backupSuffix.ReplaceAllString(e.name, "") == c.name
+		return !e.dir && isNamedAfter && c.hasCompleteNeighbor(e.name)
+	})
+}
+
+// hasCompleteNeighbor reports whether a file beside the candidate is a complete training state.
+func (c *candidate) hasCompleteNeighbor(name string) bool {
+	other := &candidate{look: c.look, path: path.Join(c.parent.path, name), name: name, parent: c.parent, layout: torchFile}
+	return other.doubt(other.list()) == nil
 }
 
 // file judges a checkpoint that is one file. Its step is its key global_step, or in the name, or under another key.

@@ -26,3 +26,20 @@ func TestATornFileNamesOnlyACompleteSpare(t *testing.T) {
 		}
 	}
 }
+
+func TestATornFileHasABackupOnlyIfThatIsCompleteAndNamedAfterIt(t *testing.T) {
+	state := saved(pair{"param_groups", "x"})
+	for _, c := range []struct {
+		name string
+		data []byte
+		want bool
+	}{{"last.pt.bak", state, true}, {"last.pt~", state, true}, {"last.pt.bak", state[:40], false}, {"other.pt.bak", state, false},
+		{"last.pt.tmp", state, false}, {"model_best.pt", state, false}} {
+		tree := newTree()
+		tree.write(c.name, c.data)
+		tree.write("last.pt", state[:40])
+		if found := tree.look(Options{}); len(found) != 1 || found[0].HasBackup != c.want {
+			t.Errorf("beside %s of %d bytes: %+v", c.name, len(c.data), found)
+		}
+	}
+}

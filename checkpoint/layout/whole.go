@@ -64,7 +64,11 @@ func (c *candidate) whole(f file) *doubt {
 		_, err := content.OpenArchive(r, f.size)
 		return err
 	}
-	switch path.Ext(f.path) {
+	name := f.path
+	if !c.dir {
+		name = backupSuffix.ReplaceAllString(name, "")
+	}
+	switch path.Ext(name) {
 	case ".safetensors":
 		return c.inFile(f, func(r readerAt) error { return content.CheckSafetensors(r, f.size) })
 	case ".pt", ".pth", ".bin", ".ckpt", ".pkl", ".tar":

@@ -55,6 +55,7 @@ type order struct {
 	Subjects    []subject           `json:",omitempty"`
 	Ledger      []*apiv1.Checkpoint `json:",omitempty"`
 	Rules       Rules
+	CopyLimit   time.Duration `json:",omitempty"`
 }
 
 // known is what is known about who writes.
@@ -100,6 +101,7 @@ type answer struct {
 	Check    *Check              `json:",omitempty"`
 	Moved    []*apiv1.Checkpoint `json:",omitempty"`
 	Findings []*apiv1.Finding    `json:",omitempty"`
+	Copy     string              `json:",omitempty"`
 	Held     map[string]string   `json:",omitempty"`
 	Memory   json.RawMessage     `json:",omitempty"`
 }
@@ -165,6 +167,10 @@ func (o *order) carryOut() (a answer) {
 		a.Moved, err = aside.SetAside(o.asideJob(&a))
 	case verbBringBack:
 		a.Moved, err = aside.BringBack(o.asideJob(&a))
+	case verbKeep:
+		err = o.keep(&a)
+	case verbDiscard:
+		err = aside.Discard(o.Ledger[0].JobId, o.Ledger[0].KeptCopy.GetAsidePath())
 	case verbRemove:
 		err = o.remove()
 	default:

@@ -19,6 +19,9 @@ import (
 	"github.com/muster-hpc/muster/proto/policy"
 )
 
+// soundLevel is the feature level from which a job sets the bad saves of its predecessor aside, and backups are reported.
+const soundLevel = 13
+
 // mover is a Files that can also set checkpoints aside.
 type mover interface {
 	arrange(ctx context.Context, r store.Request, ledger []*apiv1.Checkpoint, rules store.Rules) ([]*apiv1.Checkpoint, []*apiv1.Finding, error)
@@ -43,6 +46,9 @@ func (a Attempt) checksSaves() bool {
 
 func (a Attempt) rules() store.Rules {
 	rules := store.Rules{BadSave: policy.ResponseTo(a.spec(), policy.BadSave), StalePointer: policy.ResponseTo(a.spec(), policy.StalePointer)}
+	if a.Order.GetFeatureLevel() >= soundLevel {
+		rules.FromJob = a.options().GetFromJobId()
+	}
 	if a.Order.GetRestartClass() == apiv1.FailureClass_FAILURE_CLASS_USER_CODE {
 		rules.FailedAttempt = a.Order.GetFence().GetAttempt() - 1
 	}

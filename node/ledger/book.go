@@ -65,6 +65,7 @@ type book struct {
 	// samples has, by path, the checkpoints whose weights were sampled.
 	samples      map[string]checkpoint.Found
 	search       search
+	copies       copies
 	toldFindings map[findingKey]bool
 }
 
@@ -112,6 +113,10 @@ func (b *book) tend(ctx context.Context) {
 			} else {
 				b.startWatch(ctx, a)
 			}
+		}
+		if a.Started {
+			b.keepEndangered(ctx, b.attempt())
+			b.discardSpentCopies(ctx, b.attempt(), false)
 		}
 		if a.Started && a.declared() {
 			b.prune(ctx, b.attempt())
@@ -193,6 +198,7 @@ func (b *book) scan(limited context.Context, a Attempt, writing bool) ([]*apiv1.
 		if !a.samplesWeights() {
 			entry.Weights = apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_UNSPECIFIED
 		}
+		entry.HasBackup = found[i].HasBackup && a.Order.GetFeatureLevel() >= soundLevel
 		if found[i].Unread {
 			entry.Verdict = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNSPECIFIED
 		}

@@ -11,10 +11,11 @@
 //   - A checkpoint that is being written is not told before it is complete, or nobody will write it any more. The exception is
 //     the first save of a job that acts on NaN weights, or observes.
 //   - Nothing is removed that is not below a declared directory, that has changed since the controllers decided, or that they did not name.
+//     The exception is the node's own copy of a save, once the job has a save that is as good.
 //   - Checkpoints are set aside only by an order that has the ledger. The attempt is prepared only when the controllers know where they are.
 //   - Files are renamed, linked or removed only where the job's policy acts. What was set aside before is brought back under any policy.
 //   - Absence proves a removal only where other checkpoints are still seen: a file system that is not mounted has lost nothing.
-//   - A directory that was found, and not declared, is only read. An attempt starts even if it cannot be read.
+//   - A directory that was found, and not declared, keeps all its files in place. An attempt starts even if it cannot be read.
 //
 // It is called by package node, which says what the controllers want. It never decides what a job resumes from, nor what is kept: that is
 // package checkpoint's, with the whole ledger before it.

@@ -264,6 +264,7 @@ func (k *Keeper) Last(ctx context.Context, a Attempt) bool {
 	if err := b.look(ctx, limited, a, true); err != nil && ctx.Err() == nil {
 		k.cfg.Log.Warn("the final scan of a job's checkpoints failed: its latest save may be missing from its ledger", "job", a.job(), "err", err)
 	}
+	b.discardSpentCopies(limited, a, true)
 	return ctx.Err() == nil
 }
 

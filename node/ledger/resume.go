@@ -41,6 +41,7 @@ func (b *book) prepare(ctx context.Context) {
 	if failed == nil && ctx.Err() == nil {
 		failed = b.setAside(ctx, a, check)
 		a.outlastRejectedSaves(ctx)
+		b.keepEndangered(ctx, a)
 	}
 	if ctx.Err() != nil {
 		return

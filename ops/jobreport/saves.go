@@ -31,7 +31,7 @@ func SaveState(e *apiv1.Checkpoint, resume bool) string {
 		words = append(words, origin)
 	}
 	text := strings.Join(words, ", ")
-	for _, why := range []string{e.SkipMessage, e.Reason, e.AsideMessage} {
+	for _, why := range []string{e.SkipMessage, e.Reason, e.AsideMessage, describeFailedCopy(e)} {
 		if why != "" {
 			text += " (" + why + ")"
 		}
@@ -86,4 +86,11 @@ func EvaluationState(e *apiv1.CheckpointEvaluation) string {
 // IsEarlierSave reports whether an entry stands for one of Checkpoint.earlier_saves.
 func IsEarlierSave(e *apiv1.Checkpoint) bool {
 	return e.AsidePath != "" && e.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNSPECIFIED
+}
+
+func describeFailedCopy(e *apiv1.Checkpoint) string {
+	if e.KeptCopy.GetAsidePath() != "" {
+		return ""
+	}
+	return e.KeptCopy.GetMessage()
 }

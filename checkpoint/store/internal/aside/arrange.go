@@ -43,6 +43,8 @@ type Rules struct {
 	BadSave, StalePointer apiv1.Response
 	// FailedAttempt is the number of the attempt before this one if the program itself has failed in it; otherwise 0.
 	FailedAttempt uint32
+	// FromJob is the job whose run this one continues; 0 if there is none.
+	FromJob uint32
 	// Submitted is when the job was submitted; zero if that is not known.
 	Submitted time.Time
 }

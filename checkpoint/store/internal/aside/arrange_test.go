@@ -70,6 +70,7 @@ var examples = []example{
 	{"half a step", torchSave, "step1/model@1 step1/optim@1 step2/model@2,excluded step2/optim@2,partial", "step2/meta=x",
 		"step1/model=1 step1/optim=1"},
 	{"rejected commit", trainer, "step1@1,committed step2@2,skipped,committed", "latest=step2", "latest=step1 step1=1"},
+	{"of the job before", trainer, "step1@1,inherited,shared step2@2,skipped,inherited", "latest=step2", "latest=step1 step1=1"},
 	{"parts", torchSave, "step1/model@1 step2/model@2,abandoned", "step2/meta=x", "step1/model=1"},
 	{"two trainings", trainer, "pre/step5@5,abandoned sft/step1@1 sft/step2@2,abandoned", "pre/latest=step5 sft/latest=step2",
 		"pre/latest=step5 pre/step5=5 sft/latest=step1 sft/step1=1"},
@@ -77,6 +78,7 @@ var examples = []example{
 	{"marks of older saves", torchSave, "step1@1 step2@2", "current_best.pt>step1 last_uploaded.txt=step1", ""},
 	{"a person has gone back", torchSave, "step1@1 step2@2", "latest.pt>step1 last_checkpoint=step1", ""},
 	{"another job's", trainer, "step1@1 step2@2,partial,foreign step3@3,skipped,uncertain step4@4,abandoned,shared", "latest=step4", ""},
+	{"shared with the job before", trainer, "step1@1,inherited,shared step2@2,skipped,inherited,shared", "latest=step2", ""},
 	{"committed", trainer, "step1@1 step2@2,torn,committed", "latest=step2", ""},
 	{"around a commit", trainer, "step1/@1 step2/@2,partial step2/model@2,committed", "", ""},
 	{"unknown", trainer, "step1@1 step2@2,unknown", "latest=step2", ""},
@@ -121,6 +123,9 @@ func (e example) build(t *testing.T) Job {
 		for mark := range strings.SplitSeq(strings.ToUpper(marks), ",") {
 			c.Verdict = max(c.Verdict, apiv1.CheckpointVerdict(apiv1.CheckpointVerdict_value["CHECKPOINT_VERDICT_"+mark]))
 			c.Origin = max(c.Origin, apiv1.CheckpointOrigin(apiv1.CheckpointOrigin_value["CHECKPOINT_ORIGIN_"+mark]))
+		}
+		if has("inherited") {
+			job.FromJob, c.OtherJobId, c.Fence.Attempt = 6, 6, 0
 		}
 		if has("changed") {
 			step = "new"

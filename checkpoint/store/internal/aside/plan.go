@@ -42,7 +42,8 @@ func (s *save) directory() string { return filepath.Dir(s.root) }
 
 func (s *save) isOwn() bool {
 	isWriter := s.Origin == apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_OWN || s.Origin == apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_COMMITTED
-	return isWriter && !s.Shared && s.Fence.GetAttempt() > 0
+	isInherited := s.job.FromJob != 0 && s.OtherJobId == s.job.FromJob
+	return isWriter && !s.Shared && (s.Fence.GetAttempt() > 0 || isInherited)
 }
 
 func (s *save) isDamaged() bool    { return s.Torn || s.Verdict == partial }

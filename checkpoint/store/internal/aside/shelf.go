@@ -20,6 +20,8 @@ const (
 	Prefix = ".muster-aside-"
 	// maxName bounds the part of a hidden name that repeats the original one, so that the whole fits in 255 bytes.
 	maxName = 200
+	// unfinished is the name under which something is made before it gets its path.
+	unfinished = "unfinished"
 )
 
 // rename makes every change. Tests replace it to interrupt a call.
@@ -80,12 +82,8 @@ func (h shelf) create(dir string) error {
 
 // put moves a file or directory out of sight, and returns its new path.
 func (h shelf) put(path, version string, format apiv1.CheckpointFormat) (hidden string, err error) {
-	places := []string{h.inside()}
-	if h.mayListEverything(format) {
-		places = []string{h.beside(), h.inside()}
-	}
 	_, name := h.find(path, version)
-	for _, dir := range places {
+	for _, dir := range h.places(format) {
 		if err = h.create(dir); err != nil {
 			continue
 		}
@@ -96,6 +94,14 @@ func (h shelf) put(path, version string, format apiv1.CheckpointFormat) (hidden 
 		_ = syscall.Rmdir(dir) // It succeeds only if the directory is empty.
 	}
 	return "", err
+}
+
+// places returns the hidden directories for a save, the better one first.
+func (h shelf) places(format apiv1.CheckpointFormat) []string {
+	if h.mayListEverything(format) {
+		return []string{h.beside(), h.inside()}
+	}
+	return []string{h.inside()}
 }
 
 // mayListEverything reports whether the program may read a number from every name in the declared directory, as Accelerate and many
@@ -110,7 +116,7 @@ func (h shelf) install(path string, write func(temporary string) error) error {
 	if err := h.create(h.inside()); err != nil {
 		return err
 	}
-	temporary := filepath.Join(h.inside(), "unfinished")
+	temporary := filepath.Join(h.inside(), unfinished)
 	_ = os.RemoveAll(temporary) // An interrupted call may have left it.
 	defer os.RemoveAll(temporary)
 	if err := write(temporary); err != nil {

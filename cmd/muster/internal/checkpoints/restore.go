@@ -40,7 +40,12 @@ To resume from an abandoned step, "muster restart --from-step" is enough.`,
 
 // earlierSaves returns the earlier saves at an entry's path as entries, which have no verdict.
 func earlierSaves(e *apiv1.Checkpoint) (saves []*apiv1.Checkpoint) {
-	for _, s := range e.EarlierSaves {
+	all := e.EarlierSaves
+	isOriginalLost := e.Pruned || e.Torn || !proto.Equal(e.KeptCopy.GetModifyTime(), e.ModifyTime)
+	if e.KeptCopy.GetAsidePath() != "" && isOriginalLost {
+		all = append(slices.Clone(all), e.KeptCopy)
+	}
+	for _, s := range all {
 		saves = append(saves, &apiv1.Checkpoint{
 			JobId: e.JobId, Path: e.Path, Format: e.Format, AsidePath: s.AsidePath, Step: s.Step, Bytes: s.Bytes, ModifyTime: s.ModifyTime,
 			Fence: &apiv1.Fence{Attempt: s.Attempt}, Reason: s.Message,

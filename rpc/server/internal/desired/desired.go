@@ -210,6 +210,7 @@ func lookAfter(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.Attemp
 		}
 	default:
 	}
+	orderCopies(view, d, attempt)
 }
 
 // firstFailed says which task of an attempt failed first, and how; empty if none did.
