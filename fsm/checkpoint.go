@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/resumes"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/recovery"
@@ -99,6 +100,11 @@ func (m *Machine) checkpointSeen(node uint32, line *logv1.TaskReport, seen *logv
 	e := seen.Checkpoint
 	if e == nil {
 		return txn.Refuse("REPORT_MALFORMED", txn.JobSubject(line.JobId), "line %d of the journal speaks of no checkpoint", line.JournalId)
+	}
+	if seen.Copied { // never below level.SoundResumes
+		ledger.RecordCopy(m.tx(), line.JobId, e)
+		m.holdIfStartedOver(a, resumes.JudgeFailedCopy(&m.s.View, a))
+		return nil
 	}
 	if ledger.RecordMove(m.tx(), line.JobId, seen) {
 		return nil

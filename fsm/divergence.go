@@ -41,12 +41,13 @@ func (m *Machine) noteWeights(e *apiv1.Checkpoint) {
 	message := describeDivergence(e)
 	// From here on it is like a NaN in the output, which also puts the local checkpoints since the last finite loss in doubt.
 	bad := &apiv1.BadOutput{GoodStep: a.FiniteLoss.GetStep(), GoodTime: a.FiniteLoss.GetTime(), Message: message}
-	job, canGoBack := m.s.Job(a.JobId), isOwn && e.FoundDirectory == ""
-	isRejected := canGoBack && ledger.RejectsNaN(job, a)
+	// A found save cannot be set aside. But a program that trained on would delete its sound saves, and end with NaN.
+	job, mayReject := m.s.Job(a.JobId), isOwn && (e.FoundDirectory == "" || m.s.Level() >= level.SoundResumes)
+	isRejected := mayReject && ledger.RejectsNaN(job, a)
 	if isRejected && m.endHopelessTraining(a, policy.NaNWeights, trainings.Divergence{Output: bad, Save: e}) {
 		return
 	}
-	if isRejected || canGoBack && !policy.Acts(job.Spec, policy.NaNWeights) {
+	if isRejected || mayReject && !policy.Acts(job.Spec, policy.NaNWeights) {
 		a, _ = permit.Action(m.tx(), a, policy.NaNWeights, message)
 	}
 	if isOwn {

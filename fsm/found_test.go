@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 func declareNothing(spec *apiv1.JobSpec) { spec.Checkpoint, spec.WorkDir = nil, "/w" }
@@ -29,8 +30,8 @@ func (s *scriptRun) findSave(step uint64, changes ...func(*apiv1.Checkpoint)) {
 }
 
 func TestAJobThatFailsOnAFoundSaveIsHeldWithTheCommandThatCuresIt(t *testing.T) {
-	for _, spoil := range []func(*apiv1.Checkpoint){asTorn, asDiverged} {
-		s := startScript(t, level.Max, declareNothing)
+	for at, spoil := range map[uint32]func(*apiv1.Checkpoint){level.Max: asTorn, level.SoundResumes - 1: asDiverged} {
+		s := startScript(t, at, declareNothing)
 		s.findSave(10)
 		s.findSave(20, spoil)
 		s.failAndBegin()
@@ -53,16 +54,30 @@ func TestAJobThatFailsOnAFoundSaveIsHeldWithTheCommandThatCuresIt(t *testing.T) 
 
 func TestAFoundSaveNeverStopsASoundJob(t *testing.T) {
 	for name, play := range map[string]func(*scriptRun){
-		"it has NaN weights": func(s *scriptRun) { s.findSave(20, asDiverged) },
-		"it is gone":         func(s *scriptRun) { s.failAndBegin("/w/my 5%/step-10") },
+		"it is only in doubt": func(s *scriptRun) {
+			s.findSave(20)
+			s.divergeAfter(20)
+			s.failAndBegin()
+			s.logSteps(21, 22)
+		},
+		"it is gone": func(s *scriptRun) { s.failAndBegin("/w/my 5%/step-10") },
 		"the program passes over it": func(s *scriptRun) {
 			s.findSave(20, asTorn)
 			s.failAndBegin()
 			s.logSteps(11, 12)
 			s.failAndBegin()
 		},
-		"the program has nothing left to save": func(s *scriptRun) {
+		"its NaN is accepted": func(s *scriptRun) {
+			s.changePolicy(alice, &apiv1.PolicyChange{Rules: []*apiv1.FindingRule{{Finding: policy.NaNWeights, Response: policy.Warn}}})
 			s.findSave(20, asDiverged)
+			s.failAndBegin()
+			s.logSteps(21, 22)
+		},
+		"a person has removed it": func(s *scriptRun) {
+			s.findSave(30, asDiverged)
+			s.failAndBegin()
+			s.releaseAndBegin()
+			s.findSave(20)
 			s.failAndBegin()
 		},
 	} {

@@ -40,7 +40,7 @@ func TestAJobThatHasLostItsCheckpointIsHeldUntilItsRelease(t *testing.T) {
 			*s = *s.submitScript(func(spec *apiv1.JobSpec) { spec.Recovery, spec.Checkpoint.FromJobId = nil, s.job })
 		},
 	} {
-		s := startScript(t, level.Max)
+		s := startScript(t, level.Max, func(spec *apiv1.JobSpec) { spec.Checkpoint.ResumeArgs = []string{"{path}"} })
 		play(s)
 		s.tell(&logv1.AttemptReaped{})
 		status := s.status(s.job)

@@ -74,8 +74,13 @@ func (m *Machine) noteTraining(a *apiv1.Attempt, p *logv1.Progressed) {
 	if len(p.FirstSteps) > 0 && (a.FirstTrainingStep == 0 || a.FirstTrainingStep == p.FirstSteps[0]) {
 		a = m.noteFirstStep(a, p.FirstSteps[0], resumes.CompareReported(&m.s.View, a, p.FirstSteps))
 		if bad := resumes.JudgeLoadedSave(&m.s.View, a, p.FirstSteps, ledger.IsRejected); bad != nil {
-			m.endForBadOutput(a, policy.LoadedBadSave, bad)
+			isTrial := m.s.Level() >= level.SoundResumes && m.endHopelessTraining(a, policy.LoadedBadSave, trainings.Divergence{Output: bad})
+			if !isTrial {
+				m.endForBadOutput(m.s.Attempt(a.JobId, a.Number), policy.LoadedBadSave, bad)
+			}
+			return
 		}
+		m.holdIfStartedOver(a, resumes.JudgeFirstStep(&m.s.View, a))
 	}
 }
 
@@ -112,6 +117,7 @@ func (m *Machine) noteSave(a *apiv1.Attempt, saved *apiv1.Checkpoint) {
 		m.changeAttempt(a, func(a *apiv1.Attempt) { a.HasSaved = true })
 	}
 	noteRecovery(m, a.JobId, a.Number)
+	m.holdIfStartedOver(m.s.Attempt(a.JobId, a.Number), resumes.JudgeSave(&m.s.View, a, saved))
 }
 
 // noteFirstStep records where a program has begun, and returns the attempt. mismatch may be nil.
@@ -130,6 +136,11 @@ func (m *Machine) holdIfCheckpointIsLost(starting *apiv1.Attempt) bool {
 	if m.s.Level() < level.VerifiedResumes {
 		return false
 	}
+	if reason := resumes.DescribeUnmovableSave(&m.s.View, starting); reason != "" {
+		a, _ := permit.Action(m.tx(), starting, policy.LoadedBadSave, "its program would load a save that was rejected")
+		m.holdForCheckpoint(a, "its newest save must not be loaded", reason)
+		return true
+	}
 	reason := resumes.ReasonToHold(&m.s.View, starting, unfetchedLocal(&m.s.View, starting))
 	if reason == "" {
 		return false
@@ -140,11 +151,27 @@ func (m *Machine) holdIfCheckpointIsLost(starting *apiv1.Attempt) bool {
 			return false
 		}
 	}
-	a := m.changeAttempt(m.s.Attempt(starting.JobId, starting.Number), func(a *apiv1.Attempt) { a.LackedCheckpoint = true })
-	m.finishAttempt(a, ending{class: classRequeued, sentence: "the checkpoint to resume from was lost", hold: true})
+	m.holdForCheckpoint(m.s.Attempt(starting.JobId, starting.Number), "the checkpoint to resume from was lost", reason)
+	return true
+}
+
+// holdIfStartedOver ends a running attempt and holds its job, unless the reason is empty.
+func (m *Machine) holdIfStartedOver(a *apiv1.Attempt, reason string) {
+	const cause = "its program has started over"
+	if reason == "" || a.State != attemptRunning {
+		return
+	}
+	if a, mayHold := permit.Action(m.tx(), a, policy.LostSaves, cause); mayHold {
+		m.holdForCheckpoint(m.orderKill(a, &apiv1.SignalOrder{Full: true}), cause, reason) // At SIGTERM it would save.
+	}
+}
+
+// holdForCheckpoint ends an attempt and holds its job. After a release, the job starts with the saves that there are.
+func (m *Machine) holdForCheckpoint(a *apiv1.Attempt, cause, reason string) {
+	a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.LackedCheckpoint = true })
+	m.finishAttempt(a, ending{class: classRequeued, sentence: cause, hold: true})
 	m.changeJob(m.s.Job(a.JobId), func(s *apiv1.JobStatus) {
 		s.Sentence = reason
 		m.noteHeldByMuster(s)
 	})
-	return true
 }

@@ -56,7 +56,9 @@ func findForgettable(ledger []*apiv1.Checkpoint) int {
 	mayForget := func(c *apiv1.Checkpoint) bool {
 		return !c.Pinned && !checkpoint.AwaitsEvaluation(c) && c != newest && c != sound
 	}
-	isPlain := func(c *apiv1.Checkpoint) bool { return mayForget(c) && c.AsidePath == "" && len(c.EarlierSaves) == 0 }
+	isPlain := func(c *apiv1.Checkpoint) bool {
+		return mayForget(c) && c.AsidePath == "" && len(c.EarlierSaves) == 0 && c.KeptCopy == nil
+	}
 	if i := slices.IndexFunc(ledger[:MaxEntries/2], isPlain); i >= 0 {
 		return i
 	}

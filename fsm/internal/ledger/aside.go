@@ -35,11 +35,21 @@ func RecordMove(tx txn.Tx, job uint32, seen *logv1.CheckpointSeen) bool {
 	return true
 }
 
+// RecordCopy takes in an agent's report that it has made or removed the kept copy of an entry, or has failed to make it.
+func RecordCopy(tx txn.Tx, job uint32, e *apiv1.Checkpoint) {
+	entries := tx.State.Ledger(job)
+	at := recovery.Find(entries, e.Path)
+	isWellFormed := len(e.KeptCopy.GetAsidePath()) <= bounds.MaxPathBytes && len(e.KeptCopy.GetMessage()) <= bounds.MaxNameBytes
+	if at >= 0 && isWellFormed {
+		putLedger(tx, job, recovery.Change(entries, at, func(c *apiv1.Checkpoint) { c.KeptCopy, c.Revision = e.KeptCopy, tx.Revision }))
+	}
+}
+
 // keepAside gives a checkpoint that is about to be entered what its path's entry records of files that are set aside. If those are
 // another save, their entry becomes an earlier save of the new one, which so inherits none of its marks.
 func keepAside(tx txn.Tx, e *apiv1.Checkpoint) {
 	e.AsidePath, e.AsideMessage, e.Restored, e.EarlierSaves = "", "", false, nil
-	e.LacksStandIn = false
+	e.LacksStandIn, e.KeptCopy = false, nil
 	entries := tx.State.Ledger(e.JobId)
 	at := recovery.Find(entries, e.Path)
 	if at < 0 {
@@ -47,6 +57,9 @@ func keepAside(tx txn.Tx, e *apiv1.Checkpoint) {
 	}
 	old := entries[at]
 	e.EarlierSaves = old.EarlierSaves
+	if old.KeptCopy.GetAsidePath() != "" || old.ManifestHash == e.ManifestHash { // A failed copy concerns only the old save.
+		e.KeptCopy = old.KeptCopy
+	}
 	switch {
 	case old.ManifestHash == e.ManifestHash:
 		e.AsidePath, e.Restored = old.AsidePath, old.Restored
@@ -65,6 +78,9 @@ func keepAside(tx txn.Tx, e *apiv1.Checkpoint) {
 func restoration(entries []*apiv1.Checkpoint, named string) (path string, change func(*apiv1.Checkpoint)) {
 	isNamed := func(s *apiv1.EarlierSave) bool { return s.AsidePath == named }
 	for _, c := range entries {
+		if c.KeptCopy != nil && isNamed(c.KeptCopy) {
+			return c.Path, func(e *apiv1.Checkpoint) { e.KeptCopy = nil }
+		}
 		if slices.ContainsFunc(c.EarlierSaves, isNamed) {
 			return c.Path, func(e *apiv1.Checkpoint) { e.EarlierSaves = slices.DeleteFunc(slices.Clone(e.EarlierSaves), isNamed) }
 		}

@@ -3,9 +3,11 @@ package ledger
 import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // AwaitPredecessor makes a submitted job depend on the end of the job whose run it continues, if it names one.
@@ -48,6 +50,9 @@ func Inherit(tx txn.Tx, job *apiv1.Job) {
 		if checkpoint.IsCommitted(c) {
 			e.Origin = originCommitted
 		}
+		if tx.State.Level() >= level.SoundResumes {
+			judgeInherited(job, e, c)
+		}
 		entries = append(entries, e)
 	}
 	if len(entries) > 0 {
@@ -57,4 +62,17 @@ func Inherit(tx txn.Tx, job *apiv1.Job) {
 	if best := recovery.Newest(entries); best != nil {
 		markShared(tx, writerOfJob(tx.View(), earlier), job, best)
 	}
+}
+
+// judgeInherited rejects a diverged save, of which the earlier job may only have been warned. No job that continues the run needs a
+// bad save, so it does not count as shared, and the new job may set it aside where the earlier one could have.
+func judgeInherited(job *apiv1.Job, e, original *apiv1.Checkpoint) {
+	hasRuleToGoOn := policy.Applies(job.Spec) && !policy.Observes(job.Spec) && !policy.Acts(job.Spec, policy.NaNWeights)
+	acceptsNaN := job.Spec.Checkpoint.GetAcceptNan() || hasRuleToGoOn
+	if HasDiverged(e) && !acceptsNaN && !e.Skipped && !e.Abandoned {
+		e.Skipped, e.SkipMessage = true, "its weights have NaN"
+	}
+	isBad := e.Skipped || e.Abandoned || e.Torn || e.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL
+	wasOwn := (original.Origin == originOwn || original.Origin == originCommitted) && original.Fence.GetAttempt() > 0
+	e.Shared = !isBad || !wasOwn || original.Shared
 }

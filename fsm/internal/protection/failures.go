@@ -6,9 +6,11 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 )
@@ -63,7 +65,7 @@ func (e *evidence) checkNaNs() *check {
 		switch blindS += e.observedS(a); {
 		case e.readsOutput() && (a.FiniteLoss != nil || slices.ContainsFunc(a.Samples, hasLoss)):
 			return yes("by the loss in its output")
-		case slices.ContainsFunc(e.ledger, isSampled) && e.ledger[len(e.ledger)-1].FoundDirectory != "":
+		case slices.ContainsFunc(e.ledger, isSampled) && checkpoint.IsFound(e.ledger) && e.view.Level() < level.SoundResumes:
 			return yes("only in the weights that it saves; without --checkpoint-dir, a NaN there only warns")
 		case slices.ContainsFunc(e.ledger, isSampled):
 			return yes("only in the weights that it saves")

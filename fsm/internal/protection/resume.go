@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/silence"
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -53,7 +54,7 @@ func (e *evidence) judgeFirstReport(a *apiv1.Attempt, named *apiv1.ResumePoint) 
 		isBeyondFreshStart = first > fresh.FirstTrainingStep
 	}
 	switch {
-	case first == 0:
+	case first == 0 || e.mayHaveLoadedRejected(a, named, first):
 		return nil
 	case isBeyondFreshStart && first+1 >= named.Step:
 		return yes("attempt %d went on at step %d", a.Number, first)
@@ -79,7 +80,7 @@ func (e *evidence) judgeFirstSave(a *apiv1.Attempt, named *apiv1.ResumePoint) *c
 		return nil
 	}
 	switch first := saved[0]; {
-	case first.Step > named.Step && e.mayHaveCaughtUp(a, named, first):
+	case first.Step > named.Step && e.mayHaveCaughtUp(a, named, first), e.mayHaveLoadedRejected(a, named, first.Step):
 		return nil
 	case first.Step > named.Step && named.Found && strings.HasPrefix(path.Base(named.Path), "hpc_ckpt_"):
 		// With ckpt_path="last", Lightning loads its save of a notice only if Muster may point last.ckpt to it. The next
@@ -95,6 +96,14 @@ func (e *evidence) judgeFirstSave(a *apiv1.Attempt, named *apiv1.ResumePoint) *c
 	default:
 		return no("attempt %d got step %d, but next saved step %d", a.Number, named.Step, first.Step)
 	}
+}
+
+// mayHaveLoadedRejected reports whether a rejected save in the program's sight would explain its first step just as well.
+func (e *evidence) mayHaveLoadedRejected(a *apiv1.Attempt, named *apiv1.ResumePoint, first uint64) bool {
+	return e.view.Level() >= level.SoundResumes && slices.ContainsFunc(e.ledger, func(c *apiv1.Checkpoint) bool {
+		isInSight := c.AsidePath == "" && !c.Pruned && c.Fence.GetAttempt() < a.Number && path.Dir(c.Path) == path.Dir(named.Path)
+		return isInSight && (c.Skipped || c.Abandoned) && named.Step < c.Step && c.Step < first
+	})
 }
 
 // mayHaveCaughtUp reports whether a program may have started over in a new directory, and passed its checkpoint before

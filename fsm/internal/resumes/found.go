@@ -2,6 +2,7 @@ package resumes
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -43,6 +44,30 @@ func DescribeBadSave(v *state.View, job uint32) string {
 			"run: muster restart %d --now %s (to set it aside and %s)", fault, job, checkpoint.DeclaringOptions(v.Ledger(job)), outcome)
 	}
 	return ""
+}
+
+// listBadFound returns the found saves that are rejected or torn, and that a program may still take for its newest.
+func listBadFound(v *state.View, job uint32) []*apiv1.Checkpoint {
+	return slices.DeleteFunc(slices.Clone(v.Ledger(job)), func(c *apiv1.Checkpoint) bool {
+		isBad := c.Skipped || isTornBesideWhole(v.Ledger(job), c)
+		return c.FoundDirectory == "" || !isBad || !isNewestInSight(v.Ledger(job), c)
+	})
+}
+
+// isTornBesideWhole needs a complete save of the same series. Without one, the program may only have a layout of its own.
+func isTornBesideWhole(ledger []*apiv1.Checkpoint, c *apiv1.Checkpoint) bool {
+	return isPartial(c) && slices.ContainsFunc(ledger, func(other *apiv1.Checkpoint) bool {
+		return isComplete(other) && other.FoundDirectory == c.FoundDirectory && isSameSeries(c, checkpoint.Point(other))
+	})
+}
+
+// isNewestInSight reports whether a save is at its path, and no sound one was saved beside it since.
+func isNewestInSight(ledger []*apiv1.Checkpoint, c *apiv1.Checkpoint) bool {
+	replaces := func(other *apiv1.Checkpoint) bool {
+		isSound := isComplete(other) && !other.Skipped && !other.Abandoned && (!other.WeightsOnly || c.WeightsOnly)
+		return isSound && path.Dir(other.Path) == path.Dir(c.Path) && records.Later(other.ModifyTime, c.ModifyTime)
+	}
+	return !c.Pruned && c.AsidePath == "" && !slices.ContainsFunc(ledger, replaces)
 }
 
 // HasFailedOnBadSave reports whether an attempt, which may be nil, has got nowhere beside a bad save.

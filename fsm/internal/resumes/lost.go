@@ -37,6 +37,9 @@ func ReasonToHold(v *state.View, a *apiv1.Attempt, unfetched *apiv1.ResumePoint)
 	case fromJob != 0 && lastRun == nil:
 		cause = fmt.Sprintf("job %d, which it continues, has left no checkpoint to resume from", fromJob)
 	case policy.Watches(job.Spec, policy.LostSaves) && hadCheckpoints(v, lastRun):
+		if mayResumeUnseen(v, job, lastRun) {
+			break
+		}
 		if slices.ContainsFunc(v.Ledger(job.Id), hasSpare) {
 			return fmt.Sprintf("held: %s, and run: muster release %d", describeSpare(job.Id), job.Id)
 		}
@@ -88,9 +91,11 @@ func isRolledBack(a *apiv1.Attempt) bool { return a.Restart != nil && a.Restart.
 // Muster has set it aside. A start from the beginning would overwrite the older saves.
 func mayLoadVacantPath(v *state.View, job *apiv1.Job) bool {
 	isVacant := func(c *apiv1.Checkpoint) bool { return c.LacksStandIn && c.AsidePath != "" }
-	if job.Spec.Checkpoint.GetLeaveInPlace() || !slices.ContainsFunc(v.Ledger(job.Id), isVacant) {
-		return false
-	}
+	return !job.Spec.Checkpoint.GetLeaveInPlace() && slices.ContainsFunc(v.Ledger(job.Id), isVacant) && picksItsOwn(v, job)
+}
+
+// picksItsOwn reports whether a job shows no sign of loading the checkpoint that Muster names.
+func picksItsOwn(v *state.View, job *apiv1.Job) bool {
 	readsVariable := bytes.Contains(v.Blob(job.Spec.ScriptBlob).GetData(), []byte("MUSTER_CHECKPOINT_PATH"))
 	return !readsVariable && len(job.Spec.Checkpoint.GetResumeArgs()) == 0
 }
@@ -98,11 +103,12 @@ func mayLoadVacantPath(v *state.View, job *apiv1.Job) bool {
 // mayFindItsOwn reports whether the program picks its own checkpoint, and one is left that Muster cannot judge or
 // cannot tell from another job's.
 func mayFindItsOwn(v *state.View, job *apiv1.Job) bool {
-	mayBeSound := func(c *apiv1.Checkpoint) bool {
-		isRuledOut := c.Torn || c.Pruned || c.Skipped || c.Abandoned || isPartial(c)
-		return !isRuledOut && c.Origin != apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_FOREIGN
-	}
 	return len(job.Spec.Checkpoint.GetResumeArgs()) == 0 && slices.ContainsFunc(v.Ledger(job.Id), mayBeSound)
+}
+
+func mayBeSound(c *apiv1.Checkpoint) bool {
+	isRuledOut := c.Torn || c.Pruned || c.Skipped || c.Abandoned || isPartial(c)
+	return !isRuledOut && c.Origin != apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_FOREIGN
 }
 
 func isPartial(c *apiv1.Checkpoint) bool {

@@ -44,6 +44,9 @@ func CompareReported(v *state.View, a *apiv1.Attempt, steps []uint64) *apiv1.Att
 	case named != nil && !named.Found && slices.ContainsFunc(v.Ledger(a.JobId), isPassedOver):
 		return resumedLater("the program did not resume from step %d, but from a later one: its first step was %d; "+
 			"make it load $MUSTER_CHECKPOINT_PATH", named.Step, first)
+	case named.GetFound() && v.Level() >= level.SoundResumes && slices.ContainsFunc(listBadFound(v, a.JobId), isPassedOver):
+		return resumedLater("the program did not resume from step %d, but from a later save that is bad: its first step was %d",
+			named.Step, first)
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -20,6 +21,11 @@ func JudgeLoadedSave(v *state.View, a *apiv1.Attempt, steps []uint64, isRejected
 	}
 	// A log that counts something else than the saves' names is far from all of them.
 	interval := steps[1] - steps[0]
+	if v.Level() >= level.SoundResumes && checkpoint.IsFound(v.Ledger(a.JobId)) {
+		// Such a program has no way to an older save. So one that is only in doubt gets its chance, and the losses decide.
+		bad := listBadFound(v, a.JobId)
+		isRejected = func(c *apiv1.Checkpoint) bool { return slices.Contains(bad, c) && (hasNaN(c) || isPartial(c)) }
+	}
 	for _, c := range slices.Backward(v.Ledger(a.JobId)) {
 		isInSight := c.AsidePath == "" && !c.Pruned && c.Fence.GetAttempt() < a.Number
 		isFollowed := a.Resume.GetStep() < c.Step && c.Step < steps[0] && steps[0] <= c.Step+interval
@@ -46,10 +52,29 @@ func JudgeLastingDivergence(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
 	}
 	good := findGoodStepOfDivergence(v, a)
 	if good == 0 || a.FirstTrainingStep <= good+1 { // The step after the good one follows on a sound save.
+		if v.Level() >= level.SoundResumes && hasBegunWithNaNSinceDivergence(v, a) {
+			return &apiv1.BadOutput{Message: "its program has printed only NaN since it was restarted for a divergence"}
+		}
 		return nil
 	}
 	return &apiv1.BadOutput{Message: fmt.Sprintf("its program has resumed at step %d and still diverges; "+
 		"the last good step was %d", a.FirstTrainingStep, good)}
+}
+
+// hasBegunWithNaNSinceDivergence needs no steps. The attempt that diverged must have begun with a finite loss, which shows that
+// this program does not print NaN at every start.
+func hasBegunWithNaNSinceDivergence(v *state.View, a *apiv1.Attempt) bool {
+	hasLoss := func(s *apiv1.ProgressSample) bool { return s.LossMicros != nil }
+	if a.Progress == nil { // A warning may come before the report of the finite losses that preceded its line.
+		return false
+	}
+	for ; a != nil && !slices.ContainsFunc(a.Samples, hasLoss); a = v.Attempt(a.JobId, a.Number-1) {
+		before := v.Attempt(a.JobId, a.Number-1)
+		if bad := before.GetBadOutput(); bad != nil && !bad.IsFailureLine && len(before.Samples) > 0 && hasLoss(before.Samples[0]) {
+			return true
+		}
+	}
+	return false
 }
 
 // findGoodStepOfDivergence returns 0 unless an earlier attempt has diverged, and none has had a sound loss since.
@@ -73,6 +98,9 @@ func isLoadWatched(v *state.View, a *apiv1.Attempt, firstStep uint64) bool {
 
 // HasLoadedBadSave reports whether an attempt has failed from a later save than the chosen one, without a sound step.
 func HasLoadedBadSave(v *state.View, a *apiv1.Attempt) bool {
+	if v.Level() >= level.SoundResumes && DescribeBadSave(v, a.JobId) != "" {
+		return false // The next start holds the job, with the command that sets the found save aside.
+	}
 	hasFailedAtOnce := a.BadOutput != nil && a.BadOutput.GoodStep == 0 && a.BadOutput.GoodTime == nil
 	return v.Level() >= level.RejectedSaves && hasFailedAtOnce && hasResumedLater(a)
 }

@@ -1,0 +1,95 @@
+package resumes
+
+import (
+	"fmt"
+	"path"
+	"slices"
+
+	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
+)
+
+// This file is about a job whose saves are out of Muster's sight, but perhaps not out of its program's: a script may move them to
+// other storage, or fall back on a backup. Such a job starts, and is held if it is then seen to start over.
+
+// mayResumeUnseen reports whether a job without a resume point may start all the same. A start from the beginning must be
+// recognisable, and must find no spare to overwrite.
+func mayResumeUnseen(v *state.View, job *apiv1.Job, lastRun *apiv1.Attempt) bool {
+	if v.Level() < level.SoundResumes || !picksItsOwn(v, job) || job.Spec.Checkpoint.GetLocalDirMb() > 0 {
+		return false
+	}
+	ledger := v.Ledger(job.Id)
+	hasNumberedName := func(c *apiv1.Checkpoint) bool { return hasVanished(c) && c.Step > 0 && checkpoint.IsNumbered(c) }
+	mayBeElsewhere := slices.ContainsFunc(ledger, hasVanished) || slices.ContainsFunc(ledger, (*apiv1.Checkpoint).GetHasBackup)
+	return mayBeElsewhere && (showsStartInLog(v, lastRun) || slices.ContainsFunc(ledger, hasNumberedName))
+}
+
+// hasVanished reports whether a sound save is not at its path, although Muster has not moved it. The check before a restart calls such
+// a save torn. A program that commits its saves loads only what Muster names.
+func hasVanished(c *apiv1.Checkpoint) bool {
+	wasSound := (isComplete(c) || c.Pruned) && !c.Skipped && !c.Abandoned && !c.Excluded
+	return wasSound && (c.Pruned || c.Torn) && c.AsidePath == "" && !checkpoint.IsCommitted(c)
+}
+
+// showsStartInLog reports whether the first step that the next attempt reports will be one of the training that has lost its saves.
+func showsStartInLog(v *state.View, lastRun *apiv1.Attempt) bool {
+	return lastRun.FirstTrainingStep > 0 && (!trainings.MayRunSeveral(v, lastRun.JobId) || trainings.WasSavingAtItsEnd(v, lastRun))
+}
+
+// JudgeFirstStep returns the cause and the remedy if the first step that an attempt has reported shows that it has started over
+// for lack of a save; otherwise nothing.
+func JudgeFirstStep(v *state.View, a *apiv1.Attempt) string {
+	saver := findLastWithSaves(v, a)
+	if saver == nil || a.FirstTrainingStep == 0 || !showsStartInLog(v, saver) {
+		return ""
+	}
+	for earlier := range v.Attempts(a.JobId) {
+		if earlier.FirstTrainingStep > 0 && a.FirstTrainingStep > earlier.FirstTrainingStep {
+			return ""
+		}
+	}
+	return describeNewStart(v, a, "reported", a.FirstTrainingStep)
+}
+
+// JudgeSave is JudgeFirstStep for a save of the attempt, which also tells which training has started over.
+func JudgeSave(v *state.View, a *apiv1.Attempt, saved *apiv1.Checkpoint) string {
+	isLostAndFurther := func(c *apiv1.Checkpoint) bool {
+		isBeside := path.Dir(c.Path) == path.Dir(saved.Path) && c.Fence.GetAttempt() < a.Number
+		return isBeside && hasVanished(c) && c.Step > saved.Step && isSameSeries(c, checkpoint.Point(saved))
+	}
+	isFirstOfTraining := !slices.ContainsFunc(v.Ledger(a.JobId), func(c *apiv1.Checkpoint) bool {
+		return c.Fence.GetAttempt() == a.Number && c.Path != saved.Path && path.Dir(c.Path) == path.Dir(saved.Path) && c.Step > saved.Step
+	})
+	if saved.Step == 0 || findLastWithSaves(v, a) == nil || !isFirstOfTraining || !slices.ContainsFunc(v.Ledger(a.JobId), isLostAndFurther) {
+		return ""
+	}
+	return describeNewStart(v, a, "saved", saved.Step)
+}
+
+// findLastWithSaves returns the last attempt that had a save, if a has started without one and no person has accepted that;
+// otherwise nil.
+func findLastWithSaves(v *state.View, a *apiv1.Attempt) *apiv1.Attempt {
+	job := v.Job(a.JobId)
+	hasSave := a.Resume != nil || a.LocalResume != nil
+	if v.Level() < level.SoundResumes || hasSave || !policy.Watches(job.Spec, policy.LostSaves) {
+		return nil
+	}
+	isLeft := func(c *apiv1.Checkpoint) bool { return c.Fence.GetAttempt() < a.Number && mayBeSound(c) }
+	if slices.ContainsFunc(v.Ledger(job.Id), isLeft) {
+		return nil
+	}
+	for {
+		if a, _, _ = sinceLastRun(v, a); a == nil || a.Resume != nil || a.HasSaved {
+			return a
+		}
+	}
+}
+
+func describeNewStart(v *state.View, a *apiv1.Attempt, verb string, step uint64) string {
+	return fmt.Sprintf("held: it had checkpoints, none is left to resume from%s, and its program has started over: it %s step %d; "+
+		"see: muster checkpoint list %d; to let it go on, run: muster release %[4]d", describeLast(v.Ledger(a.JobId)), verb, step, a.JobId)
+}

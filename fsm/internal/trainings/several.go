@@ -1,0 +1,80 @@
+package trainings
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// This file tells a script with one training from one that may have more. Before the first trial of a sweep has ended, only the
+// script's text shows that.
+
+// maxScriptBytes bounds the work of Apply.
+const maxScriptBytes = 64 << 10
+
+var (
+	commentLine = regexp.MustCompile(`(?m)^\s*#.*$`)
+	word        = regexp.MustCompile(`\w+`)
+	function    = regexp.MustCompile(`(?m)^\s*(?:function\s+(\w+)|(\w+)\s*\(\))`)
+	// valueLoop is a loop over values, up to its first end.
+	valueLoop = regexp.MustCompile(`(?ms)(?:^|[;&|({])\s*(?:for\b|while\b[^\n;]*\bread\b).*?\bdone\b`)
+)
+
+// script is the text of a batch script without its comments.
+type script string
+
+func readScript(v *state.View, job uint32) script {
+	data := v.Blob(v.Job(job).Spec.ScriptBlob).GetData()
+	return script(commentLine.ReplaceAll(data[:min(len(data), maxScriptBytes)], nil))
+}
+
+// listLaunchers returns the words by which the script may start a training.
+func (s script) listLaunchers() []string {
+	launchers := []string{"srun", "python", "python3", "torchrun", "bash", "sh"}
+	for _, definition := range function.FindAllStringSubmatch(string(s), maxSteps) {
+		launchers = append(launchers, definition[1]+definition[2])
+	}
+	return launchers
+}
+
+// hasSweep reports whether a loop may start a training for each of its values. One that breaks off only retries.
+func (s script) hasSweep() bool {
+	launchers := s.listLaunchers()
+	return slices.ContainsFunc(valueLoop.FindAllString(string(s), -1), func(loop string) bool {
+		words := word.FindAllString(loop, -1)
+		launches := slices.ContainsFunc(words, func(w string) bool { return slices.Contains(launchers, w) })
+		return launches && !slices.Contains(words, "break")
+	})
+}
+
+// MayRunSeveral reports whether a job may run more than one training.
+func MayRunSeveral(v *state.View, job uint32) bool {
+	s, launches := readScript(v, job), 0
+	launchers := s.listLaunchers()
+	for line := range strings.FieldsFuncSeq(string(s), func(r rune) bool { return strings.ContainsRune("\n;&", r) }) {
+		if slices.ContainsFunc(word.FindAllString(line, -1), func(w string) bool { return slices.Contains(launchers, w) }) {
+			launches++
+		}
+	}
+	return launches > 1 || s.hasSweep()
+}
+
+// MayBeTrial reports whether an srun of a sweep has written a save, so that the script would go on to other trials without it.
+func MayBeTrial(v *state.View, c *apiv1.Checkpoint) bool {
+	writer, _ := writerOf(v, c.JobId, checkpoint.Point(c))
+	return writer != nil && IsScript(v.Job(c.JobId).Spec) && readScript(v, c.JobId).hasSweep()
+}
+
+// WasSavingAtItsEnd reports whether an attempt's last training is an srun that had saved, and has not completed.
+func WasSavingAtItsEnd(v *state.View, a *apiv1.Attempt) bool {
+	for _, s := range slices.Backward(stepsOf(v, a)) {
+		if s.hasTrained {
+			return len(s.saves) > 0 && !s.hasCompleted()
+		}
+	}
+	return false
+}
