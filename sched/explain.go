@@ -39,7 +39,7 @@ func (v *View) Obstacles(now Time, id JobID, reservations []Reservation) []Obsta
 		}
 		if s := v.shapeFor(j, part); s.never.Code == None || s.never.Code == NodeNotAvail || s.never.Code == PoolUnavailable {
 			o := obstacles{v: v, job: j, now: now, end: endOf(now, j.TimeLimitS), kept: v.keptBefore(j, reservations), groups: map[string]*Obstacle{},
-				lastPoweredDown: map[*nodePool]*node{}}
+				lastPoweredDown: map[*nodePool]*node{}, own: keptNodes(j), listed: map[NodeID]bool{}}
 			if in := v.idx.reservationsFor(j.class); len(in) > 0 && (j.Windowed || in[0] != nil && in[0].slots.count() >= int(s.nodesMin)) {
 				o.in, o.end = in[0], endOf(now, cmp.Or(j.TimeMinS, j.TimeLimitS))
 			}
@@ -61,6 +61,16 @@ func (v *View) Obstacles(now Time, id JobID, reservations []Reservation) []Obsta
 		}
 	}
 	return nil
+}
+
+func keptNodes(j *job) map[NodeID]bool {
+	kept := map[NodeID]bool{}
+	if j.Keep != nil {
+		for _, id := range j.Keep.Kept {
+			kept[id] = true
+		}
+	}
+	return kept
 }
 
 // keptBefore returns the nodes that are reserved for jobs ahead of one.
@@ -95,6 +105,8 @@ type obstacles struct {
 	in       *advanceReservation
 	kept     map[NodeID]*Reservation
 	groups   map[string]*Obstacle
+	// own are the nodes that the job keeps from its last attempt, and listed those of addOnce.
+	own, listed map[NodeID]bool
 	// lastPoweredDown caches index.lastPoweredDown.
 	lastPoweredDown map[*nodePool]*node
 }
@@ -113,16 +125,18 @@ func (o *obstacles) look(n *node) {
 	}
 	switch {
 	case n.State != NodeUp:
-		o.add(n, Obstacle{Sentence: strings.TrimPrefix(nodeState(n), n.Name+", which "), Free: Never})
+		o.addOnce(n, Obstacle{Sentence: strings.TrimPrefix(nodeState(n), n.Name+", which "), Free: Never})
 	case n.Power.State != PowerUp:
-		o.add(n, o.unpowered(n))
+		o.addOnce(n, o.unpowered(n))
 	case !x.up.has(n.slot) || n.suspect || n.Suspect:
-		o.add(n, Obstacle{Sentence: "not responding", Free: Never})
+		o.addOnce(n, Obstacle{Sentence: "not responding", Free: Never})
+	case o.own[n.ID]:
+		o.addOnce(n, Obstacle{Sentence: "kept for its restart", Free: o.now})
 	case x.capacity(n.usable, o.s) < o.s.fewestUnits():
 		o.add(n, Obstacle{Sentence: "its devices are unusable" + ifAny(": ", n.Faults), Free: Never})
 	default:
 		if w, until := o.shut(n); w != nil {
-			o.add(n, Obstacle{Sentence: "reservation " + w.Name + " excludes this job", Free: until})
+			o.addOnce(n, Obstacle{Sentence: "reservation " + w.Name + " excludes this job", Free: until})
 			return
 		}
 		o.busy(n)
@@ -282,12 +296,25 @@ func (o *obstacles) missing(n *node, f freeCapacity) string {
 	return "other devices that it needs are in use"
 }
 
-// add puts a node into the group of those with the same obstacle.
+// add notes what a node lacks for the job, or for its present component.
 func (o *obstacles) add(n *node, found Obstacle) {
-	if found.Sentence != "" {
-		found.Sentence = o.which + found.Sentence
+	if o.which != "" {
+		found.Sentence = o.which + cmp.Or(found.Sentence, "free now")
 	}
-	key := fmt.Sprint(o.which, found.Sentence, found.Jobs, found.Free)
+	o.group(n, found)
+}
+
+// addOnce notes what is the same for all components.
+func (o *obstacles) addOnce(n *node, found Obstacle) {
+	if !o.listed[n.ID] {
+		o.listed[n.ID] = true
+		o.group(n, found)
+	}
+}
+
+// group puts a node into the group of those with the same obstacle.
+func (o *obstacles) group(n *node, found Obstacle) {
+	key := fmt.Sprint(found.Sentence, found.Jobs, found.Free)
 	g := o.groups[key]
 	if g == nil {
 		found.Jobs = slices.Clone(found.Jobs)

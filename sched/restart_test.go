@@ -240,3 +240,15 @@ func TestAHeterogeneousJobWaitsForAReplacementThatTheClusterLacks(t *testing.T) 
 		t.Errorf("reason %+v", got)
 	}
 }
+
+func TestTheNodesThatAJobKeepsAreNeitherFreeNorInItsWay(t *testing.T) {
+	for _, components := range [][]Request{nil, {{NodesMin: 2, GPUsPerNode: 8}, {NodesMin: 1, GPUsPerNode: 8}}} {
+		v, j := begun(t, 3, 3, Request{}, 2)
+		j.Request.Components = components
+		v.SetJob(j)
+		got := v.Obstacles(0, 1, v.Plan(0, DefaultLimits()).Reservations)
+		if len(got) != 2 || got[0].Sentence != "kept for its restart" || !slices.Equal(got[0].Nodes, []NodeID{1, 3}) || len(got[1].Nodes) != 1 {
+			t.Errorf("with %d components: %+v", len(components), got)
+		}
+	}
+}

@@ -354,7 +354,7 @@ func (a *around) group(o *sched.Obstacle) *apiv1.MissingNodes {
 	for _, job := range o.Jobs[:min(len(o.Jobs), jobsNamed)] {
 		g.JobIds = append(g.JobIds, uint32(job))
 	}
-	if o.Free != sched.Never {
+	if o.Free != sched.Never && (o.Free > a.now || o.Sentence == "") {
 		g.FreeTime = moment(o.Free)
 	}
 	return g
