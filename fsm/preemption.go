@@ -84,7 +84,7 @@ func (m *Machine) checkVictim(a *apiv1.Attempt, by uint32, suspended bool) *apiv
 	case rules.Left(job) == 0:
 		return txn.Refuse("PREEMPTION_BUDGET", txn.JobSubject(by), "%d GPU-hours of others were ended for job %d, which made no progress since; it waits for free nodes",
 			job.Status.PreemptedGpuS/3600, by)
-	case y == nil || y.Suspends != suspended || !y.To(rules.Preempts(job), Enterable(&m.s.View, book, job)):
+	case y == nil || y.Suspends != suspended || !y.To(rules.Outranked(job, y), Enterable(&m.s.View, book, job)):
 		return txn.Refuse("PREEMPTION_FORBIDDEN", subject, "job %d does not make way for job %d", a.JobId, by)
 	case m.now().Seconds < y.From:
 		return txn.Refuse("PREEMPTION_EXEMPT", subject, "job %d does not make way before %s", a.JobId, txn.FormatTime(y.From))

@@ -42,13 +42,14 @@ type requirements struct {
 	Windows    []string
 	Preempts   []string
 	Kind       string
+	Rank       uint32
 }
 
 func requirementsOf(n *Job) *requirements {
 	return &requirements{
 		Partitions: n.Partitions, Barred: n.Barred, TimeLimitS: n.TimeLimitS, Windowed: n.Windowed, Request: n.Request,
 		Draws: n.Draws, Windows: n.Windows, Preempts: n.Preempts, Kind: n.Kind, TimeMinS: n.TimeMinS, Displaced: n.Displaced,
-		Leeway: n.Leeway,
+		Leeway: n.Leeway, Rank: n.Rank,
 	}
 }
 
@@ -86,7 +87,7 @@ func (j *job) export() Job {
 		Keep: j.Keep, Shown: j.Shown,
 		Partitions: j.Partitions, Barred: j.Barred, TimeLimitS: j.TimeLimitS, Windowed: j.Windowed, Request: j.Request,
 		Draws: j.Draws, Windows: j.Windows, Preempts: j.Preempts, Kind: j.Kind, TimeMinS: j.TimeMinS, Displaced: j.Displaced,
-		Leeway: j.Leeway,
+		Leeway: j.Leeway, Rank: j.Rank,
 	}
 }
 

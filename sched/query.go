@@ -1,7 +1,5 @@
 package sched
 
-import "slices"
-
 // query is the job for which nodes are searched, and the assumptions of that search. The parts of the planner take
 // it as an argument and never change it: a method that varies an assumption returns a copy.
 type query struct {
@@ -160,7 +158,7 @@ func (q *query) couldPreempt(r *backfillReservation) bool {
 	if eitherLends && !sameReservation {
 		return !r.withinLends // A lending reservation's own jobs preempt its borrowers, never the reverse.
 	}
-	return r.class.kind != "" && slices.Contains(q.job.Preempts, r.class.kind)
+	return r.class.kind != "" && q.job.mayPreempt(r.class.kind, r.class.rank)
 }
 
 // respectsAllUpTo reports whether the job simply respects every backfill reservation up to a position.

@@ -51,6 +51,7 @@ type class struct {
 
 	requirements *requirements
 	key, kind    string
+	rank         uint32
 	draws        []Draw
 	windows      []string
 	partitions   []string
@@ -170,6 +171,7 @@ func appendClassKey(b []byte, j *Job) []byte {
 	b = strconv.AppendBool(strconv.AppendBool(b, j.Windowed), j.PreemptS > 0)
 	b = strconv.AppendBool(b, j.Displaced)
 	b = strconv.AppendQuote(strconv.AppendQuote(b, j.Kind), j.Barred)
+	b = strconv.AppendUint(b, uint64(j.Rank), 36)
 	for _, list := range [][]string{j.Windows, j.Preempts} {
 		b = append(b, '|')
 		for _, s := range list {
@@ -215,7 +217,7 @@ func (v *View) SetJob(n Job) {
 func (v *View) addClass(key string, n *Job) *class {
 	c := &class{
 		key: key, requirements: requirementsOf(n), limitS: n.TimeLimitS, partitions: n.Partitions, tier: v.tierOf(n.Partitions),
-		draws: n.Draws, hasDraws: len(n.Draws) > 0, windows: n.Windows, windowed: n.Windowed, preempts: n.PreemptS > 0, kind: n.Kind,
+		draws: n.Draws, hasDraws: len(n.Draws) > 0, windows: n.Windows, windowed: n.Windowed, preempts: n.PreemptS > 0, kind: n.Kind, rank: n.Rank,
 		flexible: n.isFlexible(), shapeOf: -1, quotasOf: -1, preferredOf: -1,
 	}
 	v.classes[key], c.shapes = c, c.first[:0]

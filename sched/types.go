@@ -150,6 +150,8 @@ type Job struct {
 	PreemptS uint64
 	// Kind is one that its own claim will be of; empty if none is known. Who preempts that need not wait for this job to begin.
 	Kind string
+	// Rank lets it preempt claims of its own Kind that have a lower one. A job or claim with 0 takes no part in that.
+	Rank uint32
 	// Keep is what it still has of its last attempt; nil if nothing. It restarts there, and is not placed in any other way.
 	Keep *Keep
 	// Shown is the reason that the cluster shows now: Decisions.Changes leaves it out where it still holds.
@@ -177,6 +179,8 @@ type Claim struct {
 type Yield struct {
 	// Kinds are what it is of: a job that names one of these in Preempts may have its nodes.
 	Kinds []string
+	// Rank is as in Job.
+	Rank uint32
 	// Loans are the reservations whose nodes it has on loan: so may a job that runs in one of these. With Within only jobs that run in that one may.
 	Loans  []string
 	Within string

@@ -103,7 +103,13 @@ func (v victim) preemptibleBy(q *query, at Time) bool {
 	if q.within != nil && slices.Contains(y.Loans, q.within.Name) {
 		return true
 	}
-	return slices.ContainsFunc(y.Kinds, func(kind string) bool { return slices.Contains(q.job.Preempts, kind) })
+	return slices.ContainsFunc(y.Kinds, func(kind string) bool { return q.job.mayPreempt(kind, y.Rank) })
+}
+
+// mayPreempt reports whether the job has the right to preempt one of a kind and a rank.
+func (j *job) mayPreempt(kind string, rank uint32) bool {
+	isOutranked := kind == j.Kind && rank != 0 && rank < j.Rank
+	return isOutranked || slices.Contains(j.Preempts, kind)
 }
 
 func jobsOf(victims []victim) map[JobID]bool {

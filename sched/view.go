@@ -305,7 +305,8 @@ func sameYield(a, b *Yield) bool {
 		return a == b
 	}
 	return a.From == b.From && a.GraceS == b.GraceS && a.SavedAt == b.SavedAt && a.Cancelled == b.Cancelled && a.Started == b.Started && a.For == b.For &&
-		a.Suspends == b.Suspends && a.Suspended == b.Suspended && slices.Equal(a.Kinds, b.Kinds) && slices.Equal(a.Loans, b.Loans) && a.Within == b.Within
+		a.Suspends == b.Suspends && a.Suspended == b.Suspended && slices.Equal(a.Kinds, b.Kinds) && slices.Equal(a.Loans, b.Loans) && a.Within == b.Within &&
+		a.Rank == b.Rank
 }
 
 func sameGroup(a, b Group) bool {

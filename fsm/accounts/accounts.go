@@ -110,7 +110,7 @@ func (c *catalogue) change(r *apiv1.ChangeAccountsRequest) *apiv1.ErrorDetail {
 	take := func(kind state.EntryKind, name string) *apiv1.ErrorDetail {
 		key := kind.Key(name)
 		switch {
-		case !validName(name) || kind != state.EntryUser && name != strings.ToLower(name):
+		case !c.allowsName(name) || kind != state.EntryUser && name != strings.ToLower(name):
 			return bad(key, "%q is no name for %s: use 1 to 64 letters, digits, and _ - . (accounts and qualities of service in lower case)",
 				name, map[state.EntryKind]string{state.EntryAccount: "an account", state.EntryUser: "a user", state.EntryQos: "a quality of service"}[kind])
 		case seen[key]:
@@ -206,12 +206,12 @@ func (c *catalogue) checkAccount(a *apiv1.Account) *apiv1.ErrorDetail {
 	if refusal := c.checkQosList(subject, a.Qos, a.DefaultQos); refusal != nil {
 		return refusal
 	}
-	if refusal := checkCoordinators(a); refusal != nil {
+	if refusal := checkCoordinators(a, c.allowsName); refusal != nil {
 		return refusal
 	}
 	seen := make(map[string]bool, len(a.Users))
 	for _, u := range a.Users {
-		if !validName(u.GetUser()) || seen[u.User] {
+		if !c.allowsName(u.GetUser()) || seen[u.User] {
 			return bad(subject, "user %q of account %s has no valid name, or is there twice", u.GetUser(), a.Name)
 		}
 		seen[u.User] = true
@@ -427,6 +427,14 @@ func checkText(name, text string, limit int) *apiv1.ErrorDetail {
 		return bad(name, "the %s has %d bytes, or a zero byte; at most %d are allowed", name, len(text), limit)
 	}
 	return nil
+}
+
+// allowsName adds "@" to what validName allows. Sites use it for accounts such as lab@h100, and for the users of a domain.
+func (c *catalogue) allowsName(name string) bool {
+	if c.v.Level() >= level.SlurmDetails {
+		name = strings.ReplaceAll(name, "@", "_")
+	}
+	return validName(name)
 }
 
 // validName allows what is safe in Slurm's lists and in keys.

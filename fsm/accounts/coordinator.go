@@ -17,13 +17,13 @@ import (
 // maxCoordinators bounds the list that is searched whenever a user changes another's job.
 const maxCoordinators = 64
 
-func checkCoordinators(a *apiv1.Account) *apiv1.ErrorDetail {
+func checkCoordinators(a *apiv1.Account, allowsName func(string) bool) *apiv1.ErrorDetail {
 	subject := state.EntryAccount.Key(a.Name)
 	if len(a.Coordinators) > maxCoordinators {
 		return bad(subject, "account %s has %d coordinators; at most %d are possible", a.Name, len(a.Coordinators), maxCoordinators)
 	}
 	for i, name := range a.Coordinators {
-		if !validName(name) || slices.Contains(a.Coordinators[:i], name) {
+		if !allowsName(name) || slices.Contains(a.Coordinators[:i], name) {
 			return bad(subject, "coordinator %q of account %s has no valid name, or is listed twice", name, a.Name)
 		}
 	}

@@ -147,6 +147,19 @@ func (r *Rules) Kind(j *apiv1.Job) string {
 	return r.kindOfQos(quota.Called(r.v, j.Spec.Qos), tierOf(part))
 }
 
+// Rank returns by what a job preempts others of its Kind, and is preempted by them; 0 unless its QOS has preempt_within. It is the
+// priority without the weighted factors: by age or fair share, two jobs would preempt each other in turn.
+func (r *Rules) Rank(j *apiv1.Job) uint32 {
+	if !r.modes || !r.qos(j.Spec.Qos).GetPreemptWithin() || spansPartitions(j) || r.Kind(j) == "" {
+		return 0
+	}
+	return j.Status.Priority
+}
+
+func spansPartitions(j *apiv1.Job) bool {
+	return slices.ContainsFunc(j.Spec.Resources.GetComponents(), func(c *apiv1.ResourceRequest) bool { return c.ComponentPartition != "" })
+}
+
 // tierOf returns a partition's tier; one that was not given is 1, as it is shown.
 func tierOf(p *apiv1.Partition) uint32 { return max(1, p.GetPriorityTier()) }
 
@@ -156,6 +169,8 @@ func kindOfTier(tier uint32) string { return "tier " + strconv.FormatUint(uint64
 type Yield struct {
 	// Kinds are what it is of: jobs that preempt one of these may have its nodes.
 	Kinds []string
+	// Rank, unless it is 0, lets jobs of one of these kinds have them too, if they have a higher one.
+	Rank uint32
 	// Loans are the reservations of which it has nodes on loan: it makes way for jobs that run in one of these.
 	Loans []string
 	// Within is the reservation that lends and in which it runs itself: it makes way only for jobs that do so, too. Empty if there is none.
@@ -213,6 +228,7 @@ func (r *Rules) Yield(a *apiv1.Attempt) *Yield {
 			return nil // It has nothing that could be stopped.
 		}
 	}
+	y.Rank = r.Rank(job)
 	y.Kinds = append(y.Kinds, kindOfTier(tierOf(part)))
 	if name := quota.Called(r.v, job.Spec.Qos); name != "" {
 		y.Kinds = append(y.Kinds, r.kindOfQos(name, tierOf(part)))
@@ -225,6 +241,15 @@ func (r *Rules) Yield(a *apiv1.Attempt) *Yield {
 		}
 	}
 	return y
+}
+
+// Outranked returns the kinds that a waiting job may preempt in the case of one attempt: those of Preempts, and its own if the attempt
+// has a lower rank.
+func (r *Rules) Outranked(j *apiv1.Job, y *Yield) []string {
+	if y.Rank != 0 && r.Rank(j) > y.Rank {
+		return append(slices.Clip(r.Preempts(j)), r.Kind(j))
+	}
+	return r.Preempts(j)
 }
 
 // To reports whether the attempt makes way for a job that preempts some kinds, and may use some reservations.
@@ -257,8 +282,7 @@ func (r *Rules) lenders(a *apiv1.Attempt, signal *apiv1.WarnSignal) []string {
 // Preempts returns the kinds of attempts that make way for a waiting job; nil if none does, or its budget is used up. A job that may run in several
 // partitions has the right of the lowest.
 func (r *Rules) Preempts(j *apiv1.Job) []string {
-	inOtherPartition := func(c *apiv1.ResourceRequest) bool { return c.ComponentPartition != "" }
-	if r.Left(j) == 0 || slices.ContainsFunc(j.Spec.Resources.GetComponents(), inOtherPartition) { // Its tier would reach into that one.
+	if r.Left(j) == 0 || spansPartitions(j) { // Its tier would reach into another partition.
 		return nil
 	}
 	var kinds []string // Of jobs of a tier it is one list, which nobody changes.

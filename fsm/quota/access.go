@@ -32,12 +32,26 @@ func Named(v *state.View, spec *apiv1.JobSpec, p *apiv1.Principal) (account, qos
 		account = DefaultAccount(v, p)
 	}
 	if qos = spec.Qos; qos == "" && p.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_USER {
-		qos = DefaultQos(v, account, p.GetName())
+		qos = cmp.Or(DefaultQos(v, account, p.GetName()), storedNormal(v, account, p.GetName()))
 	}
 	if MeansNone(v, qos) && Enforced(v) && QosOf(v, qos) == nil && cmp.Or(DefaultQos(v, account, p.GetName()), qos) == qos {
 		qos = ""
 	}
 	return account, qos
+}
+
+// storedNormal returns Normal if a site has given that QOS settings and the user may have it, and else "". Commands show a job
+// without a QOS as Normal, so its limits must hold for a job that names none.
+func storedNormal(v *state.View, account, user string) string {
+	if v.Level() >= level.SlurmDetails && QosOf(v, Normal) != nil && slices.Contains(GrantedQos(v, account, user), Normal) {
+		return Normal
+	}
+	return ""
+}
+
+// Exists reports whether a job may name a QOS. Normal needs no record.
+func Exists(v *state.View, qos string) bool {
+	return QosOf(v, qos) != nil || qos == Normal && v.Level() >= level.SlurmDetails
 }
 
 // Normal is the quality of service that Slurm always has.

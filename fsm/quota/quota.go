@@ -124,11 +124,24 @@ func MembershipOf(a *apiv1.Account, user string) *apiv1.Membership {
 
 // MemberLimits returns the limits of a user in an account; nil if nothing bounds the user there.
 func MemberLimits(v *state.View, account, user string) *apiv1.Limits {
-	limits := MembershipOf(AccountOf(v, account), user).GetLimits()
+	member := MembershipOf(AccountOf(v, account), user)
+	limits := member.GetLimits()
 	for above := range v.Sums().Above(account) {
 		limits = over(limits, AccountOf(v, above).GetUserLimits())
 	}
-	return limits
+	if member == nil || cmp.Or(member.GroupJobs, member.GroupSubmitted) == nil {
+		return limits
+	}
+	own := cmp.Or(limits, &apiv1.Limits{})
+	return over(&apiv1.Limits{Jobs: stricter(member.GroupJobs, own.Jobs), Submitted: stricter(member.GroupSubmitted, own.Submitted)}, limits)
+}
+
+// stricter returns the lower of two limits, of which nil is none.
+func stricter(a, b *uint32) *uint32 {
+	if a == nil || b == nil {
+		return cmp.Or(a, b)
+	}
+	return new(min(*a, *b))
 }
 
 // over returns limits with what they leave open taken from others.

@@ -195,6 +195,9 @@ func (j *jobJudge) preemptorsOf(attempt *apiv1.Attempt, yield *preempt.Yield) []
 	}
 	nodes := shape.Nodes(attempt.Placement)
 	var names []string
+	if yield.Rank != 0 {
+		names = append(names, "higher priorities in its QOS")
+	}
 	for _, kind := range yield.Kinds {
 		for _, p := range j.preemptors[kind] {
 			if slices.ContainsFunc(nodes, j.v.PartitionNodes(p.partition).Has) {

@@ -19,7 +19,7 @@ import (
 )
 
 // contested makes a cluster in which jobs make way in a mode: partitions low, mid and high; qualities of service scav, urgent and top, of which each
-// preempts the one before.
+// preempts the one before; and peers, whose jobs preempt each other.
 func contested(t *testing.T, nodes int, mode apiv1.PreemptMode) *rig {
 	r := newRig(t, nil, Faults{})
 	r.tidy(nodes)
@@ -30,7 +30,7 @@ func contested(t *testing.T, nodes int, mode apiv1.PreemptMode) *rig {
 	}
 	r.must(&logv1.Command{Op: &logv1.Command_Configure{Configure: &logv1.Configure{Configuration: c}}})
 	r.must(&logv1.Command{Op: &logv1.Command_ChangeAccounts{ChangeAccounts: &logv1.ChangeAccounts{Request: &apiv1.ChangeAccountsRequest{Qos: []*apiv1.Qos{
-		{Name: "scav"}, {Name: "urgent", Preempts: []string{"scav"}}, {Name: "top", Preempts: []string{"urgent"}}}}}}})
+		{Name: "scav"}, {Name: "urgent", Preempts: []string{"scav"}}, {Name: "top", Preempts: []string{"urgent"}}, {Name: "peers", PreemptWithin: true}}}}}})
 	return r
 }
 
@@ -40,7 +40,7 @@ func lending() *apiv1.Reservation {
 }
 
 // contend submits a job for all CPUs of its nodes, and gives the planner a second. Its words are p(artitions), q(os), a(rray), r(eservation), N(odes), t(ime in
-// minutes), L(icences) and g(pus on each node), each followed by the value.
+// minutes), n(ice), L(icences) and g(pus on each node), each followed by the value.
 func (r *rig) contend(words string) uint32 {
 	s := allCPUs(fsm.Unlimited)
 	s.Requeue = true
@@ -57,6 +57,8 @@ func (r *rig) contend(words string) uint32 {
 			s.Reservation = word[1:]
 		case 'N':
 			s.Resources.NodesMin = uint32(n)
+		case 'n':
+			s.Nice = int32(n)
 		case 't':
 			s.TimeLimitS = uint32(n) * 60
 		case 'L':
@@ -99,6 +101,10 @@ func TestWhoHasTheNodesInTheEnd(t *testing.T) {
 		{"tiers count within a reservation", "N2 ra t10; N2 ra phigh t10", "P1 R1", "S1 R1"},
 		{"nobody waits behind one who would make way for him", "N2 qscav t5; N2 qscav t5; N2 qurgent t20", "P1 P0 R1", "S1 P0 R1"},
 		{"nor leaves free nodes to him", "t5; N2 qscav t5; qurgent t20", "R1 P0 R1", "R1 P0 R1"},
+		{"a higher priority preempts within a QOS", "N2 qpeers n5; N2 qpeers", "P1 R1", "S1 R1"},
+		{"an equal or lower one does not", "N2 qpeers n5; N2 qpeers n5; N2 qpeers n9", "R1 P0 P0", "R1 P0 P0"},
+		{"nor one in another QOS", "N2 qpeers n5; N2 qscav", "R1 P0", "R1 P0"},
+		{"nor one in a QOS without WITHIN", "N2 qscav n5; N2 qscav; N2 qpeers", "R1 P0 P0", "R1 P0 P0"},
 		{"who has made others make way does so himself", "N2 qscav t9; N2 qurgent t9; N2 qtop t5", "P1 P1 R1", "S1 S1 R1"},
 	} {
 		for i, want := range []string{c.requeued, c.suspended} {

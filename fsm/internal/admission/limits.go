@@ -47,7 +47,7 @@ func checkAccess(v *state.View, spec *apiv1.JobSpec, p *apiv1.Principal) *apiv1.
 		return txn.Refuse("ACCOUNT_INVALID", "account", "user %s is in no account; ask an operator: sacctmgr add user %s account=NAME", p.Name, p.Name)
 	case !quota.IsMember(v, account, p):
 		return txn.Refuse("ACCOUNT_INVALID", "account "+account, "user %s is not in account %s", p.Name, account)
-	case qos != "" && quota.QosOf(v, qos) == nil:
+	case qos != "" && !quota.Exists(v, qos):
 		return txn.Refuse("QOS_INVALID", "qos "+qos, "there is no quality of service %s", qos)
 	}
 	allowed := quota.AllowedQos(v, account, p.Name)

@@ -81,7 +81,7 @@ func CheckUnenforcedLimits(settings *apiv1.Settings, accounts []*apiv1.Account, 
 	for _, account := range accounts {
 		isLimited := hasLimit(account.GetLimits()) || hasLimit(account.GetUserLimits())
 		for _, member := range account.GetUsers() {
-			isLimited = isLimited || hasLimit(member.GetLimits())
+			isLimited = isLimited || hasLimit(member.GetLimits()) || member.GroupJobs != nil || member.GroupSubmitted != nil
 		}
 		if isLimited {
 			limited = append(limited, state.EntryAccount.String()+" "+account.GetName())

@@ -88,7 +88,7 @@ var table = []rewording{
 	{"%d jobs that wait or run have quality of service %s; cancel them, or wait for them, before it is removed",
 		"%d pending or running jobs have QOS %s; cancel them, or wait for them, before it is removed"},
 	{"%q is no name for %s: use 1 to 64 letters, digits, and _ - . (accounts and qualities of service in lower case)",
-		"%q is not a valid name for %s: use 1 to 64 letters, digits, and _ - . (accounts and QOS in lower case)"},
+		"%q is not a valid name for %s: use 1 to 64 letters, digits, and _ - . (accounts and QOS in lower case), and from feature level 13 also @"},
 	{"%q is no way in which jobs make way", "%q is not a preemption mode"},
 	{"%s is no account, user or quality of service", "%s is not an account, user or QOS"},
 	{"minutes are limited for a quality of service as a whole, or for accounts and their users, not for each user in a quality of service",

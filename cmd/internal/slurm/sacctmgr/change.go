@@ -91,7 +91,7 @@ func (c *call) accountTarget(a *apiv1.Account) *target {
 }
 
 func (c *call) memberTarget(a *apiv1.Account, m *apiv1.Membership) *target {
-	return &target{group: &m.Limits, each: &m.Limits, shares: &m.Shares, qos: &m.Qos, defaultQos: &m.DefaultQos,
+	return &target{member: m, group: &m.Limits, each: &m.Limits, shares: &m.Shares, qos: &m.Qos, defaultQos: &m.DefaultQos,
 		effectiveQos: func() []string { return c.effectiveQos(a, m) }}
 }
 

@@ -51,7 +51,7 @@ func (c *call) resolveConditions(entity string, w *spec) error {
 	case "qos":
 		selectBy(w, c.have.Qos, "qos", (*apiv1.Qos).GetName)
 		selectBy(w, c.have.Qos, "description", (*apiv1.Qos).GetDescription)
-		selectBy(w, c.have.Qos, "preemptmode", func(q *apiv1.Qos) string { return cmp.Or(q.PreemptMode, "cluster") })
+		selectBy(w, c.have.Qos, "preemptmode", func(q *apiv1.Qos) string { return cmp.Or(preemptModeOf(q), "cluster") })
 	}
 	return nil
 }

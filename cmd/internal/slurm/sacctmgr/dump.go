@@ -165,7 +165,7 @@ func (d *dumper) addQos(q *apiv1.Qos) {
 	d.putText("Description", q.Description)
 	d.putNumber("Priority", q.Priority)
 	d.putText("Preempt", strings.Join(q.Preempts, ","))
-	d.putText("PreemptMode", q.PreemptMode)
+	d.putText("PreemptMode", preemptModeOf(q))
 	d.putNumber("GraceTime", q.PreemptGraceS)
 	d.putText("PreemptExemptTime", amount("%d", q.PreemptExemptS))
 	if q.UsageFactor != nil {
@@ -219,5 +219,6 @@ func (d *dumper) addUser(m *apiv1.Membership) {
 	d.putText("Coordinator", d.coordinatorColumn("users").Value(&row{user: user}))
 	d.putNumber("Fairshare", m.Shares)
 	d.putQosList(m.Qos, m.DefaultQos)
+	d.putLimits(groupCountsOf(m), groupCountKeys)
 	d.putLimits(m.Limits, groupTresKeys, userCountKeys, jobKeys)
 }

@@ -44,3 +44,28 @@ func TestTimesOfPreemptionAreKeptToTheSecond(t *testing.T) {
 		}
 	}
 }
+
+func TestAUsersGroupCountsStandBesideTheMaximums(t *testing.T) {
+	c := slurmtest.Recorded(t)
+	mustRun(t, c, "-i add account lab MaxJobs=3")
+	mustRun(t, c, "-i add user ann account=lab")
+	for _, test := range []struct{ change, want string }{
+		{"GrpSubmitJobs=2", "|2|3|"}, {"MaxSubmitJobs=5", "|2|3|5"}, {"GrpJobs=4", "4|2|3|5"}, {"GrpSubmitJobs=-1", "4||3|5"},
+	} {
+		mustRun(t, c, "-i modify user ann where account=lab set "+test.change)
+		if got := mustRun(t, c, "-nP show assoc user=ann format=grpjobs,grpsubmit,maxjobs,maxsubmit"); got != test.want+"\n" {
+			t.Errorf("after %s: %s", test.change, got)
+		}
+	}
+}
+
+func TestWithinGoesWithAnyPreemptMode(t *testing.T) {
+	c := slurmtest.Recorded(t)
+	mustRun(t, c, "-i add qos low")
+	for _, test := range [][2]string{{"within", "within"}, {"Requeue,WITHIN", "within,requeue"}, {"cancel", "cancel"}, {"cluster", "cluster"}} {
+		mustRun(t, c, "-i modify qos low set PreemptMode="+test[0])
+		if got := mustRun(t, c, "-nP show qos low format=preemptmode"); got != test[1]+"\n" {
+			t.Errorf("%s has become %s", test[0], got)
+		}
+	}
+}

@@ -25,13 +25,14 @@ type target struct {
 	about, organization  *string
 	parent               *string
 	quality              *apiv1.Qos
+	member               *apiv1.Membership
 	// effectiveQos returns the QOS list that is in force for an association.
 	effectiveQos func() []string
 }
 
 // set writes one setting.
 func (t *target) set(a assignment) error {
-	for _, f := range []func(assignment) (bool, error){t.setText, t.setLimit, t.setQuality} {
+	for _, f := range []func(assignment) (bool, error){t.setText, t.setMemberCount, t.setLimit, t.setQuality} {
 		if done, err := f(a); done || err != nil {
 			return err
 		}
@@ -109,6 +110,28 @@ func number(s string) (*uint32, error) {
 		return nil, fmt.Errorf("write a whole number up to %d, or -1 to remove the value", uint32(math.MaxUint32))
 	}
 	return new(uint32(n)), nil
+}
+
+// setMemberCount writes a user's GrpJobs or GrpSubmitJobs. The counts in the user's limits are MaxJobs and MaxSubmitJobs.
+func (t *target) setMemberCount(a assignment) (bool, error) {
+	if t.member == nil {
+		return false, nil
+	}
+	var to **uint32
+	switch a.key {
+	case "grpjobs":
+		to = &t.member.GroupJobs
+	case "grpsubmitjobs", "grpsubmit":
+		to = &t.member.GroupSubmitted
+	default:
+		return false, nil
+	}
+	count, err := number(a.value)
+	if err != nil {
+		return true, fmt.Errorf("Invalid value for %s: %s. %w", a.key, a.value, err)
+	}
+	*to = count
+	return true, nil
 }
 
 // limits are the numbers that one key sets, by whom they bound.
@@ -312,9 +335,9 @@ func (t *target) setQuality(a assignment) (bool, error) {
 	case "preempt":
 		q.Preempts = lists(q.Preempts, a)
 	case "preemptmode":
-		if q.PreemptMode = strings.ToLower(a.value); q.PreemptMode == "cluster" {
-			q.PreemptMode = ""
-		}
+		modes := split(a.value)
+		q.PreemptWithin = slices.Contains(modes, "within")
+		q.PreemptMode = strings.Join(slices.DeleteFunc(modes, func(mode string) bool { return mode == "within" || mode == "cluster" }), ",")
 	case "gracetime":
 		var n *uint32
 		if n, err = seconds(); n != nil {

@@ -112,12 +112,24 @@ func limit(name string, width int, of func(*row) *apiv1.Limits, write func(*apiv
 	return column{Name: name, Width: width, Value: func(r *row) string { return write(cmp.Or(of(r), &apiv1.Limits{})) }}
 }
 
-// groupCounts is group for the numbers of jobs, which for a user are MaxJobs and MaxSubmit.
+// groupCounts is group for the numbers of jobs.
 func (r *row) groupCounts() *apiv1.Limits {
 	if r.member != nil {
-		return nil
+		return groupCountsOf(r.member)
 	}
 	return r.group()
+}
+
+func groupCountsOf(m *apiv1.Membership) *apiv1.Limits {
+	return &apiv1.Limits{Jobs: m.GroupJobs, Submitted: m.GroupSubmitted}
+}
+
+// preemptModeOf returns the PreemptMode of a QOS; empty for the cluster's.
+func preemptModeOf(q *apiv1.Qos) string {
+	if q.PreemptWithin {
+		return strings.TrimSuffix("within,"+q.PreemptMode, ",")
+	}
+	return q.PreemptMode
 }
 
 func associationColumns() []column {
@@ -200,7 +212,7 @@ func qosColumns() []column {
 		{Name: "GraceTime", Width: 10, Value: func(r *row) string { return value.Padded(int64(r.qos.PreemptGraceS)) }},
 		{Name: "Preempt", Width: 10, Value: func(r *row) string { return strings.Join(r.qos.Preempts, ",") }},
 		{Name: "PreemptExemptTime", Width: 19, Value: func(r *row) string { return duration(r.qos.PreemptExemptS) }},
-		{Name: "PreemptMode", Width: 11, Value: func(r *row) string { return cmp.Or(r.qos.PreemptMode, "cluster") }},
+		{Name: "PreemptMode", Width: 11, Value: func(r *row) string { return cmp.Or(preemptModeOf(r.qos), "cluster") }},
 		{Name: "Flags", Width: 40, Value: func(r *row) string { return map[bool]string{true: "DenyOnLimit"}[r.qos.DenyOnLimit] }},
 		blank("UsageThres", 10),
 		{Name: "UsageFactor", Width: 11, Value: func(r *row) string {

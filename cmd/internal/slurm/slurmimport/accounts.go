@@ -92,8 +92,8 @@ func (t *accountTree) add(s statement) {
 	case head.is("Cluster"):
 		t.parent = t.root()
 		t.convertAccount(t.parent, s[1:])
-	case !isValidName(name):
-		t.im.noteAll(NotCarried, s, "a name has at most 64 letters, digits, '_', '-' and '.'")
+	case !isValidName(strings.ReplaceAll(name, "@", "_")):
+		t.im.noteAll(NotCarried, s, "a name has at most 64 letters, digits, '_', '-', '.' and '@'")
 	case head.is("QOS"):
 		t.im.convertQos(s)
 	case t.parent == nil:
@@ -131,7 +131,7 @@ func (t *accountTree) convertAccount(a *apiv1.Account, s statement) {
 	a.Description = cmp.Or(s.take("Description").text(), a.Description)
 	a.Organization = cmp.Or(s.take("Organization").text(), a.Organization)
 	a.Shares = t.shares(s)
-	a.Limits = t.im.limits(s, groupKeys)
+	a.Limits = t.im.limits(s, groupCountKeys, groupKeys)
 	a.UserLimits = t.im.limits(s, perJobKeys, perUserKeys) // As in Slurm, users and sub-accounts may override them.
 	a.Qos, a.DefaultQos = t.qosOf(s, t.parent)
 }
@@ -146,7 +146,11 @@ func (t *accountTree) addUser(s statement) {
 	if f := options.find("Partition"); f != nil {
 		t.im.note(Changed, f, "the membership and its limits hold in all partitions")
 	}
-	member := &apiv1.Membership{User: name, Shares: t.shares(options), Limits: t.im.limits(options, groupKeys, perJobKeys, perUserKeys)}
+	member := &apiv1.Membership{User: name, Shares: t.shares(options)}
+	if counts := t.im.limits(options, groupCountKeys); counts != nil {
+		member.GroupJobs, member.GroupSubmitted = counts.Jobs, counts.Submitted
+	}
+	member.Limits = t.im.limits(options, groupKeys, perJobKeys, perUserKeys)
 	member.Qos, member.DefaultQos = t.qosOf(options, t.parent)
 	t.parent.Users = append(t.parent.Users, member)
 
@@ -280,7 +284,7 @@ func (im *importer) convertQos(line statement) {
 		Name:          name,
 		Description:   s.take("Description", "Descr").text(),
 		Priority:      im.number(s.take("Priority")),
-		Limits:        im.limits(s, groupKeys, perJobKeys),
+		Limits:        im.limits(s, groupCountKeys, groupKeys, perJobKeys),
 		UserLimits:    im.limits(s, perUserKeys),
 		AccountLimits: im.limits(s, perAccountKeys),
 	}
@@ -319,6 +323,7 @@ func (im *importer) convertQos(line statement) {
 		}
 		return
 	}
+	qos.PreemptWithin = hasWithin(modeField)
 	qos.Preempts = partition.Names(strings.ReplaceAll(preempts.text(), "+", ""))
 	if mode != apiv1.PreemptMode_PREEMPT_MODE_UNSPECIFIED {
 		qos.PreemptMode = modeWord(mode)

@@ -94,7 +94,11 @@ func TestEachLineIsCarriedOrNamed(t *testing.T) {
 		{conf: "PartitionName=p Nodes=ALL QOS=short", inFile: "name: short", inReport: "NO LIMITS"},
 		{conf: "KillWait=7", dump: "QOS - 'normal':MaxWallDurationPerJob=60\nCluster - 'c'", inFile: "default_qos: normal"},
 		{conf: "KillWait=7", dump: "Parent - root\nAccount - lab:MaxWall=1:00:00:QOS=low", inFile: "job_time: 1h"},
-		{conf: "KillWait=7", dump: "Parent - root\nUser - 'a@b'", inReport: "dump:2: User=a@b: a name"},
+		{conf: "KillWait=7", dump: "Parent - root\nUser - 'a/b'", inReport: "dump:2: User=a/b: a name"},
+		{conf: "KillWait=7", dump: "Parent - root\nAccount - 'lab@h100'", inFile: "name: lab@h100"},
+		{conf: "KillWait=7", dump: "Parent - root\nUser - ann:GrpSubmitJobs=2:MaxSubmitJobs=5", inFile: "group_submitted: 2"},
+		{conf: "PreemptType=preempt/qos\nPreemptMode=REQUEUE", dump: "QOS - low:PreemptMode=within", inFile: "preempt_mode: requeue"},
+		{conf: "PreemptType=preempt/qos\nPreemptMode=WITHIN,CANCEL", dump: "QOS - low:Priority=1", inFile: "preempt_within: true"},
 	} {
 		sources := Sources{SlurmConf: filepath.Join(t.TempDir(), "slurm.conf")}
 		err := os.WriteFile(sources.SlurmConf, []byte(c.conf), 0o644)

@@ -32,8 +32,9 @@ type limitKey struct {
 }
 
 var (
-	groupKeys = []limitKey{
-		{"GrpJobs", runningJobs}, {"GrpSubmitJobs GrpSubmit", submittedJobs}, {"GrpTRES", totalTres}, {"GrpTRESMins", tresMinutes},
+	groupCountKeys = []limitKey{{"GrpJobs", runningJobs}, {"GrpSubmitJobs GrpSubmit", submittedJobs}}
+	groupKeys      = []limitKey{
+		{"GrpTRES", totalTres}, {"GrpTRESMins", tresMinutes},
 		{"GrpCPUs", tresFields{"": "cpus"}}, {"GrpNodes", tresFields{"": "nodes"}}, {"GrpCPUMins", tresFields{"": "cpu_minutes"}},
 		{"GrpWall", tresFields{"": "wall_s"}}, {"GrpTRESRunMins", tresFields{"cpu": "running_cpu_minutes", "gres/gpu": "running_gpu_minutes"}},
 	}

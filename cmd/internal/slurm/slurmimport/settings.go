@@ -247,10 +247,18 @@ func (im *importer) preemptType() string {
 	return ""
 }
 
+// within is the word of a PreemptMode that lets the jobs of one QOS preempt each other.
+const within = "within"
+
+func hasWithin(f *field) bool { return slices.Contains(partition.Names(f.text()), within) }
+
 // preemptMode reads a list such as "SUSPEND,GANG".
 func (im *importer) preemptMode(f *field) apiv1.PreemptMode {
 	var mode apiv1.PreemptMode
 	for _, word := range partition.Names(f.text()) {
+		if word == within && im.preemptType() == "qos" {
+			continue // See hasWithin.
+		}
 		parsed, err := partition.ParsePreemptMode(word)
 		if err != nil {
 			im.note(NotCarried, f, "%s is left out: %v", strings.ToUpper(word), err)
@@ -289,17 +297,21 @@ func (im *importer) convertPreemption() {
 	if kind == "partition_prio" {
 		im.cluster.Settings.PreemptMode = mode
 	} else {
-		im.preemptByQos(mode)
+		im.preemptByQos(mode, hasWithin(modeField))
 	}
 }
 
 // preemptByQos gives the cluster's mode only to the QOS that others preempt. As a setting it would expose all jobs to higher tiers.
-func (im *importer) preemptByQos(mode apiv1.PreemptMode) {
+func (im *importer) preemptByQos(mode apiv1.PreemptMode, isWithinAll bool) {
+	typeField := im.globals.find("PreemptType")
 	var victims []string
 	for _, qos := range im.cluster.Qos {
 		victims = append(victims, qos.Preempts...)
+		if qos.PreemptWithin = qos.PreemptWithin || isWithinAll; qos.PreemptWithin {
+			victims = append(victims, qos.Name)
+			im.note(Changed, typeField, "within QOS %s, only nice values, site factors and explicit priorities decide who preempts", qos.Name)
+		}
 	}
-	typeField := im.globals.find("PreemptType")
 	if len(victims) == 0 {
 		im.note(NotCarried, typeField, "no imported QOS preempts another, so preemption is off; give the QOS with --qos")
 	}

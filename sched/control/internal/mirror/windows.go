@@ -96,8 +96,8 @@ func (m *Mirror) setRights(v *fsm.View, j *apiv1.Job, job *sched.Job) {
 // SetRightToPreempt fills in whom a job may preempt, and its budget. Set job.Windows first.
 func (m *Mirror) SetRightToPreempt(j *apiv1.Job, job *sched.Job) {
 	c := &m.customs
-	job.Kind = c.rules.Kind(j)
-	if job.Preempts = c.rules.Preempts(j); len(job.Preempts) > 0 || c.rules.Lend(job.Windows) {
+	job.Kind, job.Rank = c.rules.Kind(j), c.rules.Rank(j)
+	if job.Preempts = c.rules.Preempts(j); len(job.Preempts) > 0 || job.Rank != 0 || c.rules.Lend(job.Windows) {
 		job.PreemptS = c.rules.Left(j)
 	}
 }
@@ -123,7 +123,7 @@ func (m *Mirror) yieldOf(v *fsm.View, a *apiv1.Attempt) *sched.Yield {
 	}
 	started := cmp.Or(Time(a.StartTime), Time(a.PlaceTime))
 	out := &sched.Yield{Kinds: y.Kinds, From: sched.Time(y.From) * 1000, GraceS: y.GraceS, SavedAt: started, Cancelled: y.Cancelled, Started: started, For: sched.JobID(by),
-		Loans: y.Loans, Within: y.Within, Suspends: y.Suspends, Suspended: y.Suspends && suspension.Holds(a.Suspension)}
+		Rank: y.Rank, Loans: y.Loans, Within: y.Within, Suspends: y.Suspends, Suspended: y.Suspends && suspension.Holds(a.Suspension)}
 	if saved := preempt.Saved(v, a); saved != nil {
 		out.SavedAt = Time(saved)
 	}

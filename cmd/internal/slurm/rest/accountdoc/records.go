@@ -34,12 +34,16 @@ func describeQos(q *apiv1.Qos) object {
 	if q.PreemptMode != "" && q.PreemptMode != "off" {
 		preemptMode = strings.ToUpper(q.PreemptMode)
 	}
+	preemptModes := document.List(preemptMode)
+	if q.PreemptWithin {
+		preemptModes = append(preemptModes, "WITHIN")
+	}
 	return nest(slices.Concat(object{
 		{Key: "name", Value: q.Name}, {Key: "description", Value: q.Description}, {Key: "id", Value: 0}, {Key: "flags", Value: flags},
 		{Key: "priority", Value: document.Number(q.Priority)},
 		{Key: "usage_factor", Value: document.Number(usageFactor)},
 		{Key: "preempt.list", Value: document.List(q.Preempts...)},
-		{Key: "preempt.mode", Value: document.List(preemptMode)},
+		{Key: "preempt.mode", Value: preemptModes},
 		{Key: "preempt.exempt_time", Value: limit(q.PreemptExemptS)},
 		{Key: "limits.grace_time", Value: q.PreemptGraceS},
 		{Key: "limits.max.active_jobs.count", Value: limit(all.Jobs)},
@@ -78,8 +82,8 @@ func (t *Tree) Associations(accounts, users Selection) (records []object) {
 func (t *Tree) describeAssociation(a association) object {
 	group, shares := orUnlimited(a.account.Limits), a.account.Shares
 	groupJobs, groupSubmitted := group.Jobs, group.Submitted
-	if a.member != nil { // a user's job counts are MaxJobs and MaxSubmitJobs
-		group, shares, groupJobs, groupSubmitted = orUnlimited(a.member.Limits), a.member.Shares, nil, nil
+	if a.member != nil {
+		group, shares, groupJobs, groupSubmitted = orUnlimited(a.member.Limits), a.member.Shares, a.member.GroupJobs, a.member.GroupSubmitted
 	}
 	return nest(slices.Concat(t.identify(a), object{
 		{Key: "parent_account", Value: a.parent}, {Key: "lineage", Value: a.lineage}, {Key: "comment", Value: ""},
