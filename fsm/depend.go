@@ -339,6 +339,9 @@ func (m *Machine) reassess(job *apiv1.Job) {
 			return
 		}
 	}
+	for _, c := range all {
+		job = m.handOverByElement(job, c)
+	}
 	remain := all[:0:0]
 	done, never := 0, 0
 	var begin *timestamppb.Timestamp

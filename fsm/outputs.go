@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -12,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/dependency"
 )
 
 // publishOutputs adds to what the running attempt of a job published. It becomes the job's when the attempt ends well: see outputs.Settle.
@@ -64,6 +66,34 @@ func (m *Machine) handOver(producer *apiv1.Job, ids []uint32) {
 			m.changeJob(job, func(s *apiv1.JobStatus) { outputs.GiveInputs(m.tx(), s, []*apiv1.Job{producer}) })
 		}
 	}
+}
+
+// handOverByElement gives a record of its own, and so its inputs, to each element whose corresponding element has outputs. Those may
+// have left the state when it is placed. The outputs of a larger array are taken only then, or withheld if they have left already.
+// It returns the record of the remaining elements.
+func (m *Machine) handOverByElement(job *apiv1.Job, c dependency.Condition) *apiv1.Job {
+	isByElement := c.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_CORRESPONDING && !c.One && job.Status.ArrayJobId != 0
+	if m.s.Level() < level.WholeResults || !isByElement || c.Never {
+		return job
+	}
+	isArchived := slices.ContainsFunc(m.cmd.ArchiveLookup.GetOutcomes(), func(o *logv1.JobOutcome) bool { return o.ArrayJobId == c.Job })
+	if result, _ := verdictOn(&m.s.View, job, &c); result != fulfilled || state.Elements(job).Count() == 1 && !isArchived {
+		return job
+	}
+	producers := outputs.FindProducers(&m.s.View, job, dependency.Condition{Kind: apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_OK, Job: c.Job})
+	if !outputs.AreWithinLimits(&m.s.View, producers) {
+		if isArchived { // The lookup has not brought all of them.
+			return m.changeJob(job, func(s *apiv1.JobStatus) { outputs.GiveInputs(m.tx(), s, producers) })
+		}
+		return job
+	}
+	for _, producer := range producers {
+		if some, rest := state.Elements(job).Split(state.Elements(producer)); !some.Empty() && !rest.Empty() {
+			m.onPart(job, some, m.reassess)
+			job = m.s.Job(job.Id)
+		}
+	}
+	return job
 }
 
 // holdWithoutInputs holds a job that could start, but would get none of its dependencies' outputs. A release lets it run so.

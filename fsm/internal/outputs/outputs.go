@@ -147,10 +147,7 @@ func GiveInputs(tx txn.Tx, s *apiv1.JobStatus, producers []*apiv1.Job) {
 	if len(producers) == 0 || s.InputsWithheld {
 		return
 	}
-	var all []*apiv1.JobInput
-	for _, p := range producers {
-		all = append(all, inputOf(p))
-	}
+	all := inputsOf(producers)
 	known := make(map[*apiv1.JobInput]bool, len(s.Inputs)) // only looked up
 	for _, in := range s.Inputs {
 		known[in] = true
@@ -158,13 +155,7 @@ func GiveInputs(tx txn.Tx, s *apiv1.JobStatus, producers []*apiv1.Job) {
 	all = append(all, s.Inputs...) // Of the same job what it published last is first.
 	slices.SortStableFunc(all, CompareInputs)
 	all = slices.CompactFunc(all, func(a, b *apiv1.JobInput) bool { return CompareInputs(a, b) == 0 })
-	size, fitting := uint64(0), len(all)
-	for i, in := range all {
-		if size += tx.State.Blob(in.Blob).Size; i == MaxInputs || size > MaxInputsBytes {
-			fitting = i
-			break
-		}
-	}
+	fitting := countFitting(tx.View(), all)
 	// A placement adds only one input for each aftercorr, when it is too late to hold the job.
 	switch isPlaced := s.State == apiv1.JobState_JOB_STATE_CONFIGURING; {
 	case tx.State.Level() < level.WholeResults:
@@ -184,6 +175,30 @@ func GiveInputs(tx txn.Tx, s *apiv1.JobStatus, producers []*apiv1.Job) {
 		}
 	}
 	s.Inputs = all
+}
+
+// countFitting returns how many of the first inputs are within the limits.
+func countFitting(v *state.View, inputs []*apiv1.JobInput) int {
+	size := uint64(0)
+	for i, in := range inputs {
+		if size += v.Blob(in.Blob).Size; i == MaxInputs || size > MaxInputsBytes {
+			return i
+		}
+	}
+	return len(inputs)
+}
+
+// AreWithinLimits reports whether one job could be given the outputs of all producers.
+func AreWithinLimits(v *state.View, producers []*apiv1.Job) bool {
+	return countFitting(v, inputsOf(producers)) == len(producers)
+}
+
+func inputsOf(producers []*apiv1.Job) []*apiv1.JobInput {
+	var inputs []*apiv1.JobInput
+	for _, p := range producers {
+		inputs = append(inputs, inputOf(p))
+	}
+	return inputs
 }
 
 // inputOf names what a job published as those that depend on it know it.
