@@ -236,9 +236,7 @@ func awaitAttempt(ctx context.Context, c *client.Client, id, attempt uint32, wai
 
 // awaitDecision waits until it is known what follows an attempt: the job's end, or another attempt.
 func awaitDecision(ctx context.Context, c *client.Client, id, attempt uint32) (*apiv1.Job, error) {
-	return awaitJob(ctx, c, id, func(j *apiv1.Job) bool {
-		return describe.HasEnded(j) || j.Status.Attempt > attempt || j.Status.State == apiv1.JobState_JOB_STATE_PENDING
-	})
+	return awaitJob(ctx, c, id, func(j *apiv1.Job) bool { return isDecided(j, attempt) })
 }
 
 // watchPause is the pause before a broken watch is opened again. It is shorter than an election.
