@@ -203,6 +203,7 @@ func (m *Machine) judged(n *apiv1.Node) *apiv1.Node {
 
 // undrain ends a node's drain. One that is down keeps the reason of that.
 func undrain(n *apiv1.Node) {
+	n.StopDeadline = nil
 	n.Drain, n.DrainedByHealth, n.ResumeTime, n.DrainCause = false, false, nil, noDrainCause
 	if n.State == nodeUp || pools.IsOff(n) {
 		n.Reason, n.ReasonBy, n.ReasonTime = "", "", nil

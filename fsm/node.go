@@ -342,7 +342,8 @@ func (m *Machine) updateNodes(op *logv1.UpdateNodes) *logv1.Result {
 			}
 		}, true
 	}
-	if isBySiteScript(&m.s.View, m.cmd) && (r.GetDrain() || r.GetDown() || r.GetResume()) {
+	isOwnChange := isBySiteScript(&m.s.View, m.cmd)
+	if isOwnChange && (r.GetDrain() || r.GetDown() || r.GetResume()) {
 		change = func(n *apiv1.Node) {
 			if r.GetDrain() {
 				m.drainBySiteScript(n, r.Reason)
@@ -368,6 +369,7 @@ func (m *Machine) updateNodes(op *logv1.UpdateNodes) *logv1.Result {
 	if _, drains := r.Change.(*apiv1.UpdateNodesRequest_Drain); r.EndWorkAfterS > 0 && (!drains || r.EndWorkAfterS > bounds.MaxLeadS) {
 		return txn.Refused(txn.Refuse("NOTICE_INVALID", "end_work_after_s", "only a drain gives the work a last time, and at most %d s", bounds.MaxLeadS))
 	}
+	var changed []uint32
 	for _, name := range r.Names {
 		n := m.s.NodeByName(name)
 		if n == nil {
@@ -375,6 +377,10 @@ func (m *Machine) updateNodes(op *logv1.UpdateNodes) *logv1.Result {
 			continue
 		}
 		change(n)
+		changed = append(changed, n.Number)
+	}
+	if r.GetDrain() && !isOwnChange {
+		m.recordStopDeadlines(changed, r.EndWorkAfterS)
 	}
 	return result
 }

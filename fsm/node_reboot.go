@@ -36,7 +36,8 @@ func (m *Machine) rebootNodes(r *apiv1.RebootNodesRequest) *logv1.Result {
 	if r.GetEndWorkAfterS() > bounds.MaxLeadS {
 		return txn.Refused(txn.Refuse("NOTICE_INVALID", "end_work_after_s", "the deadline of a reboot is at most %d s", bounds.MaxLeadS))
 	}
-	return m.forEachNode(r.GetNames(), r.GetAll(), func(n *apiv1.Node) *apiv1.ErrorDetail {
+	var withDeadline []uint32
+	result := m.forEachNode(r.GetNames(), r.GetAll(), func(n *apiv1.Node) *apiv1.ErrorDetail {
 		if pools.IsOff(n) && r.All {
 			return nil
 		}
@@ -57,9 +58,12 @@ func (m *Machine) rebootNodes(r *apiv1.RebootNodesRequest) *logv1.Result {
 		}))
 		if r.EndWorkAfterS > 0 {
 			m.endWorkAfter(m.s.Node(n.Number), cmp.Or(r.Reason, "reboot"), r.EndWorkAfterS)
+			withDeadline = append(withDeadline, n.Number)
 		}
 		return nil
 	})
+	m.recordStopDeadlines(withDeadline, r.GetEndWorkAfterS())
+	return result
 }
 
 func checkCanReboot(n *apiv1.Node) *apiv1.ErrorDetail {
@@ -85,7 +89,10 @@ func (m *Machine) cancelReboots(r *apiv1.CancelRebootRequest) *logv1.Result {
 		case n.Reboot.GetState() == rebootIssued:
 			return alreadyRebooting(n)
 		case n.Reboot != nil:
-			if n = m.dropReboot(n); !n.Drain && m.s.Level() >= level.Repairs {
+			if n.DrainCause == apiv1.DrainCause_DRAIN_CAUSE_REBOOT {
+				m.liftStopDeadline(n)
+			}
+			if n = m.dropReboot(m.s.Node(n.Number)); !n.Drain && m.s.Level() >= level.Repairs {
 				m.withdrawNotices(n)
 			}
 		case !r.All:

@@ -93,6 +93,7 @@ func (m *Machine) endWorkAfter(n *apiv1.Node, reason string, leadS uint32) {
 
 // withdrawNotices takes back the notices of a node that works again, unless another node of the attempt is drained still.
 func (m *Machine) withdrawNotices(n *apiv1.Node) {
+	m.liftStopDeadline(n)
 	for _, a := range m.liveAttemptsOn(n.Number) {
 		drained := func(other uint32) bool { return other != n.Number && m.s.Node(other).Drain }
 		if NoticeOf(a).GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_DRAIN && !slices.ContainsFunc(records.NodesOf(a.Placement), drained) {

@@ -452,8 +452,8 @@ func TestADrainGivesNoticeAndTheJobsAnswerIsKept(t *testing.T) {
 			Change: &apiv1.UpdateNodesRequest_Drain{Drain: true}, EndWorkAfterS: after}})
 	}
 	notice := func() *apiv1.Notice { return NoticeOf(r.m.s.Attempt(job, 1)) }
-	drain(600)
 	drain(900)
+	drain(600)
 	if n := notice(); n == nil || n.LeadS != 600 || n.Cause != apiv1.NoticeCause_NOTICE_CAUSE_DRAIN || !strings.Contains(n.Sentence, "a fan") {
 		t.Fatalf("the notice is %s", text(n))
 	}

@@ -74,6 +74,15 @@ func (v *View) EndBy(id JobID, at Time) {
 	}
 }
 
+// PutOff lets a job end later than its claim says.
+func (v *View) PutOff(id JobID, until Time) {
+	if c := v.claims[id]; c != nil && c.End < until {
+		later := *c
+		later.End = until
+		v.SetClaim(later)
+	}
+}
+
 // Emptying tells how long GPUs of nodes would be idle if no new work began there and jobs ended at their limits, in GPU-seconds, and when the last job
 // there would have ended. Without such a time, which is Never then, nobody can say.
 func (v *View) Emptying(now Time, nodes []NodeID) (idleGPUSeconds uint64, free Time) {

@@ -8,6 +8,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/sched"
@@ -26,13 +28,14 @@ func (a *around) drain(q *apiv1.PlanDrainRequest) (*apiv1.PlanDrainResponse, err
 		at = max(at, mirror.Time(q.Time))
 	}
 	answer := &apiv1.PlanDrainResponse{NodeList: foldNodes(a.v, nodes)}
+	before := a.plan()
+	lifted := a.liftDeadlines(nodes, answer)
+	answer.Running = a.disturbed(nodes, at, lifted)
 	idle, free := a.m.View().Emptying(a.now, nodes)
 	answer.IdleGpuS = idle
 	if free != sched.Never {
 		answer.FreeTime = moment(free)
 	}
-	answer.Running = a.disturbed(nodes, at)
-	before := a.plan()
 	if at > a.now { // What waits begins later than planned only where it would meet that time.
 		for _, d := range answer.Running {
 			a.m.View().EndBy(sched.JobID(d.JobId), at)
@@ -62,6 +65,23 @@ func (a *around) drain(q *apiv1.PlanDrainRequest) (*apiv1.PlanDrainResponse, err
 	return answer, nil
 }
 
+// liftDeadlines returns what a drain that lets jobs finish does to the deadlines of nodes, and notes the first that it lifts.
+func (a *around) liftDeadlines(ids []sched.NodeID, answer *apiv1.PlanDrainResponse) fsm.StopChange {
+	var nodes []*apiv1.Node
+	for _, id := range ids {
+		nodes = append(nodes, a.v.Node(uint32(id)))
+	}
+	change := fsm.DrainWith(nodes, nil)
+	for _, n := range nodes {
+		old := n.StopDeadline.GetTime()
+		isLifted := old != nil && change[n.Number] == nil && mirror.Time(old) > a.now
+		if isLifted && (answer.ReplacedDeadline == nil || mirror.Time(old) < mirror.Time(answer.ReplacedDeadline)) {
+			answer.ReplacedDeadline = old
+		}
+	}
+	return change
+}
+
 // named returns the nodes of a host list, of a block, or below a switch.
 func (a *around) named(words string) ([]sched.NodeID, error) {
 	refuse := func(sentence string, args ...any) ([]sched.NodeID, error) {
@@ -86,8 +106,9 @@ func (a *around) named(words string) ([]sched.NodeID, error) {
 	return slices.Compact(nodes), nil
 }
 
-// disturbed returns the jobs that would still run on nodes at a time, those that lose most first.
-func (a *around) disturbed(nodes []sched.NodeID, at sched.Time) []*apiv1.DisturbedJob {
+// disturbed returns the jobs that would still run on nodes at a time, those that lose most first. It puts off their ends in the
+// planner's view by the lifted deadlines.
+func (a *around) disturbed(nodes []sched.NodeID, at sched.Time, lifted fsm.StopChange) []*apiv1.DisturbedJob {
 	on := map[uint32][]sched.NodeID{}
 	for _, id := range nodes {
 		for attempt := range a.v.NodeAttempts(uint32(id)) {
@@ -99,8 +120,10 @@ func (a *around) disturbed(nodes []sched.NodeID, at sched.Time) []*apiv1.Disturb
 	var all []*apiv1.DisturbedJob
 	for id, there := range on {
 		job := a.v.Job(id)
-		attempt := a.v.Attempt(id, job.Status.Attempt)
+		attempt := state.CopyAttempt(a.v.Attempt(id, job.Status.Attempt))
+		attempt.Notice = lifted.NoticeAfter(a.v, attempt, moment(a.now))
 		end := mirror.EndOf(a.v, attempt)
+		a.m.View().PutOff(sched.JobID(id), end)
 		if end <= at {
 			continue
 		}
@@ -108,6 +131,9 @@ func (a *around) disturbed(nodes []sched.NodeID, at sched.Time) []*apiv1.Disturb
 			NeverAgain: !job.Spec.Requeue}
 		if end != sched.Never {
 			d.EndTime = moment(end)
+		}
+		if n := attempt.Notice; n != nil && mirror.Time(n.Time)+sched.Time(n.LeadS)*1000 == end {
+			d.StopMessage = n.Sentence
 		}
 		all = append(all, d)
 	}

@@ -152,6 +152,7 @@ func (v *Viewer) RedactPlan(answer *peerv1.AskPlanResponse) {
 	case *peerv1.AskPlanResponse_Drain:
 		isHidden := func(job *apiv1.DisturbedJob) bool { return v.hidesID(job.JobId) }
 		for _, job := range answer.Drain.Running {
+			job.StopMessage = v.Text(job.StopMessage)
 			if isHidden(job) { // The total would show its size and the age of its checkpoint.
 				answer.Drain.LostGpuS -= min(job.LostGpuS, answer.Drain.LostGpuS)
 			}
