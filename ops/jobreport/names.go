@@ -18,6 +18,15 @@ func Name(j *apiv1.Job) string {
 	return NameOf(j.GetId(), j.GetStatus().GetArrayJobId(), j.GetStatus().GetArrayIndexes())
 }
 
+// Names returns the names of jobs by their ids.
+func Names(jobs []*apiv1.Job) map[uint32]string {
+	names := map[uint32]string{}
+	for _, job := range jobs {
+		names[job.Id] = Name(job)
+	}
+	return names
+}
+
 // NameOf is Name for the id of a record, that of its array or 0, and its indexes.
 func NameOf(id, array uint32, elements string) string {
 	set, err := indexes.Read(elements)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-hpc/muster/proto/losses"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -44,7 +45,7 @@ func describeStep(step uint64, attempt *apiv1.Attempt) string {
 	}
 	for _, sample := range slices.Backward(attempt.Samples) {
 		if sample.LossMicros != nil {
-			loss := fmt.Sprintf("loss %.6g", float64(sample.GetLossMicros())/1e6)
+			loss := fmt.Sprintf("loss %.6g", losses.Value(sample.GetLossMicros(), sample.LossFemtos))
 			// A save may have told a later step than the last report. A counter within an epoch is not comparable.
 			if hasGlobalStep := attempt.FirstTrainingStep > 0 && sample.Step > 0; hasGlobalStep && sample.Step < step {
 				loss += fmt.Sprint(" at step ", sample.Step)

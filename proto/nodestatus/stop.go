@@ -20,12 +20,20 @@ func AwaitsStop(node *apiv1.Node) bool {
 	return power.GetState() == apiv1.PowerState_POWER_STATE_STOPPING && power.IssueTime != nil && power.AcceptTime == nil
 }
 
-// At is Of, but a pool's node whose machine cannot be stopped is DOWN.
-func At(node *apiv1.Node, isSilent bool, now time.Time) queryv1.NodeStatus {
+// At is Of, but a pool's node whose machine cannot be stopped is DOWN, and an idle node shows the reservation that it is in, which
+// may be nil.
+func At(node *apiv1.Node, isSilent bool, in *apiv1.Reservation, now time.Time) queryv1.NodeStatus {
 	if AwaitsStop(node) && now.Sub(node.Power.IssueTime.AsTime()) > stopPatience {
 		return queryv1.NodeStatus_NODE_STATUS_DOWN
 	}
-	return Of(node, isSilent)
+	switch status := Of(node, isSilent); {
+	case status != queryv1.NodeStatus_NODE_STATUS_IDLE || in == nil:
+		return status
+	case in.Maintenance:
+		return queryv1.NodeStatus_NODE_STATUS_MAINTENANCE
+	default:
+		return queryv1.NodeStatus_NODE_STATUS_RESERVED
+	}
 }
 
 // DescribeStopFailure is what follows "pool NAME " in the leader's alarm about machines that cannot be stopped.

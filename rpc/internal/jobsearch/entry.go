@@ -28,7 +28,9 @@ type entry struct {
 	nodes, gpus uint32
 	state       apiv1.JobState
 	reason      apiv1.WaitReason
-	wasPlaced   bool
+	// intervention is unspecified for a job that needs no person.
+	intervention apiv1.Intervention_Kind
+	wasPlaced    bool
 	// priority is read through index.priorityOf.
 	hasWeighedPriority bool
 	priority           uint32
@@ -94,7 +96,7 @@ func (s *classSet) entryOf(job *apiv1.Job) entry {
 	if fsm.Ended(status.State) {
 		e.endNs = nanoseconds(status.EndTime)
 	} else {
-		e.priority = status.Priority
+		e.priority, e.intervention = status.Priority, status.Intervention.GetKind()
 	}
 	if isUnplaced(job) {
 		need := shape.Of(job.Spec.GetResources())

@@ -32,7 +32,7 @@ type window struct {
 // needsHistory is false if the view alone shows that no archived job matches.
 func (q *query) needsHistory(view *fsm.View) bool {
 	latestEnd := view.Archive().GetLatestEndTime()
-	if latestEnd == nil || nanoseconds(latestEnd) < q.sinceNs || len(q.Filter.Reasons) > 0 {
+	if latestEnd == nil || nanoseconds(latestEnd) < q.sinceNs || len(q.Filter.Reasons) > 0 || len(q.Filter.Interventions) > 0 {
 		return false
 	}
 	return len(q.Filter.States) == 0 || slices.ContainsFunc(q.Filter.States, fsm.Ended)

@@ -34,7 +34,8 @@ const (
 // Validate returns the field that is wrong in a request and a message about it, or empty strings.
 func Validate(request *queryv1.SearchJobsRequest) (field, message string) {
 	filter := request.Filter
-	items := len(filter.GetStates()) + len(filter.GetReasons()) + len(filter.GetUsers()) + len(filter.GetAccounts()) + len(filter.GetPartitions())
+	items := len(filter.GetStates()) + len(filter.GetReasons()) + len(filter.GetInterventions()) +
+		len(filter.GetUsers()) + len(filter.GetAccounts()) + len(filter.GetPartitions())
 	isInvalid := func(t *timestamppb.Timestamp) bool { return t != nil && !t.IsValid() }
 	switch {
 	case request.Limit > maxRows:
@@ -76,6 +77,9 @@ func newQuery(view *fsm.View, caller *apiv1.Principal, request *queryv1.SearchJo
 	request.Read = nil
 	request.Limit = cmp.Or(request.Limit, defaultRows)
 	request.Filter = cmp.Or(request.Filter, &queryv1.JobSearchFilter{})
+	if request.Filter.WithSubaccounts {
+		request.Filter.Accounts = view.WithSubaccounts(request.Filter.Accounts)
+	}
 	return &query{
 		SearchJobsRequest: request, callerUID: caller.Uid, visible: visibilityOf(view, caller),
 		namePart: appendLowerASCII(nil, request.Filter.NameContains),
@@ -134,7 +138,7 @@ func (q *query) matchesJob(e *entry) bool {
 	if endedEarlier || e.submitNs >= q.beforeNs {
 		return false
 	}
-	return q.matchesName(e.name)
+	return allows(q.Filter.Interventions, e.intervention) && q.matchesName(e.name)
 }
 
 func (q *query) matchesState(e *entry) bool {

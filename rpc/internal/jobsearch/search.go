@@ -115,9 +115,17 @@ func (s *search) describe(e *entry) *queryv1.JobRow {
 		row.JobId, row.Elements = e.array, group.states.byState()
 		row.ElementsIncomplete = e.array < s.archived.limitedAt // no element has a lower id than its array
 	} else {
-		row.ArrayJobId, row.ArrayIndexes = e.array, status.ArrayIndexes
+		row.ArrayJobId, row.ArrayIndexes, row.Suspension = e.array, status.ArrayIndexes, suspensionOf(status)
 	}
 	return row
+}
+
+// suspensionOf leaves out the jobs for which a job was suspended, which may be private.
+func suspensionOf(status *apiv1.JobStatus) *apiv1.Suspension {
+	if status.Suspension == nil {
+		return nil
+	}
+	return &apiv1.Suspension{Since: status.Suspension.Since, BeforeMs: status.Suspension.BeforeMs}
 }
 
 // visibilityOf tabulates fsm.MaySeeJobsOf for a user, so that the history store can apply it and callers can be compared. It

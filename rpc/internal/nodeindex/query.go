@@ -18,7 +18,7 @@ const (
 	// maxListNames bounds the work of expanding a caller's host list.
 	maxListNames = 100_000
 	// statusCount is the number of values of NodeStatus.
-	statusCount = int(queryv1.NodeStatus_NODE_STATUS_POWERED_DOWN) + 1
+	statusCount = int(queryv1.NodeStatus_NODE_STATUS_RESERVED) + 1
 )
 
 // Query answers a request. jobNodes is the host list of the request's job, if it names one. An error says what is wrong with

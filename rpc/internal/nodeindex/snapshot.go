@@ -8,6 +8,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 	"github.com/muster-hpc/muster/proto/nodestatus"
+	"github.com/muster-hpc/muster/proto/reserved"
 )
 
 const (
@@ -80,6 +81,7 @@ func newSnapshot(source Source, previous *Snapshot, now time.Time) *Snapshot {
 	for _, silent := range source.ListSilent() {
 		isSilent[silent.Node] = true
 	}
+	reservations := reserved.ByNode(source.View.Reservations(), now)
 	count := len(s.layout.members)
 	s.nodes = make([]*apiv1.Node, count)
 	s.statuses = make([]queryv1.NodeStatus, count)
@@ -87,7 +89,7 @@ func newSnapshot(source Source, previous *Snapshot, now time.Time) *Snapshot {
 	for i, m := range s.layout.members {
 		node := source.View.Node(m.number)
 		s.nodes[i] = node
-		s.statuses[i] = nodestatus.At(node, isSilent[m.number], now)
+		s.statuses[i] = nodestatus.At(node, isSilent[m.number], reservations[m.number], now)
 		s.usePercent[i] = nodestatus.UsePercent(node)
 	}
 	return s

@@ -9,11 +9,9 @@ import (
 	"github.com/muster-hpc/muster/fsm/pools"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
+	"github.com/muster-hpc/muster/proto/nodestatus"
 	"github.com/muster-hpc/muster/proto/outage"
 )
-
-// unusedGPUNumber is the type that an agent reports for a number without a device.
-const unusedGPUNumber = "none"
 
 type nodeTotals struct {
 	nodes, gpus, cpus *queryv1.Capacity
@@ -21,12 +19,14 @@ type nodeTotals struct {
 	otherVersions     uint32
 }
 
-func sumNodes(nodes iter.Seq[*apiv1.Node], version string) nodeTotals {
+func sumNodes(nodes iter.Seq[*apiv1.Node], reservations map[uint32]*apiv1.Reservation, version string) nodeTotals {
 	totals := nodeTotals{nodes: &queryv1.Capacity{}, gpus: &queryv1.Capacity{}, cpus: &queryv1.Capacity{}}
 	for node := range nodes {
-		addNode(totals.nodes, node)
-		addDevices(totals.gpus, node, countGPUs(node), countBits(node.GpusAllocatedMask, nil), countBits(node.GpusUnusableMask, node.GpusAllocatedMask))
-		addDevices(totals.cpus, node, int(node.Spec.GetCpus()), int(node.CpusAllocated), countBits(node.CpusUnusableMask, node.CpusAllocatedMask))
+		gpus, cpus := int(nodestatus.CountGPUs(node)), int(node.Spec.GetCpus())
+		kept := reservedShare(node, reservations[node.Number])
+		addNode(totals.nodes, node, reservations[node.Number] != nil)
+		addDevices(totals.gpus, node, gpus, countBits(node.GpusAllocatedMask, nil), countBits(node.GpusUnusableMask, node.GpusAllocatedMask), kept.GetGpus())
+		addDevices(totals.cpus, node, cpus, int(node.CpusAllocated), countBits(node.CpusUnusableMask, node.CpusAllocatedMask), kept.GetCpus())
 	}
 	totals.problems, totals.otherVersions = FindNodeProblems(nodes, version)
 	return totals
@@ -52,19 +52,34 @@ func FindNodeProblems(nodes iter.Seq[*apiv1.Node], version string) (problems []*
 	return problems, otherVersions
 }
 
+// reservedShare returns how much of a node a reservation, which may be nil, keeps from other jobs.
+func reservedShare(node *apiv1.Node, r *apiv1.Reservation) *apiv1.ReservedShare {
+	if r == nil {
+		return nil
+	}
+	if at, isListed := slices.BinarySearch(r.Nodes, node.Number); isListed && at < len(r.Shares) {
+		return r.Shares[at]
+	}
+	return &apiv1.ReservedShare{Cpus: node.Spec.GetCpus(), Gpus: nodestatus.CountGPUs(node)}
+}
+
 func isSilent(node *apiv1.Node) bool { return node.Suspect || outage.AgentAway(node) }
 
 // addNode counts a node that takes no new jobs as unavailable even while it has jobs, as its free devices are.
-func addNode(capacity *queryv1.Capacity, node *apiv1.Node) {
+func addNode(capacity *queryv1.Capacity, node *apiv1.Node, isReserved bool) {
 	allocated := min(len(node.Owners), 1)
 	if node.Drain || node.Untested {
 		allocated = 0
 	}
-	addDevices(capacity, node, 1, allocated, 0)
+	var reserved uint32
+	if isReserved {
+		reserved = 1
+	}
+	addDevices(capacity, node, 1, allocated, 0, reserved)
 }
 
 // addDevices counts a node's devices of one kind. The failed ones are not among the allocated ones.
-func addDevices(capacity *queryv1.Capacity, node *apiv1.Node, total, allocated, failed int) {
+func addDevices(capacity *queryv1.Capacity, node *apiv1.Node, total, allocated, failed int, reserved uint32) {
 	if pools.IsOff(node) {
 		capacity.PoweredDown += uint64(total)
 		return
@@ -83,18 +98,10 @@ func addDevices(capacity *queryv1.Capacity, node *apiv1.Node, total, allocated, 
 	if node.Drain || node.Untested {
 		capacity.Unavailable += free
 	} else {
-		capacity.Idle += free
+		kept := min(free, uint64(reserved))
+		capacity.Reserved += kept
+		capacity.Idle += free - kept
 	}
-}
-
-func countGPUs(node *apiv1.Node) int {
-	count := 0
-	for _, gpu := range node.Spec.GetGpus() {
-		if gpu.Type != unusedGPUNumber {
-			count++
-		}
-	}
-	return count
 }
 
 // countBits counts the bits of mask that are not in except.

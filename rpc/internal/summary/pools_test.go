@@ -22,7 +22,7 @@ func TestOnlyALostOrDrainedPoolNodeIsAProblem(t *testing.T) {
 	}
 	totals := sumNodes(slices.Values([]*apiv1.Node{
 		node(pools.Down, false), node(pools.Starting, false), node(pools.Stopping, false), node(pools.Down, true), node(pools.Up, false),
-	}), "")
+	}), nil, "")
 	if want := (&queryv1.Capacity{Down: 2, PoweredDown: 8}); !proto.Equal(totals.cpus, want) {
 		t.Errorf("got %v, want %v", totals.cpus, want)
 	}

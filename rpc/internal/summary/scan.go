@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/pools"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
+	"github.com/muster-hpc/muster/proto/reserved"
 	"github.com/muster-hpc/muster/rpc/internal/privacy"
 )
 
@@ -37,7 +38,8 @@ type restart struct {
 }
 
 func newScan(view *fsm.View, version string, now time.Time) *Scan {
-	scan := &Scan{View: view, Time: now, nodes: sumNodes(view.Nodes(), version), failingPools: FindFailingPools(view, now)}
+	nodes := sumNodes(view.Nodes(), reserved.ByNode(view.Reservations(), now), version)
+	scan := &Scan{View: view, Time: now, nodes: nodes, failingPools: FindFailingPools(view, now)}
 	for job := range view.ScanActiveJobs(0) {
 		isInFirstAttempt := job.Status.Attempt == 1 && job.Status.State != apiv1.JobState_JOB_STATE_PENDING && !job.Status.Completing &&
 			job.Status.NodeChange == nil

@@ -18,12 +18,12 @@ func second(n int64) *timestamppb.Timestamp { return &timestamppb.Timestamp{Seco
 
 func TestEveryGPUIsCountedOnce(t *testing.T) {
 	const up = apiv1.NodeState_NODE_STATE_UP
-	spec := &apiv1.NodeSpec{Gpus: []*apiv1.Gpu{{}, {}, {}, {}, {Type: unusedGPUNumber}}, AgentVersion: "2"}
+	spec := &apiv1.NodeSpec{Gpus: []*apiv1.Gpu{{}, {}, {}, {}, {Type: "none"}}, AgentVersion: "2"}
 	totals := sumNodes(slices.Values([]*apiv1.Node{
 		{Spec: spec, State: up, GpusAllocatedMask: []uint64{0b0011}, GpusUnusableMask: []uint64{0b0110}},
 		{Spec: spec, State: up, GpusAllocatedMask: []uint64{0b0001}, Drain: true},
 		{Spec: spec, State: apiv1.NodeState_NODE_STATE_DOWN, GpusAllocatedMask: []uint64{0b1111}},
-	}), "3")
+	}), nil, "3")
 	if want := (&queryv1.Capacity{InUse: 3, Idle: 1, Unavailable: 3, Down: 5}); !proto.Equal(totals.gpus, want) {
 		t.Errorf("got %v, want %v", totals.gpus, want)
 	}
@@ -78,12 +78,23 @@ func TestABusyNodeThatTakesNoJobsIsUnavailableLikeItsDevices(t *testing.T) {
 		node.Spec, node.State = &apiv1.NodeSpec{Cpus: 2, Gpus: []*apiv1.Gpu{{}, {}}}, apiv1.NodeState_NODE_STATE_UP
 		node.Owners = slices.Grow(node.Owners, 1)[:1]
 		node.CpusAllocated, node.CpusAllocatedMask, node.GpusAllocatedMask = 1, []uint64{1}, []uint64{1}
-		totals := sumNodes(slices.Values([]*apiv1.Node{node}), "")
+		totals := sumNodes(slices.Values([]*apiv1.Node{node}), nil, "")
 		if !proto.Equal(totals.nodes, &queryv1.Capacity{Unavailable: 1}) || !proto.Equal(totals.cpus, test.devices) || !proto.Equal(totals.gpus, test.devices) {
 			t.Errorf("%s: nodes %v, CPUs %v, GPUs %v", name, totals.nodes, totals.cpus, totals.gpus)
 		}
 		if test.devices == whole && totals.problems[0].Kind != queryv1.NodeProblemKind_NODE_PROBLEM_KIND_NOT_RESPONDING {
 			t.Errorf("%s: the problem is %v", name, totals.problems)
 		}
+	}
+}
+
+func TestReservedGPUsAreNotIdle(t *testing.T) {
+	var nodes []*apiv1.Node
+	for number := range uint32(3) {
+		nodes = append(nodes, &apiv1.Node{Number: number, State: apiv1.NodeState_NODE_STATE_UP, Spec: &apiv1.NodeSpec{Gpus: []*apiv1.Gpu{{}, {}, {}, {}}}})
+	}
+	reservations := map[uint32]*apiv1.Reservation{0: {Nodes: []uint32{0}}, 1: {Nodes: []uint32{1}, Shares: []*apiv1.ReservedShare{{Gpus: 1}}}}
+	if got, want := sumNodes(slices.Values(nodes), reservations, "").gpus, (&queryv1.Capacity{Idle: 7, Reserved: 5}); !proto.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

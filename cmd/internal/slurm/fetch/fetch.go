@@ -20,6 +20,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/reserved"
 	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
@@ -200,7 +201,7 @@ func listNodes(ctx context.Context, cluster session.Cluster, request *apiv1.List
 		read = &apiv1.ReadOptions{AtLeast: answer.GetInfo().GetRevision()}
 	}
 	if !answer.GetNoReservations() {
-		out.Reserved = reserved(ctx, cluster, out.Now, read)
+		out.Reserved = findReserved(ctx, cluster, out.Now, read)
 	}
 	jobs := map[uint32]bool{}
 	for _, node := range out.Nodes {
@@ -240,19 +241,11 @@ func (n *Nodes) AllCompleting(node *apiv1.Node) bool {
 	return len(node.GetOwners()) > 0 && !slices.ContainsFunc(node.GetOwners(), isActive)
 }
 
-// reserved finds the reservations in force at a time, by node; of several the one for maintenance. Without an answer there are none to be seen.
-func reserved(ctx context.Context, cluster session.Cluster, now time.Time, read *apiv1.ReadOptions) map[uint32]*apiv1.Reservation {
+// findReserved finds the reservations in force at a time, by node; of several the one for maintenance. Without an answer there are none to be seen.
+func findReserved(ctx context.Context, cluster session.Cluster, now time.Time, read *apiv1.ReadOptions) map[uint32]*apiv1.Reservation {
 	answer, err := cluster.Reservations().ListReservations(ctx, &apiv1.ListReservationsRequest{Read: read})
 	if err != nil {
 		return nil
 	}
-	by := map[uint32]*apiv1.Reservation{}
-	for _, r := range answer.GetReservations() {
-		for _, n := range r.GetNodes() {
-			if record.Active(r, now) && !by[n].GetMaintenance() {
-				by[n] = r
-			}
-		}
-	}
-	return by
+	return reserved.ByNode(answer.GetReservations(), now)
 }

@@ -7,6 +7,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/reserved"
 )
 
 // recurrences are the flags of reservations that come again.
@@ -93,11 +94,6 @@ func ReservationFlagNames() string {
 	return strings.Join(names, ", ")
 }
 
-// Active reports whether a reservation is in force at a time.
-func Active(r *apiv1.Reservation, now time.Time) bool {
-	return !now.Before(r.GetStartTime().AsTime()) && now.Before(r.GetEndTime().AsTime())
-}
-
 // ReservedCores returns the number of cores that a reservation asks for; 0 if it names none.
 func ReservedCores(r *apiv1.Reservation) (cores uint32) {
 	for _, n := range r.GetCores() {
@@ -122,7 +118,7 @@ func ReservedTRES(r *apiv1.Reservation) string {
 func ReservedUnits(all []*apiv1.Reservation, license string, now time.Time) (units uint32) {
 	for _, r := range all {
 		for _, entry := range r.GetLicenses() {
-			if name, count := notation.CutLicense(entry); name == license && Active(r, now) {
+			if name, count := notation.CutLicense(entry); name == license && reserved.IsActive(r, now) {
 				units += count
 			}
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/reserved"
 	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
@@ -455,7 +456,7 @@ func shortageLines(r *apiv1.Reservation, shortages []*apiv1.ReservationShortage)
 // reservationLines writes a reservation as "show reservation" does.
 func reservationLines(r *apiv1.Reservation, now time.Time, times value.TimeFormat) []string {
 	state := "INACTIVE"
-	if record.Active(r, now) {
+	if reserved.IsActive(r, now) {
 		state = "ACTIVE"
 	}
 	begin, end := r.GetStartTime().AsTime().In(time.Local), r.GetEndTime().AsTime().In(time.Local)

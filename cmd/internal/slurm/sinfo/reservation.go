@@ -8,10 +8,10 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/document"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/reserved"
 )
 
 // reservations is sinfo -T.
@@ -47,7 +47,7 @@ func reservations(ctx context.Context, s *session.Session, o *option.Set) int {
 	times := s.TimeFormat()
 	for _, r := range answer.GetReservations() {
 		state := "INACTIVE"
-		if record.Active(r, now) {
+		if reserved.IsActive(r, now) {
 			state = "ACTIVE"
 		}
 		begin, end := r.GetStartTime().AsTime().In(time.Local), r.GetEndTime().AsTime().In(time.Local)

@@ -79,6 +79,14 @@ func writeDrain(a *cli.App, d *apiv1.PlanDrainResponse, now time.Time) {
 	} else {
 		fmt.Fprintln(a.Out, "It is unknown when the nodes would be empty: a job on them has no time limit, or its cleanup is unconfirmed.")
 	}
+	if d.ReplacedDeadline != nil {
+		fmt.Fprintf(a.Out, "The nodes have a deadline %s, which another drain replaces.\n", describe.FutureTime(d.ReplacedDeadline, now))
+	}
+	for _, j := range d.Running {
+		if j.StopMessage != "" {
+			fmt.Fprintf(a.Out, "Job %d is stopped %s all the same: %s\n", j.JobId, describe.FutureTime(j.EndTime, now), value.Safe(j.StopMessage))
+		}
+	}
 	if len(d.Running) > 0 {
 		fmt.Fprintln(a.Out)
 		t := cli.Table{Header: []string{"JOB", "LOST GPU-HOURS", "ENDS BY ITSELF", "BEGINS AGAIN", "NODES"}, Right: map[int]bool{0: true, 1: true}}

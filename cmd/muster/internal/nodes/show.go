@@ -1,6 +1,7 @@
 package nodes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
+	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/nodestatus"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -35,6 +37,7 @@ func PrintNode(ctx context.Context, a *cli.App, c *client.Client, name string) e
 	if n.Reason != "" {
 		f.Add("Reason", "%s (%s, %s)", n.Reason, n.ReasonBy, describe.Timestamp(n.ReasonTime))
 	}
+	f.Add("Deadline", "%s", nodestatus.DescribeDeadline(n, describe.DateTime))
 	f.Add("Pool", "%s", describePower(n.Power))
 	f.Add("Machine", "%s", n.Power.GetMachine())
 	f.Add("Less hardware", "%s", n.Shortfall.GetMessage())
@@ -46,8 +49,9 @@ func PrintNode(ctx context.Context, a *cli.App, c *client.Client, name string) e
 		f.Add("GPUs", "%s (%s)", gpuCounts(n), busy)
 	}
 	var owners []string
+	names := jobreport.Names(listOwners(ctx, c, n))
 	for _, o := range n.Owners {
-		owner := formatNodeJob(uint32(o >> 32))
+		owner := cmp.Or(names[uint32(o>>32)], formatNodeJob(uint32(o>>32)))
 		if o>>32 != 0 {
 			owner += fmt.Sprintf(" (attempt %d)", uint32(o))
 		}
@@ -84,6 +88,19 @@ func PrintNode(ctx context.Context, a *cli.App, c *client.Client, name string) e
 	writeRepairs(a, n)
 	writeConditions(a.Out, n)
 	return nil
+}
+
+// listOwners returns the jobs on a node, or none if they cannot be read: their ids are true too.
+func listOwners(ctx context.Context, c *client.Client, n *apiv1.Node) []*apiv1.Job {
+	filter := &apiv1.JobFilter{}
+	for _, owner := range n.Owners {
+		filter.JobIds = append(filter.JobIds, uint32(owner>>32))
+	}
+	if len(filter.JobIds) == 0 {
+		return nil
+	}
+	list, _ := c.Jobs().ListJobs(ctx, &apiv1.ListJobsRequest{Filter: filter, ExactIds: true, Brief: true})
+	return list.GetJobs()
 }
 
 // writeRepairs writes the node's recent automatic repairs, the newest first.

@@ -29,6 +29,7 @@ import (
 type fakeAPI struct {
 	apiv1connect.JobServiceHandler
 	apiv1connect.CheckpointServiceHandler
+	apiv1connect.PlanServiceHandler
 
 	job          *apiv1.GetJobResponse
 	totalSteps   uint32
@@ -116,6 +117,8 @@ func (c *fakeAPI) console(t *testing.T) *pagetest.Console {
 		apiv1connect.RegisterCheckpointServiceHandler(s, c)
 		apiv1connect.RegisterGoodputServiceHandler(s, c)
 		queryv1connect.RegisterExplanationServiceHandler(s, c)
+		apiv1connect.RegisterPlanServiceHandler(s, c)
+		queryv1connect.RegisterNodeMapServiceHandler(s, c)
 		apiv1connect.RegisterLogServiceHandler(s, c)
 		queryv1connect.RegisterJobDetailServiceHandler(s, c)
 		queryv1connect.RegisterGpuUseServiceHandler(s, c)
@@ -263,7 +266,8 @@ func TestCancellingAnElementWithTheArraysIDLeavesTheOthers(t *testing.T) {
 func TestTheRestartFormRollsBackToTheChosenStep(t *testing.T) {
 	c := longRun()
 	c.job.Job.Spec.Requeue, c.job.Job.Spec.Kind = true, apiv1.JobKind_JOB_KIND_BATCH
-	mustContain(t, c.console(t).Get("/jobs/12/restart").Body, "Resume from", "its newest checkpoint", `name="record" value="12"`)
+	mustContain(t, c.console(t).Get("/jobs/12/restart").Body, "Resume from", "its newest checkpoint", `name="record" value="12"`,
+		"would not start again: its budget is used up")
 	c.console(t).Post("/jobs/12/restart", url.Values{"record": {"12"}, "from_step": {"0"}, "reason": {" loss spike "}})
 	if want := (&apiv1.RestartRequest{FromStep: new(uint64(0)), Reason: "loss spike"}); !proto.Equal(c.updated.GetRestart(), want) {
 		t.Errorf("the form sent %v", c.updated)

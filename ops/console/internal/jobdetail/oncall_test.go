@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/console/internal/page"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 )
 
@@ -21,6 +22,20 @@ const firstErrorText = "OSError: <b>/data/shard-7 is unreachable"
 func (c *fakeAPI) GetOutputs(_ context.Context, request *apiv1.GetOutputsRequest) (*apiv1.GetOutputsResponse, error) {
 	c.outputReads++
 	return &apiv1.GetOutputsResponse{Json: fmt.Appendf(nil, `{"accuracy":0.%d,"note":"<b>"}`, request.JobId)}, nil
+}
+
+func (c *fakeAPI) GetNodeMap(context.Context, *queryv1.GetNodeMapRequest) (*queryv1.GetNodeMapResponse, error) {
+	return &queryv1.GetNodeMapResponse{Nodes: []*queryv1.NodeSummary{{Name: "n3"}, {Name: "n4", JobIds: []uint32{c.job.Job.Id}}}}, nil
+}
+
+func (c *fakeAPI) ExplainJob(context.Context, *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse, error) {
+	return &apiv1.ExplainJobResponse{Restart: &apiv1.RestartCheck{CauseMessage: "its budget is used up", RemedyMessage: "raise it"}}, nil
+}
+
+func TestACompletingJobNamesTheNodeThatItWaitsFor(t *testing.T) {
+	c := longRun()
+	c.job.Job.Status.Completing = true
+	mustContain(t, partOf(c.console(t).Get("/jobs/12").Body, "banner"), "waits for n4 to confirm", "muster nodes fenced n4 ")
 }
 
 // crashLoop is a long run whose last 31 attempts have failed at their start, and which has paused for 7 minutes.

@@ -25,6 +25,8 @@ type reading struct {
 	at                     time.Time
 	value, lowest, highest float64
 	highestStep            uint64
+	// rise is set only for a loss.
+	rise *apiv1.LossRise
 }
 
 func readingOf(s *apiv1.ProgressSample, value float64) reading {
@@ -51,6 +53,9 @@ func binPoints(attempts []*apiv1.Attempt, axis ui.Axis, read func([]*apiv1.Progr
 				points, next.lowest = points[:len(points)-1], min(next.lowest, covered.lowest)
 				if covered.highest > next.highest {
 					next.highest, next.highestStep = covered.highest, covered.highestStep
+				}
+				if covered.rise.GetPercent() > next.rise.GetPercent() {
+					next.rise = covered.rise
 				}
 			}
 			points = append(points, next)

@@ -1,7 +1,6 @@
 package jobdetail
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -10,6 +9,7 @@ import (
 	h "maragu.dev/gomponents/html"
 
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
+	"github.com/muster-hpc/muster/proto/losses"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -22,11 +22,11 @@ func (v *view) progress() g.Node {
 	restarts := v.restartMarks(axis)
 	var plots g.Group
 	var lossNote string
-	if losses := binPoints(v.Attempts, axis, readLosses); len(losses) > 0 {
+	if points := binPoints(v.Attempts, axis, readLosses); len(points) > 0 {
 		isFromStart := !axis.From.After(v.wholeRun().From)
-		s := lossScale(losses, isFromStart)
-		plots = append(plots, plot{"Loss", ui.Special, formatFigure, s}.render(losses, axis, restarts))
-		lossNote = describeLosses(losses, s)
+		s := lossScale(points, isFromStart)
+		plots = append(plots, plot{"Loss", ui.Special, formatFigure, s}.render(points, axis, restarts))
+		lossNote = describeLosses(points, s)
 	}
 	if rates := binPoints(v.Attempts, axis, readRates); len(rates) > 0 {
 		fromZero := scale{top: scaleOf(rates).top}
@@ -61,11 +61,13 @@ func readLosses(samples []*apiv1.ProgressSample) (readings []reading) {
 		if s.LossMicros == nil && s.LossRange == nil {
 			continue
 		}
-		last := cmp.Or(s.LossMicros, new(s.LossRange.GetLowestMicros()))
-		r := readingOf(s, float64(*last)/1e6)
+		r := readingOf(s, losses.Value(s.GetLossMicros(), s.LossFemtos))
 		if extremes := s.LossRange; extremes != nil {
-			r.lowest, r.highest = float64(extremes.LowestMicros)/1e6, float64(extremes.HighestMicros)/1e6
-			r.highestStep = extremes.HighestStep
+			r.lowest, r.highest = losses.Value(extremes.LowestMicros, extremes.LowestFemtos), losses.Value(extremes.HighestMicros, extremes.HighestFemtos)
+			r.highestStep, r.rise = extremes.HighestStep, extremes.Rise
+		}
+		if s.LossMicros == nil {
+			r.value = r.lowest
 		}
 		readings = append(readings, r)
 	}
@@ -120,18 +122,26 @@ func describeLosses(points []point, s scale) string {
 	if s.isLogarithmic {
 		note += "The scale of the loss is logarithmic. "
 	}
-	if spike := findSpike(points); spike != nil && spike.highestStep > 0 {
-		note = fmt.Sprintf("The largest rise of the loss was to %s, at step %s. ", formatFigure(spike.highest), ui.Number(spike.highestStep)) + note
+	if spike := findSpike(points); spike.GetStep() > 0 {
+		loss := formatFigure(losses.Value(spike.LossMicros, spike.LossFemtos))
+		note = fmt.Sprintf("The largest rise of the loss was to %s, at step %s. ", loss, ui.Number(spike.Step)) + note
 	}
 	return note
 }
 
-// findSpike returns the point that rises the most above the one before it; nil if none rises.
-func findSpike(points []point) (spike *point) {
-	var largest float64
-	for i := 1; i < len(points); i++ {
-		if rise := points[i].highest - points[i-1].highest; rise > largest {
-			spike, largest = &points[i], rise
+// findSpike returns the largest rise from one loss to the next; nil if none is above the noise. A slow rise, and one that an older
+// agent has reported, show only between the points of an attempt.
+func findSpike(points []point) (spike *apiv1.LossRise) {
+	for i, p := range points {
+		if p.rise.GetPercent() > spike.GetPercent() {
+			spike = p.rise
+		}
+		if i == 0 || points[i-1].attempt != p.attempt {
+			continue
+		}
+		if percent := losses.RisePercent(points[i-1].highest, p.highest); percent > spike.GetPercent() {
+			micros, femtos := losses.Split(&p.highest)
+			spike = &apiv1.LossRise{Step: p.highestStep, Percent: percent, LossMicros: *micros, LossFemtos: femtos}
 		}
 	}
 	return spike

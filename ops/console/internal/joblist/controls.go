@@ -57,6 +57,7 @@ func (l listing) filterForm() g.Node {
 		field("Name contains", "name"), field("User", "user"), field("Account", "account"), field("Partition", "partition"),
 		field("Node", "node"), field("Reservation", "reservation"),
 		g.If(l.tab.includes(pending) || l.params.Has("reason"), l.reasonField()),
+		g.If(l.params.Has("needs"), field("Needs a person", "needs")),
 		field("Since", "since", h.Placeholder("24h, 7d"), h.Title("Leave out jobs that ended before this age or date")),
 		field("Until", "until", h.Placeholder("YYYY-MM-DD"), h.Title("Leave out jobs that were submitted after this age or date")))
 	clearLink := g.If(l.hasFilters(), ui.Link(l.linkWithoutFilters(), "Clear"))

@@ -93,7 +93,7 @@ func TestTheAddressBecomesTheRequest(t *testing.T) {
 		"state=pending&reason=qos_limit&page=3":    `filter {states: 1 reasons: WAIT_REASON_QOS_LIMIT} sort: JOB_SORT_KEY_PRIORITY descending: true offset: 100`,
 		"array=17":                                 `filter {array_job_id: 17}`,
 		"state=timeout&sort=name&before=90&mine=1": `filter {states: JOB_STATE_TIMEOUT mine: true} sort: JOB_SORT_KEY_NAME history_before: 90`,
-		"state=all&sort=id&user=ann,+bob&account=a&partition=p&node=n1&reservation=r&name=+x+y": `filter {users: ["ann", "bob"] accounts: "a"
+		"state=all&sort=id&user=ann,+bob&account=a&partition=p&node=n1&reservation=r&name=+x+y": `filter {users: ["ann", "bob"] accounts: "a" with_subaccounts: true
 			partitions: "p" node: "n1" reservation: "r" name_contains: "x y"}`,
 		"state=all&sort=id&since=2h&until=1970-01-01": `filter {ended_since {seconds: 1799992800} submitted_before {seconds: 82800}}`,
 	} {
@@ -117,7 +117,7 @@ func TestABadParameterIsNamedWithItsRemedy(t *testing.T) {
 		"page=0":            `page cannot be "0". Use a whole number from 1`,
 		"page=4000000000":   `Use a number up to 10,000,000`,
 		"array=17_x":        `array cannot be "17_x"`,
-		"since=lately":   `Use an age such as 30m`,
+		"since=lately":      `Use an age such as 30m`,
 		"until=d":           `until cannot be "d"`,
 		"reason=luck":       `Use a pending reason`,
 		"mine=no":           `Use 1, or leave it out`,

@@ -25,8 +25,9 @@ const (
 	// maxPage keeps the offset within 32 bits.
 	maxPage = 10_000_000
 
-	statePrefix  = "JOB_STATE_"
-	reasonPrefix = "WAIT_REASON_"
+	statePrefix        = "JOB_STATE_"
+	reasonPrefix       = "WAIT_REASON_"
+	interventionPrefix = "KIND_"
 
 	pending     = apiv1.JobState_JOB_STATE_PENDING
 	configuring = apiv1.JobState_JOB_STATE_CONFIGURING
@@ -35,7 +36,7 @@ const (
 
 var (
 	// formParams are the fields of the filter form.
-	formParams = []string{"name", "user", "account", "partition", "node", "reservation", "reason", "since", "until"}
+	formParams = []string{"name", "user", "account", "partition", "node", "reservation", "reason", "needs", "since", "until"}
 	// carriedParams keep their values when the form is sent.
 	carriedParams = []string{"state", "mine", "array", "sort"}
 	// positionParams are dropped by every change of filter or order.
@@ -105,6 +106,7 @@ func parseView(query url.Values, clock ui.Clock) (view, error) {
 	p.collect(query)
 	filter := &queryv1.JobSearchFilter{
 		Mine: p.flag("mine"), Users: p.list("user"), Accounts: p.list("account"), Partitions: p.list("partition"), Reasons: p.reasons(),
+		Interventions: p.interventions(), WithSubaccounts: p.params.Has("account"),
 		Node: p.params.Get("node"), Reservation: p.params.Get("reservation"), NameContains: p.params.Get("name"),
 		EndedSince: p.time("since", 0), SubmittedBefore: p.time("until", 1), ArrayJobId: p.array(),
 	}
@@ -199,6 +201,17 @@ func (p *parser) reasons() []apiv1.WaitReason {
 		p.refuse("reason", "a pending reason such as resources, priority or dependency")
 	}
 	return []apiv1.WaitReason{apiv1.WaitReason(reason)}
+}
+
+func (p *parser) interventions() []apiv1.Intervention_Kind {
+	if !p.params.Has("needs") {
+		return nil
+	}
+	kind := apiv1.Intervention_Kind_value[interventionPrefix+strings.ToUpper(p.params.Get("needs"))]
+	if kind == 0 {
+		p.refuse("needs", "a reason for which a job needs a person, such as held or failing_starts")
+	}
+	return []apiv1.Intervention_Kind{apiv1.Intervention_Kind(kind)}
 }
 
 func (p *parser) order(t tab) (key queryv1.JobSortKey, descending bool) {

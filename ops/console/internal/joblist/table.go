@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 )
 
 // column is a column of the table.
@@ -141,5 +142,5 @@ func (l listing) elapsedCell(row *queryv1.JobRow) g.Node {
 	if row.StartTime == nil {
 		return ui.NumberCell(ui.None)
 	}
-	return ui.NumberCell(ui.Duration(l.clock.OrNow(row.EndTime).Sub(row.StartTime.AsTime())))
+	return ui.NumberCell(ui.Duration(suspension.Elapsed(row.StartTime.AsTime(), l.clock.OrNow(row.EndTime), row.Suspension)))
 }

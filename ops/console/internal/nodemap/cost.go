@@ -25,10 +25,30 @@ func renderCost(plan *apiv1.PlanDrainResponse, clock ui.Clock) g.Node {
 	}
 	return h.Div(h.ID("drain-cost"), h.Class("drain-cost"),
 		h.P(g.Textf("Drained nodes get no new jobs. This affects %s and delays %s.", ui.Count(len(plan.Running), "running job"), delayed)),
+		renderDeadlines(plan, clock),
 		g.If(len(plan.Running) > 0, g.Group{renderChoices(plan, clock), renderRunningJobs(plan.Running, clock)}),
 		renderPendingJobs(plan.Waiting),
 		g.If(max(len(plan.Running), len(plan.Waiting)) > maxListedJobs,
 			h.P(ui.Muted("Only the most affected jobs are listed. For more, type "), ui.Code("muster plan drain NODES"))))
+}
+
+// renderDeadlines says what becomes of the stops that are announced already.
+func renderDeadlines(plan *apiv1.PlanDrainResponse, clock ui.Clock) g.Node {
+	var notices g.Group
+	for _, job := range plan.Running {
+		if job.StopMessage != "" {
+			notices = append(notices, ui.Notice(ui.Bad, g.Text("Job "), ui.JobLink(job.JobId), g.Text(" is stopped at "), clock.Time(job.EndTime),
+				g.Text(", even if you let jobs finish: "+job.StopMessage+".")))
+		}
+	}
+	if others := len(notices) - maxListedJobs; others > 0 {
+		notices = append(notices[:maxListedJobs], ui.Notice(ui.Bad, g.Text("The same holds for "+ui.Count(others, "more job")+".")))
+	}
+	if plan.ReplacedDeadline != nil {
+		notices = append(notices, ui.Notice(ui.Warning, g.Text("An earlier drain stops the jobs at "), clock.Time(plan.ReplacedDeadline),
+			g.Text(". Your choice replaces that deadline. A job that has had its notice may still stop by itself.")))
+	}
+	return notices
 }
 
 func formatGPUHours(seconds uint64) string {

@@ -58,6 +58,7 @@ func renderDrainForm(r *page.Request, nodes, within string, notice g.Node) (page
 			ui.SelectField("Running jobs", "within", within, ui.Option{Value: "0", Label: "Let them finish"},
 				ui.Option{Value: "600", Label: "Notify them now, and stop them in 10 minutes"},
 				ui.Option{Value: "3600", Label: "Notify them now, and stop them in 1 hour"}),
+			g.If(len(plan.Running) > 0, ui.Muted("An elastic job or a replica group moves off earlier, when other nodes are free.")),
 		},
 	}), nil
 }
@@ -69,8 +70,9 @@ func confirmResume(r *page.Request) (page.Response, error) {
 	}
 	return r.Confirm(page.Confirmation{
 		Title: "Resume " + plan.NodeList + "?", Action: resumePath, Button: "Resume", Back: linkNodes(plan.NodeList),
-		Details: h.P(g.Text("The nodes get jobs again, even if a health check drained them. A reboot that is not yet issued is cancelled.")),
-		Fields:  ui.HiddenField("nodes", plan.NodeList),
+		Details: h.P(g.Text("The nodes get jobs again while they are up, even if a health check drained them. " +
+			"A deadline for their jobs is lifted, and a reboot that is not yet issued is cancelled.")),
+		Fields: ui.HiddenField("nodes", plan.NodeList),
 	}), nil
 }
 
@@ -115,6 +117,6 @@ func updateNodes(r *page.Request, request *apiv1.UpdateNodesRequest) (page.Respo
 	return page.Response{Title: title, Static: true, Body: g.Group{
 		ui.Heading(title, ui.Actions(ui.ButtonLink(linkNodes(list), "Show the nodes"))),
 		g.Map(answer.Refusals, func(refusal *apiv1.ErrorDetail) g.Node { return ui.Notice(ui.Bad, g.Text(refusal.Sentence)) }),
-		g.Map(answer.Warnings, func(warning string) g.Node { return ui.Notice(ui.Bad, g.Text(warning)) }),
+		g.Map(answer.Warnings, func(warning string) g.Node { return ui.Notice(ui.Warning, g.Text(ui.Capitalize(warning))) }),
 	}}, nil
 }

@@ -44,7 +44,7 @@ func TestADrainShowsItsCostBeforeItChangesAnything(t *testing.T) {
 	const hour = 3600
 	api := &fakeDrains{plan: &apiv1.PlanDrainResponse{
 		NodeList: "n[1-2]", LostGpuS: 12 * hour, IdleGpuS: 30 * hour, FreeTime: timestamppb.Now(),
-		Running: []*apiv1.DisturbedJob{{JobId: 7, LostGpuS: 8 * hour, Moves: true}, {JobId: 8, LostGpuS: 4 * hour, NeverAgain: true}},
+		Running: []*apiv1.DisturbedJob{{JobId: 7, LostGpuS: 8 * hour, Moves: true}, {JobId: 8, LostGpuS: 4 * hour, NeverAgain: true, StopMessage: "evicted"}},
 		Waiting: slices.Repeat([]*apiv1.DisturbedJob{{JobId: 9, DelayS: 2 * hour}}, maxDelayedJobs),
 	}}
 	api.plan.Waiting[0] = &apiv1.DisturbedJob{JobId: 6, Stuck: true}
@@ -53,6 +53,7 @@ func TestADrainShowsItsCostBeforeItChangesAnything(t *testing.T) {
 	for _, want := range []string{
 		"2 running jobs", "at least 100 pending jobs", "30.0 idle GPU-hours", "12.0 lost GPU-hours",
 		">8.0<", "Restarts on other nodes", "Is not requeued", ">2h<", `planned start: <a href="/jobs/6"`, `value="n[1-2]"`,
+		"even if you let jobs finish: evicted",
 	} {
 		if !strings.Contains(body, want) {
 			t.Errorf("the confirmation lacks %q", want)

@@ -25,10 +25,11 @@ const (
 	attentionState = "attention"
 )
 
-func parseFilters(query url.Values) (*queryv1.GetNodeMapRequest, error) {
+func parseFilters(r *page.Request) (*queryv1.GetNodeMapRequest, error) {
+	query := r.Query()
 	request := &queryv1.GetNodeMapRequest{Nodes: strings.TrimSpace(query.Get("nodes")), Partition: query.Get("partition"), Limit: pageRows}
 	if state := query.Get("state"); state != "" {
-		for status := queryv1.NodeStatus_NODE_STATUS_DOWN; status <= queryv1.NodeStatus_NODE_STATUS_POWERED_DOWN; status++ {
+		for status := queryv1.NodeStatus_NODE_STATUS_DOWN; int(status) < len(statusSymbols); status++ {
 			if state == statusSymbols[status].id || (state == attentionState && !nodestatus.IsHealthy(status)) {
 				request.Statuses = append(request.Statuses, status)
 			}
@@ -38,11 +39,12 @@ func parseFilters(query url.Values) (*queryv1.GetNodeMapRequest, error) {
 		}
 	}
 	if text := strings.TrimSpace(query.Get("job")); text != "" {
-		id, err := strconv.ParseUint(text, 10, 32)
-		if err != nil || id == 0 {
-			return nil, page.BadRequest(fmt.Sprintf("%q is not a job id; give a number such as 17", text))
+		var err error
+		if request.JobId, _, err = r.FindJob(text); page.IsNotFound(err) {
+			return nil, page.BadRequest(page.Message(err))
+		} else if err != nil {
+			return nil, err
 		}
-		request.JobId = uint32(id)
 	}
 	if text := query.Get("page"); text != "" {
 		number, err := strconv.ParseUint(text, 10, 16)
@@ -56,7 +58,7 @@ func parseFilters(query url.Values) (*queryv1.GetNodeMapRequest, error) {
 
 func showNodes(r *page.Request) (page.Response, error) {
 	query := r.Query()
-	request, err := parseFilters(query)
+	request, err := parseFilters(r)
 	if err != nil {
 		return page.Response{}, err
 	}

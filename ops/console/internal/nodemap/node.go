@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
@@ -17,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/query/v1/queryv1connect"
 	"github.com/muster-hpc/muster/proto/nodestatus"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/reserved"
 )
 
 // recentJobs is the length of a node's list of jobs; a link leads to the rest.
@@ -38,14 +38,20 @@ func showNode(r *page.Request) (page.Response, error) {
 		summary = mapped.Nodes[0]
 	}
 	node := listed.Nodes[0]
-	status := nodestatus.At(node, len(listed.Silent) > 0, time.Now())
+	var reservation *apiv1.Reservation
+	if !listed.NoReservations { // The page is needed also if they cannot be read.
+		all, _ := apiv1connect.NewReservationServiceClient(r.API).ListReservations(r.Context(), &apiv1.ListReservationsRequest{})
+		reservation = reserved.ByNode(all.GetReservations(), r.Clock.Now)[node.Number]
+	}
+	status := nodestatus.At(node, len(listed.Silent) > 0, reservation, r.Clock.Now)
 	isResumable := node.Drain || node.Untested || node.HealthDrainWithheld || node.Reboot != nil
 	return page.Response{Title: "Node " + name, Body: g.Group{
 		ui.Heading("Node "+name, renderStatus(status), renderActions(r, name, isResumable)),
 		renderReason(r, node, status),
+		renderDeadline(r, node),
 		renderConditions(r, node),
 		renderRepairs(r, node),
-		ui.Columns(renderResources(node, listed.Loads), renderMachine(r, node, summary)),
+		ui.Columns(renderResources(node, listed.Loads), renderMachine(r, node, summary, reservation)),
 		renderFaults(r, node),
 		renderGPUs(node),
 		renderJobs(r, node),
@@ -59,6 +65,11 @@ func renderReason(r *page.Request, node *apiv1.Node, status queryv1.NodeStatus) 
 	}
 	return ui.Notice(statusSymbols[status].tone, g.Text("Reason: "), h.Strong(h.ID("node-reason"), g.Text(reason)),
 		g.If(node.ReasonBy != "", g.Text(" · set by "+node.ReasonBy)), g.If(since != nil, g.Group{g.Text(" · "), r.Clock.Ago(since)}))
+}
+
+func renderDeadline(r *page.Request, node *apiv1.Node) g.Node {
+	deadline := nodestatus.DescribeDeadline(node, r.Clock.Format)
+	return g.If(deadline != "", ui.Notice(ui.Warning, h.ID("node-deadline"), g.Text(ui.Capitalize(deadline)+".")))
 }
 
 func formatMemory(mb uint64) string { return fmt.Sprintf("%.1f GiB", float64(mb)/1024) }
@@ -87,13 +98,14 @@ func renderResources(node *apiv1.Node, loads []*apiv1.NodeLoad) g.Node {
 	return ui.Section("Resources", ui.Facts(facts))
 }
 
-func renderMachine(r *page.Request, node *apiv1.Node, summary *queryv1.NodeSummary) g.Node {
+func renderMachine(r *page.Request, node *apiv1.Node, summary *queryv1.NodeSummary, reservation *apiv1.Reservation) g.Node {
 	optional := func(label, value string) g.Node { return g.If(value != "", ui.Fact(label, g.Text(value))) }
 	spec := node.Spec
 	return ui.Section("Machine", ui.Facts(
 		g.If(len(node.Conditions) == 0, ui.Fact("Health findings", g.Text("None"))),
 		ui.Fact("Partitions", g.Text(joinOrNone(summary.GetPartitions(), ", "))),
 		ui.Fact("Place", g.Text(describePlace(summary))),
+		optional("Reservation", reservation.GetName()),
 		optional("Pool", node.Power.GetPool()),
 		optional("Power", ui.Capitalize(nodestatus.DescribePowerCause(node.Power))),
 		optional("Features", strings.Join(spec.Features, ", ")),

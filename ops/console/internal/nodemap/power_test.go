@@ -40,7 +40,7 @@ func TestStartingNodeShowsItsPoolAndNeedsNoAttention(t *testing.T) {
 }
 
 func TestPowerStatesDifferInColour(t *testing.T) {
-	symbols := statusSymbols[queryv1.NodeStatus_NODE_STATUS_POWERING_UP:]
+	symbols := statusSymbols[queryv1.NodeStatus_NODE_STATUS_POWERING_UP:queryv1.NodeStatus_NODE_STATUS_MAINTENANCE]
 	for i, first := range symbols {
 		for _, second := range symbols[:i] {
 			if first.tone == second.tone {

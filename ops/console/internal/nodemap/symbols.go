@@ -40,6 +40,8 @@ var statusSymbols = []symbol{
 	{"powering-up", "Powering up", ui.Good, corners + "M5 3l2 4H3z"},
 	{"powering-down", "Powering down", ui.Special, corners + "M2 3h6L5 8z"},
 	{"powered-down", "Powered down", ui.Neutral, corners},
+	{"maintenance", "Maintenance", ui.Special, frame + "M3 4h4v2H3z"},
+	{"reserved", "Reserved", ui.Special, frame + "M4 3h2v4H4z"},
 }
 
 var useSymbols = []symbol{
@@ -74,7 +76,7 @@ func chooseUseSymbol(status queryv1.NodeStatus, usePercent uint32) int {
 	switch {
 	case status == queryv1.NodeStatus_NODE_STATUS_UNSPECIFIED:
 		return 0
-	case status >= queryv1.NodeStatus_NODE_STATUS_POWERING_UP:
+	case status >= queryv1.NodeStatus_NODE_STATUS_POWERING_UP && status <= queryv1.NodeStatus_NODE_STATUS_POWERED_DOWN:
 		return useOff
 	case !takesJobs && status != queryv1.NodeStatus_NODE_STATUS_DRAINING:
 		return 1

@@ -32,9 +32,9 @@ func (o *overview) renderItem(item *apiv1.AttentionItem) g.Node {
 	}
 	examples := g.Map(item.Examples, o.renderExample)
 	if others := int(item.Count) - len(item.Examples); others > 0 {
-		all := ui.NodesPath
+		all := ui.WithQuery(ui.NodesPath, nil, "state", "attention")
 		if item.Kind == apiv1.AttentionItem_KIND_JOBS {
-			all = ui.WithQuery(ui.JobsPath, nil, "partition", item.Name)
+			all = ui.WithQuery(ui.JobsPath, nil, "partition", item.Name, "needs", item.Reason)
 		}
 		examples = append(examples, h.Li(ui.Link(all, "and "+ui.Number(others)+" more")))
 	}

@@ -16,7 +16,7 @@ import (
 const reasonPrefix = "WAIT_REASON_"
 
 func totalOf(capacity *queryv1.Capacity) uint64 {
-	return capacity.GetInUse() + capacity.GetIdle() + capacity.GetUnavailable() + capacity.GetDown() + capacity.GetPoweredDown()
+	return capacity.GetInUse() + capacity.GetIdle() + capacity.GetReserved() + capacity.GetUnavailable() + capacity.GetDown() + capacity.GetPoweredDown()
 }
 
 func (o *overview) countJobs(states ...apiv1.JobState) uint64 {
@@ -52,9 +52,14 @@ func (o *overview) renderTiles() g.Node {
 	}
 	running := o.countJobs(apiv1.JobState_JOB_STATE_CONFIGURING, apiv1.JobState_JOB_STATE_RUNNING)
 	idle := ui.Tile{Label: unit + " idle", Value: ui.Number(devices.GetIdle()), Href: ui.NodesPath}
-	if devices.GetPoweredDown() > 0 {
-		idle.Note = ui.Number(devices.PoweredDown) + " more powered down"
+	var notes []string
+	if devices.GetReserved() > 0 {
+		notes = append(notes, ui.Number(devices.Reserved)+" more reserved")
 	}
+	if devices.GetPoweredDown() > 0 {
+		notes = append(notes, ui.Number(devices.PoweredDown)+" more powered down")
+	}
+	idle.Note = strings.Join(notes, ", ")
 	return ui.Tiles(inUse, idle, down,
 		ui.Tile{Label: "Running jobs", Value: ui.Number(running), Note: scope, Href: ui.JobsPath + "?state=running"},
 		ui.Tile{Label: "Pending jobs", Value: ui.Number(o.countJobs(apiv1.JobState_JOB_STATE_PENDING)), Note: scope, Href: ui.JobsPath + "?state=pending"})
@@ -78,6 +83,9 @@ func renderCapacityBar(unit string, capacity *queryv1.Capacity) g.Node {
 	segments := []ui.Segment{
 		segment("In use", capacity.InUse, ui.Busy), segment("Idle", capacity.Idle, ui.Neutral),
 		segment("Unavailable", capacity.Unavailable, ui.Warning), segment("Down", capacity.Down, ui.Bad),
+	}
+	if capacity.Reserved > 0 {
+		segments = slices.Insert(segments, 2, segment("Reserved", capacity.Reserved, ui.Special))
 	}
 	// What is powered down is the empty rest of the bar.
 	heading := h.H3(g.Text(ui.Count(totalOf(capacity), unit)), g.If(capacity.PoweredDown > 0, ui.Muted(", "+ui.Number(capacity.PoweredDown)+" powered down")))

@@ -28,3 +28,12 @@ func (r *Request) FindJob(name string) (id uint32, index string, err error) {
 	}
 	return list.Jobs[0].Id, index, nil
 }
+
+// JobNames returns the names of jobs by id. It leaves out those that it cannot read, because their ids are true too.
+func (r *Request) JobNames(ids []uint32) map[uint32]string {
+	list, _ := apiv1connect.NewJobServiceClient(r.API).ListJobs(r.Context(), &apiv1.ListJobsRequest{
+		Filter: &apiv1.JobFilter{JobIds: ids}, ExactIds: true, Brief: true,
+		Read: &apiv1.ReadOptions{Consistency: apiv1.ReadConsistency_READ_CONSISTENCY_STALE},
+	})
+	return jobreport.Names(list.GetJobs())
+}

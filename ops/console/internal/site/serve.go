@@ -51,6 +51,9 @@ func runPage(serve page.Func, request page.Request) (page.Response, error) {
 	defer cancel()
 	request.HTTP = request.HTTP.WithContext(ctx)
 	response, err := serve(&request)
+	if err == nil {
+		response.Body, err = ui.NameJobs(response.Body, request.JobNames)
+	}
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		err = connect.NewError(connect.CodeUnavailable, "the controllers did not answer in time")
 	}

@@ -28,8 +28,8 @@ func NodeURL(name string) string { return NodesPath + "/" + url.PathEscape(name)
 // Link links a text.
 func Link(href, text string) g.Node { return h.A(h.Href(href), g.Text(text)) }
 
-// JobLink links a job's id to its page.
-func JobLink(id uint32) g.Node { return Link(JobURL(id), strconv.FormatUint(uint64(id), 10)) }
+// JobLink links a job's id to its page. Within NameJobs, an element of an array has its name instead.
+func JobLink(id uint32) g.Node { return h.A(h.Href(JobURL(id)), jobName(id)) }
 
 // JobLinkOrPrivate is JobLink for answers in which 0 stands for a job that is hidden from the viewer.
 func JobLinkOrPrivate(id uint32) g.Node {

@@ -61,7 +61,7 @@ func showUsage(r *page.Request) (page.Response, error) {
 func newRequest(p period, query url.Values) *apiv1.GetUsageReportRequest {
 	request := &apiv1.GetUsageReportRequest{StartTime: timestamppb.New(p.start), EndTime: timestamppb.New(p.end), TimeZone: p.start.Location().String()}
 	if account := query.Get("account"); account != "" {
-		request.Accounts = []string{account}
+		request.Accounts, request.WithSubaccounts = []string{account}, true
 	}
 	if user := query.Get("user"); user != "" {
 		request.Users = []string{user}

@@ -56,6 +56,9 @@ func (s usageService) GetUsageReport(ctx context.Context, request *apiv1.GetUsag
 		View: view, History: history, Caller: rpc.PrincipalOf(ctx),
 		Accounts: request.Accounts, Users: request.Users, Partitions: request.Partitions, ByPartition: request.ByPartition,
 	}
+	if request.WithSubaccounts {
+		scan.Accounts = view.WithSubaccounts(request.Accounts)
+	}
 	err = scan.Fill(ctx, report)
 	switch {
 	case ctx.Err() != nil:

@@ -236,7 +236,7 @@ function submitFragment() {
 function showChoices() {
   for (const element of document.querySelectorAll("form [data-shown-for]")) {
     const [field, value] = element.dataset.shownFor.split("=");
-    element.hidden = element.closest("form").elements[field].value !== value;
+    element.hidden = element.closest("form").querySelector(`[name="${field}"]`).value !== value;
   }
 }
 
