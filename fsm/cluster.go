@@ -6,6 +6,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/archive"
 	"github.com/muster-hpc/muster/fsm/internal/blobs"
 	"github.com/muster-hpc/muster/fsm/internal/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/internal/notify"
@@ -134,6 +135,9 @@ func (m *Machine) raiseLevel(r *logv1.RaiseLevel) (*logv1.Result, error) {
 	}
 	if m.s.Level() < level.Launch && r.Level >= level.Launch {
 		m.shareSteps()
+	}
+	if m.s.Level() < level.BoundedSecrets && r.Level >= level.BoundedSecrets {
+		archive.BeginEnvironmentExpiry(m.tx())
 	}
 	hasOlderJobs := m.s.Level() < level.UpgradedJobs && r.Level >= level.UpgradedJobs
 	m.s.SetLevel(r.Level)

@@ -214,6 +214,9 @@ func (m *Machine) requeue(job *apiv1.Job, r *apiv1.UpdateJobRequest) *apiv1.Erro
 	}
 	sentence := "requeued by " + m.cmd.Principal.Name
 	if state.Ended(job.Status.State) {
+		if refusal := CheckEnvironmentKept(&m.s.View, job); refusal != nil {
+			return refusal
+		}
 		if limit := m.s.Settings().MaxActiveJobs; m.s.ActiveJobCount() >= int(limit) {
 			return txn.Refuse("JOBS_TOO_MANY", txn.JobSubject(job.Id), "%d jobs wait or run, which is the limit of this cluster", limit)
 		}

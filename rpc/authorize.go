@@ -110,7 +110,7 @@ var table = map[string]Rule{
 	apiv1connect.ClusterServiceChangeMemberProcedure: {Kinds: []apiv1.PrincipalKind{user, member}, Operator: true, Admin: true},
 	apiv1connect.ClusterServicePutBlobProcedure:      users,
 	apiv1connect.ClusterServiceGetBlobProcedure: {Kinds: []apiv1.PrincipalKind{user, node},
-		Finer: "owner of a job that refers to it, operator, or a node that runs such a job: GetBlob"},
+		Finer: "owner of a job that refers to it, a node that runs such a job, or an operator unless it is an environment: GetBlob"},
 
 	apiv1connect.CheckpointServiceListCheckpointsProcedure:  {Kinds: users.Kinds, Finer: "owner of the job or operator: ListCheckpoints"},
 	apiv1connect.CheckpointServiceCommitCheckpointProcedure: {Kinds: users.Kinds, Finer: "owner of the job: Apply"},

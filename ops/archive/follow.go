@@ -83,26 +83,21 @@ func (f *follower) copyOpenBatch(ctx context.Context, view *fsm.View) error {
 
 func contentsOf(view *fsm.View, open *logv1.ArchiveBatch) store.Batch {
 	batch := store.Batch{Name: open.Batch}
-	type ownedBlob struct {
-		sha string
-		uid uint32
-	}
-	taken := map[ownedBlob]bool{}
+	blobs := blobSet{view: view, byKey: map[blobKey]*logv1.ArchivedBlob{}}
 	for _, id := range open.JobIds {
 		record := fsm.BatchRecord(view, id)
 		if record == nil {
 			continue
 		}
 		batch.Jobs = append(batch.Jobs, record)
-		for _, sha := range fsm.BlobsOf(record) {
-			key := ownedBlob{sha, record.Job.Owner.Uid}
-			// A job that was adopted after a restore may lack its blobs.
-			if blob := view.Blob(sha); blob != nil && !taken[key] {
-				taken[key] = true
-				batch.Blobs = append(batch.Blobs, &logv1.ArchivedBlob{Sha256: sha, Data: blob.Data, Uid: key.uid})
+		blobs.addJob(record)
+		if _, expires := fsm.EnvironmentExpiry(view, record.Job); expires {
+			for i, step := range record.Steps { // No requeue needs these variables, and the record outlasts the environments.
+				record.Steps[i] = fsm.WithoutVariables(step)
 			}
 		}
 	}
+	batch.Blobs = blobs.list
 	batch.Audit = func(yield func(*apiv1.AuditRecord) bool) {
 		for record := range view.AuditRecords(0) {
 			if record.Number > open.AuditThrough || !yield(record) {
@@ -175,7 +170,7 @@ func (f *follower) expire(ctx context.Context, view *fsm.View) error {
 	if time.Since(f.lastExpiry) < min(expireEvery, retention) {
 		return nil
 	}
-	more, err := f.store.Expire(ctx, view.StateTime().Add(-retention).UnixNano())
+	more, err := f.store.Expire(ctx, view.StateTime().Add(-retention).UnixNano(), view.StateTime().UnixNano())
 	if !more {
 		f.lastExpiry = time.Now()
 	}

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -56,7 +57,9 @@ func (g *group) FetchArchive(ctx context.Context, member string, after int64) (i
 	return io.NopCloser(&exported), err
 }
 
-func newGroup(t *testing.T) *group {
+func newGroup(t *testing.T) *group { return newGroupAt(t, fsm.MaxLevel) }
+
+func newGroupAt(t *testing.T, level uint32) *group {
 	g := &group{t: t, machine: fsm.New(), followers: map[string]*follower{}}
 	g.view = g.machine.Publish()
 	for _, id := range []string{"a", "b", "c"} {
@@ -67,7 +70,8 @@ func newGroup(t *testing.T) *group {
 		t.Cleanup(keeper.closeStore)
 	}
 	configuration := &apiv1.Configuration{ClusterName: "test", Partitions: []*apiv1.Partition{{Name: "main", Nodes: "ALL", IsDefault: true}}}
-	g.apply(&logv1.Command{Op: &logv1.Command_Bootstrap{Bootstrap: &logv1.Bootstrap{Configuration: configuration, Incarnation: 1, ClusterId: "one"}}})
+	bootstrap := &logv1.Bootstrap{Configuration: configuration, Incarnation: 1, ClusterId: "one"}
+	g.apply(&logv1.Command{Level: level, Op: &logv1.Command_Bootstrap{Bootstrap: bootstrap}})
 	return g
 }
 
@@ -78,15 +82,20 @@ func (g *group) check(err error) {
 	}
 }
 
+// apply lets a second pass.
 func (g *group) apply(command *logv1.Command) *logv1.Result {
+	g.t.Helper()
+	return g.applyAfter(time.Second, command)
+}
+
+func (g *group) applyAfter(wait time.Duration, command *logv1.Command) *logv1.Result {
 	g.t.Helper()
 	if command.Principal == nil {
 		command.Principal = &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER, Name: "a"}
 	}
-	// A second passes with every command.
-	command.ProposedAt, command.Level = timestamppb.New(time.Unix(1_800_000_000, 0)), fsm.LevelOf(command)
+	command.ProposedAt, command.Level = timestamppb.New(time.Unix(1_800_000_000, 0)), cmp.Or(command.Level, fsm.LevelOf(command))
 	if g.view.Bootstrapped() {
-		command.ProposedAt = timestamppb.New(g.view.StateTime().Add(time.Second))
+		command.ProposedAt = timestamppb.New(g.view.StateTime().Add(wait))
 	}
 	entry, err := proto.Marshal(&logv1.Batch{Commands: []*logv1.Command{command}})
 	g.check(err)

@@ -73,9 +73,13 @@ func CompleteBlob(tx txn.Tx, sha string, data []byte) {
 	tx.State.PutBlob(state.BlobKey{SHA256: sha}, b)
 }
 
-// mayUse reports whether a user may refer to a blob, and through that read it.
-func mayUse(b *logv1.BlobRecord, uid uint32, operator bool) bool {
-	return operator || slices.Contains(b.Uids, uid)
+// mayUse reports whether the caller may refer to a blob, and through that read it. Any blob may be an environment, so an operator has
+// no more right to it than other users.
+func mayUse(tx txn.Tx, b *logv1.BlobRecord) bool {
+	if tx.State.Level() < level.BoundedSecrets && access.IsOperator(tx.View(), tx.Caller()) {
+		return true
+	}
+	return slices.Contains(b.Uids, tx.Caller().Uid)
 }
 
 // OfSpec returns the blobs that a job's specification refers to; some may be "".
@@ -253,7 +257,7 @@ func CheckReference(tx txn.Tx, sha, what string, limit uint64) *apiv1.ErrorDetai
 		return nil
 	}
 	b := tx.State.Blob(sha)
-	if b == nil || !mayUse(b, tx.Caller().Uid, access.IsOperator(tx.View(), tx.Caller())) {
+	if b == nil || !mayUse(tx, b) {
 		return txn.Refuse("BLOB_UNKNOWN", "blob "+sha, "the contents of the %s are not stored; upload them first", what)
 	}
 	if b.Size > limit {

@@ -26,7 +26,8 @@ func (s *Store) Blob(ctx context.Context, sha string) (*logv1.BlobRecord, error)
 		err = verifyBlob(sha, blob.Data)
 	}
 	if err == nil {
-		blob.Uids, err = collect[uint32](s.reads.QueryContext(ctx, "SELECT uid FROM blob_owners WHERE sha256 = ?", sha))
+		blob.Uids, err = collect[uint32](s.reads.QueryContext(ctx,
+			"SELECT uid FROM blob_owners WHERE sha256 = ?1 UNION SELECT uid FROM environment_owners WHERE sha256 = ?1", sha))
 	}
 	if err != nil {
 		return nil, s.classify(err)

@@ -44,3 +44,13 @@ CREATE TABLE audit (number INTEGER PRIMARY KEY, batch INTEGER NOT NULL, time_ns 
 CREATE INDEX audit_by_batch ON audit (batch);
 CREATE INDEX audit_by_time ON audit (time_ns);
 `
+
+// environmentSchema has the owners of the blobs that expire before their batch. A blob stays while this table or blob_owners names it.
+//
+// The table is empty below level.BoundedSecrets, so a release that does not know it can use the file, and schemaVersion stays.
+const environmentSchema = `
+CREATE TABLE IF NOT EXISTS environment_owners (
+	sha256 TEXT NOT NULL, uid INTEGER NOT NULL, batch INTEGER NOT NULL, expire_ns INTEGER NOT NULL, PRIMARY KEY (sha256, uid)) WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS environment_owners_by_batch ON environment_owners (batch);
+CREATE INDEX IF NOT EXISTS environment_owners_by_expiry ON environment_owners (expire_ns);
+`

@@ -63,7 +63,8 @@ func (s *Store) open() (err error) {
 	if s.file, err = createPrivateFile(s.path); err != nil {
 		return err
 	}
-	s.writes, err = connect(s.path, "journal_mode(WAL)", "synchronous(FULL)", fmt.Sprintf("journal_size_limit(%d)", walLimitBytes))
+	// Without secure_delete, an expired environment would stay readable in the file's free pages.
+	s.writes, err = connect(s.path, "journal_mode(WAL)", "synchronous(FULL)", "secure_delete(ON)", fmt.Sprintf("journal_size_limit(%d)", walLimitBytes))
 	if err != nil {
 		return err
 	}
@@ -142,11 +143,12 @@ func (s *Store) createTables() error {
 	if version > schemaVersion {
 		return fmt.Errorf("the file has schema version %d and this program knows version %d: upgrade the controller", version, schemaVersion)
 	}
-	if version == schemaVersion {
-		return nil
+	statements := environmentSchema
+	if version < schemaVersion {
+		statements += schema + fmt.Sprintf("PRAGMA user_version = %d;", schemaVersion)
 	}
 	return s.update(context.Background(), func(w *writer) error {
-		_, err := w.tx.Exec(schema + fmt.Sprintf("PRAGMA user_version = %d;", schemaVersion))
+		_, err := w.tx.Exec(statements)
 		return err
 	})
 }

@@ -209,7 +209,7 @@ func TestExpiryKeepsBlobsThatLaterJobsReferTo(t *testing.T) {
 	must(t, s.Append(t.Context(), Batch{Name: 30, Jobs: []*logv1.ArchivedJob{finishedJob(9000, failed)}}))
 	for more := true; more; {
 		var err error
-		more, err = s.Expire(t.Context(), 20)
+		more, err = s.Expire(t.Context(), 20, 0)
 		must(t, err)
 	}
 	if got := selectedIDs(t, s, Query{}); !slices.Equal(got, []uint32{1, 9000}) {

@@ -51,8 +51,10 @@ var exportedTables = []struct {
 	query string
 	read  func(*sql.Rows) (*logv1.ArchiveItem, error)
 }{
-	{`SELECT batch, sha256, uid, (SELECT data FROM blobs WHERE blobs.sha256 = blob_owners.sha256)
+	{`SELECT batch, sha256, uid, 0, (SELECT data FROM blobs WHERE blobs.sha256 = blob_owners.sha256)
 		FROM blob_owners INDEXED BY blob_owners_by_batch WHERE batch > ?`, readBlobItem},
+	{`SELECT batch, sha256, uid, expire_ns, (SELECT data FROM blobs WHERE blobs.sha256 = environment_owners.sha256)
+		FROM environment_owners INDEXED BY environment_owners_by_batch WHERE batch > ?`, readBlobItem},
 	{`SELECT batch, (SELECT record FROM records WHERE records.id = jobs.id) FROM jobs INDEXED BY jobs_by_batch WHERE batch > ?`, readJobItem},
 	{`SELECT batch, record FROM audit INDEXED BY audit_by_batch WHERE batch > ?`, readAuditItem},
 }
@@ -60,7 +62,7 @@ var exportedTables = []struct {
 func readBlobItem(rows *sql.Rows) (*logv1.ArchiveItem, error) {
 	blob := &logv1.ArchivedBlob{}
 	item := &logv1.ArchiveItem{Item: &logv1.ArchiveItem_Blob{Blob: blob}}
-	if err := rows.Scan(&item.Batch, &blob.Sha256, &blob.Uid, &blob.Data); err != nil {
+	if err := rows.Scan(&item.Batch, &blob.Sha256, &blob.Uid, &blob.ExpireNs, &blob.Data); err != nil {
 		return nil, err
 	}
 	return item, verifyBlob(blob.Sha256, blob.Data)

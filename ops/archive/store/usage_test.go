@@ -64,7 +64,7 @@ func TestUsageHasEachStoredJobOnce(t *testing.T) {
 	must(t, other.Import(t.Context(), &exported, func() error { return nil }))
 	expectUsage(t, other, 0, 20_000, "1:400", "2:40000", "9000:20")
 
-	_, err := s.Expire(t.Context(), 2)
+	_, err := s.Expire(t.Context(), 2, 0)
 	must(t, err)
 	expectUsage(t, s, 0, 20_000, "1:400")
 }

@@ -71,6 +71,8 @@ type writer struct {
 	// blocks and mark are written, and take effect, with the commit.
 	blocks map[uint32]*block
 	mark   *Mark
+
+	deletedBlob bool
 }
 
 // block is what a transaction adds to a row of the table blocks.
@@ -210,9 +212,14 @@ func (w *writer) writeBlocks() error {
 	return nil
 }
 
-// putBlob stores contents once, and keeps them for as long as the last batch that refers to them.
+// putBlob stores contents once, and keeps them for as long as the last batch that refers to them, or until the latest expiry.
 func (w *writer) putBlob(batch int64, blob *logv1.ArchivedBlob) error {
 	if _, err := w.exec("INSERT OR IGNORE INTO blobs VALUES (?, ?)", blob.Sha256, blob.Data); err != nil {
+		return err
+	}
+	if blob.ExpireNs != 0 {
+		_, err := w.exec(`INSERT INTO environment_owners VALUES (?, ?, ?, ?) ON CONFLICT DO UPDATE SET
+			batch = max(batch, excluded.batch), expire_ns = max(expire_ns, excluded.expire_ns)`, blob.Sha256, blob.Uid, batch, blob.ExpireNs)
 		return err
 	}
 	_, err := w.exec("INSERT INTO blob_owners VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET batch = max(batch, excluded.batch)",

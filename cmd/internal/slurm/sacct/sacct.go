@@ -37,7 +37,7 @@ func Table() *option.Table {
 		{Long: "delimiter", Arity: required, Meta: "TEXT", Help: "between columns of -p and -P"},
 		{Long: "duplicates", Short: 'D', Arity: none, Help: "also attempts after which a job was started again"},
 		{Long: "endtime", Short: 'E', Arity: required, Meta: "TIME", Help: "jobs until then"},
-		{Long: "env-vars", Arity: none, Refused: "environments are shown to nobody"},
+		{Long: "env-vars", Arity: none, Refused: "only a job's owner can read its environment, with the API call GetBlob"},
 		{Long: "federation", Arity: none, Help: "jobs of the federation", Harmless: oneCluster, Env: "SACCT_FEDERATION"},
 		{Long: "expand-patterns", Arity: none, Help: "expand all patterns of file names, as for the first task"},
 		{Long: "fields", Same: "format", Arity: required, List: true, Meta: "FIELDS"},

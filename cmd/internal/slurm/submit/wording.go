@@ -48,7 +48,7 @@ var wordings = []struct {
 	{"Job is not running", []string{"JOB_NOT_RUNNING"}},
 	{"Job is pending execution", []string{"JOB_PENDING"}},
 	{"Job is no longer pending execution", []string{"JOB_NOT_PENDING"}},
-	{"Requested operation is presently disabled", []string{"JOB_HAS_GPUS", "JOB_NOT_REQUEUEABLE", "JOB_NOT_BATCH", "NOT_SUPPORTED"}},
+	{"Requested operation is presently disabled", []string{"JOB_HAS_GPUS", "JOB_NOT_REQUEUEABLE", "JOB_NOT_BATCH", "NOT_SUPPORTED", "ENVIRONMENT_EXPIRED"}},
 	{"Step limit reached for this job", []string{"STEPS_TOO_MANY"}},
 	{"Access/permission denied", []string{
 		"NOT_OWNER", "NOT_ALLOWED", "PERMISSION_DENIED", "HOST_NOT_TRUSTED", "SUBMITTER_NOT_USER", "NOT_YOUR_NODE", "QUEUES_DIFFER",

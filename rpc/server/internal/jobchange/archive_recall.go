@@ -131,6 +131,9 @@ func (r *recaller) addJob(ctx context.Context, record *logv1.ArchivedJob) error 
 		return rpc.Refuse(connect.CodeFailedPrecondition, rpc.ReasonTooLarge, subject, fmt.Sprintf(
 			"%s is archived, and with its %d steps it is too large to be changed; submit it again instead", subject, len(record.Steps)))
 	}
+	if fsm.CheckEnvironmentKept(r.view, record.Job) != nil { // Only a requeue would need it, and Apply refuses that.
+		record = fsm.WithoutEnvironments(record)
+	}
 	for _, sha := range fsm.BlobsOf(record) {
 		found, err := r.addBlob(ctx, sha, record.Job.Owner.Uid)
 		if err != nil {
@@ -161,7 +164,9 @@ func (r *recaller) addBlob(ctx context.Context, sha string, uid uint32) (found b
 	if len(stored.Data) <= maxRecalledInline {
 		blob.Data = stored.Data
 	} else if r.view.Blob(sha) == nil {
-		err = r.service.putBlobs(ctx, rpc.PrincipalOf(ctx), []*logv1.BlobContent{{Sha256: sha, Data: stored.Data}})
+		// An upload in the caller's name would let an operator or coordinator refer to the blob, and so read it.
+		owner := &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: uid}
+		err = r.service.putBlobs(ctx, owner, []*logv1.BlobContent{{Sha256: sha, Data: stored.Data}})
 	}
 	if err == nil {
 		err = r.reserve(ctx, proto.Size(blob))

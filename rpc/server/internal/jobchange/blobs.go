@@ -120,8 +120,7 @@ func (s *Service) resubmittedBlob(ctx context.Context, view *fsm.View, sha strin
 		return nil, nil
 	}
 	blob, err := s.archived.FindBlob(ctx, view, sha)
-	caller := rpc.PrincipalOf(ctx)
-	if slices.Contains(blob.GetUids(), caller.Uid) || fsm.IsOperator(view, caller) {
+	if slices.Contains(blob.GetUids(), rpc.PrincipalOf(ctx).Uid) {
 		return blob.GetData(), err
 	}
 	return nil, err
