@@ -41,6 +41,10 @@ type cluster struct {
 	tlsRoot string
 	// memory is nil if the controllers listen on real sockets.
 	memory *memnet.Network
+	// archiveOf, if set, returns a controller's history store.
+	archiveOf func(*fakeReplica) Archive
+	// backdate is a time.Duration by which commands are stamped too early.
+	backdate atomic.Int64
 
 	mu      sync.Mutex
 	term    uint64
@@ -187,7 +191,8 @@ func (r *fakeReplica) Propose(ctx context.Context, command *logv1.Command) (*log
 		r.proposals.Add(1)
 	}
 	command = proto.CloneOf(command)
-	command.ProposedAt, command.Level = timestamppb.Now(), cmp.Or(command.Level, fsm.LevelOf(command))
+	command.ProposedAt = timestamppb.New(time.Now().Add(-time.Duration(c.backdate.Load())))
+	command.Level = cmp.Or(command.Level, fsm.LevelOf(command))
 	entry, err := proto.Marshal(&logv1.Batch{Commands: []*logv1.Command{command}})
 	if err != nil {
 		return nil, err
@@ -456,6 +461,9 @@ func (c *cluster) serve(r *fakeReplica, faults ...Faults) {
 		Verifier: rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, nil), Log: slog.New(slog.DiscardHandler)}
 	if len(faults) > 0 {
 		config.Faults = faults[0]
+	}
+	if c.archiveOf != nil {
+		config.Archive = c.archiveOf(r)
 	}
 	if c.tlsRoot != "" {
 		dir := filepath.Join(c.tlsRoot, r.name)

@@ -48,7 +48,7 @@ func (g guarded) resumeWithParts() uint32 {
 func TestNoProcedureShowsAStrangerVariablesOrCheckpointPaths(t *testing.T) {
 	g := newSecretive(t)
 	job := g.resumeWithParts()
-	secrets := []string{"hunter2", "abababab", "swordfish", "HIDDEN_NAME"}
+	secrets := []string{"hunter2", "abababab", "swordfish", "HIDDEN_NAME", "lr=1"}
 	for _, method := range apiMethods() {
 		if method.Input().Fields().ByName("request_id") != nil || method.Name() == "WaitJob" {
 			continue
@@ -62,7 +62,7 @@ func TestNoProcedureShowsAStrangerVariablesOrCheckpointPaths(t *testing.T) {
 		if method.Name() != "GetJob" {
 			continue
 		}
-		if text := strings.ReplaceAll(foreign, " ", ""); !strings.Contains(text, "resume:{step:100") || !strings.Contains(text, `args:"serve"args:"lr=1"`) {
+		if text := strings.ReplaceAll(foreign, " ", ""); !strings.Contains(text, "resume:{step:100") || !strings.Contains(text, `args:"serve"`) {
 			t.Errorf("another user must see the training step and the program:\n%s", foreign)
 		}
 		own := answersAbout(t, g.ann, method, job)

@@ -1,9 +1,6 @@
 package privacy
 
 import (
-	"slices"
-	"strings"
-
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
@@ -11,7 +8,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Public records quote some of a job's data: output, variables and checkpoint paths. Unlike the methods of Viewer, the functions
+// Public records quote some of a job's data: arguments, output, variables and checkpoint paths. Unlike the methods of Viewer, the functions
 // here take it out whether or not jobs are private. They work on what is read, so they cover the records of every release.
 
 func mayReadJobData(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job) bool {
@@ -20,49 +17,28 @@ func mayReadJobData(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job) boo
 
 // HasJobData reports whether a step's record differs from caller to caller.
 func HasJobData(step *apiv1.Step) bool {
-	hasVariables := func(part *apiv1.StepSpec) bool { return len(withoutVariables(part.Args)) < len(part.Args) }
-	return step.GetFirstFailure().GetLastLines() != "" || step.GetFirstError() != nil || step.GetResume() != nil ||
-		slices.ContainsFunc(step.GetSpec().GetParts(), hasVariables)
+	return step.GetFirstFailure().GetLastLines() != "" || step.GetFirstError() != nil || step.GetResume() != nil || stepHasArguments(step)
 }
 
-// Step returns a step of a job without its tasks' output, its parts' variables and its checkpoint's path,
-// unless the caller may read the job's data.
+// Step returns a step of a job without its parts' variables, unless the caller may read the job's environment; and without its
+// arguments, its tasks' output and its checkpoint's path, unless the caller may read the job's data.
 func Step(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job, step *apiv1.Step) *apiv1.Step {
-	if !HasJobData(step) || mayReadJobData(view, caller, job) {
+	if !HasJobData(step) || fsm.MayReadEnvironment(view, caller, job) {
 		return step
 	}
-	shown := state.CopyStep(step)
+	shown := state.CopyStep(fsm.WithoutVariables(step))
+	if mayReadJobData(view, caller, job) {
+		return shown
+	}
 	if step.FirstFailure != nil {
 		shown.FirstFailure = proto.CloneOf(step.FirstFailure)
 		shown.FirstFailure.LastLines = ""
 	}
 	shown.FirstError = withoutText(step.FirstError)
 	shown.Resume = withoutPath(step.Resume)
-	shown.Spec = proto.CloneOf(step.Spec)
-	for _, part := range shown.Spec.GetParts() {
-		part.Args = withoutVariables(part.Args)
-	}
+	shown.Spec = proto.CloneOf(shown.Spec)
+	removeStepArguments(shown)
 	return shown
-}
-
-// withoutVariables returns the command of a further part of a step without what srun puts before it for the part's own --export:
-// "/usr/bin/env [-u NAME]... -- [NAME=VALUE]...".
-func withoutVariables(args []string) []string {
-	if len(args) == 0 || args[0] != "/usr/bin/env" {
-		return args
-	}
-	rest := args[1:]
-	for len(rest) >= 2 && rest[0] == "-u" {
-		rest = rest[2:]
-	}
-	if len(rest) == 0 || rest[0] != "--" {
-		return args
-	}
-	rest = rest[1:]
-	for len(rest) > 0 && strings.Contains(rest[0], "=") {
-		rest = rest[1:]
-	}
-	return rest
 }
 
 // Attempt returns an attempt of a job without its stacks, losses and pending changes, and with only the step and time of its checkpoint, unless the caller

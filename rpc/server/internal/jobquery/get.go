@@ -40,7 +40,7 @@ func (s *Service) GetJob(ctx context.Context, request *apiv1.GetJobRequest) (*ap
 		return nil, jobview.JobUnknown(id)
 	}
 	viewer := jobview.ViewerOf(ctx, view)
-	response := &apiv1.GetJobResponse{Job: viewer.Job(presentPriorities(view)(job)), Info: s.core.ReadInfo(view)}
+	response := &apiv1.GetJobResponse{Job: viewer.Job(privacy.Job(view, rpc.PrincipalOf(ctx), presentPriorities(view)(job))), Info: s.core.ReadInfo(view)}
 	for attempt := range view.Attempts(job.Id) {
 		response.Attempts = append(response.Attempts, viewer.Attempt(privacy.Attempt(view, rpc.PrincipalOf(ctx), job, attempt)))
 	}

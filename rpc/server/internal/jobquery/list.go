@@ -117,7 +117,11 @@ func (q jobQuery) scanPage(match *matcher, add func(*apiv1.Job)) *apiv1.ListJobs
 		} else if q.Steps {
 			response.Steps = append(response.Steps, match.runningSteps(job)...)
 		}
-		add(match.viewer.Job(present(job)))
+		if q.Brief { // It has no arguments, so callers can share the page.
+			add(match.viewer.Job(present(job)))
+		} else {
+			add(match.showJob(present(job)))
+		}
 		jobs++
 	}
 	match.listed = jobs
@@ -179,6 +183,12 @@ func (q jobQuery) encodePage(match *matcher, info *apiv1.ReadInfo) (body []byte,
 	}
 	rest.Info = info
 	return proto.MarshalOptions{}.MarshalAppend(body, rest)
+}
+
+// showJob returns a job as the caller may see it.
+func (m *matcher) showJob(job *apiv1.Job) *apiv1.Job {
+	m.hasMetJobData = m.hasMetJobData || privacy.HasArguments(job.Spec)
+	return m.viewer.Job(privacy.Job(m.view, m.caller, job))
 }
 
 // showStep returns a step of a job as the caller may see it.
@@ -270,7 +280,7 @@ type matcher struct {
 	archived   archivedPage
 	// listed is the number of jobs in the page that was scanned last.
 	listed int
-	// hasMetJobData is set once a step with job data was shown or redacted. Another caller may then be due another answer.
+	// hasMetJobData is set once a job or step with job data was shown or redacted. Another caller may then be due another answer.
 	hasMetJobData bool
 	// visibleArchived says of the archived jobs that a watch has looked up whether the caller may see them.
 	visibleArchived map[uint32]bool

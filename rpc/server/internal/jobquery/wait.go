@@ -11,6 +11,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/internal/jobwait"
+	"github.com/muster-hpc/muster/rpc/internal/privacy"
 	"github.com/muster-hpc/muster/rpc/server/internal/jobview"
 )
 
@@ -112,7 +113,7 @@ func (s *Service) summarizeJob(ctx context.Context, view *fsm.View, request *api
 	if response == nil {
 		return nil, jobview.JobOrElementUnknown(request.JobId, request.ArrayIndex)
 	}
-	response.Job = jobview.ViewerOf(ctx, view).Job(presentPriorities(view)(response.Job))
+	response.Job = jobview.ViewerOf(ctx, view).Job(privacy.Job(view, caller, presentPriorities(view)(response.Job)))
 	return response, nil
 }
 

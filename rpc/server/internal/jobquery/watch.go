@@ -97,7 +97,7 @@ func (w *watch) present(ctx context.Context, view *fsm.View) error {
 	}
 	message := &apiv1.WatchJobsResponse{}
 	err = w.service.eachArchivedJob(ctx, match, func(record *logv1.ArchivedJob) error {
-		return w.addArchived(&message, match.viewer.Job(record.Job), nil)
+		return w.addArchived(&message, match.showJob(record.Job), nil)
 	})
 	if err != nil {
 		return err
@@ -106,7 +106,7 @@ func (w *watch) present(ctx context.Context, view *fsm.View) error {
 		if !match.job(job) {
 			continue
 		}
-		message.Jobs = append(message.Jobs, match.viewer.Job(view.Job(job.Id)))
+		message.Jobs = append(message.Jobs, match.showJob(view.Job(job.Id)))
 		message.Steps = append(message.Steps, match.runningSteps(job)...)
 		if len(message.Jobs)+len(message.Steps) >= watchBatch {
 			if err := w.send(message); err != nil {
@@ -166,7 +166,7 @@ func (w *watch) add(message *apiv1.WatchJobsResponse, view *fsm.View, match *mat
 				message.Removed = append(message.Removed, change.Job)
 			}
 		} else if job := view.Job(change.Job); job != nil && match.watched(job) {
-			message.Jobs = append(message.Jobs, match.viewer.Job(job))
+			message.Jobs = append(message.Jobs, match.showJob(job))
 		}
 	case fsm.ChangeStep:
 		if step := view.Step(change.Job, change.Attempt, change.Step); step != nil {
@@ -244,7 +244,7 @@ func (w *watch) addMissedEnds(ctx context.Context, message **apiv1.WatchJobsResp
 				steps = append(steps, match.showStep(record.Job, step))
 			}
 		}
-		return w.addArchived(message, match.viewer.Job(record.Job), steps)
+		return w.addArchived(message, match.showJob(record.Job), steps)
 	})
 }
 
