@@ -4,6 +4,7 @@ package kubernetes
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -132,4 +133,30 @@ func TestImageRunsTheChartsPodsAndCompletesAJob(t *testing.T) {
 	if state := asAlice("sacct -nXP -o state -j " + job); state != "COMPLETED" {
 		t.Errorf("after the pods were replaced, the job is %q", state)
 	}
+	r.checkLostVolumesFoundNoCluster(pods[:3])
+}
+
+func (r *podRunner) checkLostVolumesFoundNoCluster(controllers []string) {
+	for _, name := range controllers {
+		claim := filepath.Join(r.dir, "claim-state-"+name)
+		r.check(os.Rename(claim, claim+".lost"))
+	}
+	r.api.Kubectl(r.t, append([]string{"delete", "pod", "--namespace=hpc"}, controllers...)...)
+	firstNewPod := r.started + 1
+	kubetest.Eventually(r.t, "the first controller waits for a restore", func() error {
+		r.sync()
+		for number := firstNewPod; number <= r.started; number++ {
+			log, _ := os.ReadFile(filepath.Join(r.api.Dir, fmt.Sprintf("pod-%d-%s.log", number, controllers[0])))
+			if strings.Contains(string(log), "restore a backup") {
+				return nil
+			}
+		}
+		return errors.New("its log does not say so")
+	})
+	if files := r.execute(controllers[0], "find", "/run/muster", "-name", "bootstrap.json"); files != "" {
+		r.t.Errorf("the controller is about to found a cluster from %s", files)
+	}
+
+	r.api.Kubectl(r.t, "delete", "--namespace=hpc", "secret/lab-founded", "pod/"+controllers[0])
+	r.waitReady(controllers...)
 }

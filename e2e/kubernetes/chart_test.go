@@ -49,7 +49,7 @@ func readReleaseObject[T corev1.Secret | corev1.ConfigMap | corev1.PodTemplate |
 }
 
 func TestChartPassesLint(t *testing.T) {
-	for _, values := range []string{"--set=image=muster:1", everyValue} {
+	for _, values := range []string{"--set=image=muster:1,sharedVolume.ephemeral=true", everyValue} {
 		if output, err := runHelmOffline(t, "lint", "--strict", musterChart, values, "--set=metrics.enabled=true,metrics.podMonitor.enabled=true"); err != nil {
 			t.Errorf("%v\n%s", err, output)
 		}
@@ -84,6 +84,8 @@ func TestChartRefusesBadValuesWithTheReason(t *testing.T) {
 		"users[1].uid=1000":                   "the uid 1000 is already taken",
 		"users[1].name=a;b":                   "name",
 		"sharedVolume.existingClaim=homes":    "give one",
+		"sharedVolume.ephemeral=true":         "give one",
+		"sharedVolume.size=":                  "sharedVolume is required",
 		"configuration.cluster_name=x":        "use the values clusterName and pools",
 	} {
 		output, err := runHelmOffline(t, "template", "lab", musterChart, everyValue, "--set="+setting)
@@ -149,7 +151,7 @@ func TestChartInstallsAndUpgrades(t *testing.T) {
 	applyStrictly := []string{"apply", "--server-side", "--force-conflicts", "--dry-run=server", "--validate=strict", "--filename=-"}
 
 	t.Run("objects pass strict validation", func(t *testing.T) {
-		smallest := c.Helm(t, "template", "small", musterChart, "--namespace=hpc", "--set=image=muster:1,controller.replicas=1,existingSecret=own")
+		smallest := c.Helm(t, "template", "small", musterChart, "--namespace=hpc", "--set=image=muster:1,controller.replicas=1,existingSecret=own,sharedVolume.ephemeral=true")
 		if strings.Contains(smallest, "kind: Secret") {
 			t.Error("the chart makes a Secret besides existingSecret")
 		}

@@ -30,7 +30,7 @@ var chartPool = podprovider.Pool{ClusterID: "c1", Name: "cpu", PodTemplate: "m-c
 func installProviderFixture(t *testing.T, c *kubetest.Cluster, namespace string) *providerFixture {
 	t.Helper()
 	c.CreateNamespace(t, namespace)
-	c.Helm(t, "install", "m", "../../ops/deploy/helm/muster", "--namespace", namespace, "--set", "image=localhost/muster:test",
+	c.Helm(t, "install", "m", "../../ops/deploy/helm/muster", "--namespace", namespace, "--set", "image=localhost/muster:test,sharedVolume.ephemeral=true",
 		"--set", "followCordons=true",
 		"--set", "pools.cpu.maxNodes=8,pools.cpu.cpus=1,pools.cpu.memory=1Gi")
 	f := &providerFixture{Cluster: c, namespace: namespace, accountDir: c.ServiceAccountDir(t, namespace, "m-controller")}

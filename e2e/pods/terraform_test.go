@@ -77,7 +77,7 @@ func TestTerraformRendersValuesForTheChartAndGivesEachRoleOnlyItsSecrets(t *test
 		t.Errorf("without secrets: %v", err)
 	}
 	out, err := applyModule(t, machines+`secrets = { ca_crt = "crt", ca_key = "key", controller_seed = "con", login_seed = "log", node_seed = "nod" }
-		kubernetes = { image = "muster:1", topology = true, ssh_service = "LoadBalancer", users = [{ name = "alice", uid = 1000, ssh_keys = ["ssh-ed25519 AAAA"] }]
+		kubernetes = { image = "muster:1", shared_claim = "homes", topology = true, ssh_service = "LoadBalancer", users = [{ name = "alice", uid = 1000, ssh_keys = ["ssh-ed25519 AAAA"] }]
 			pools = { gpu = { max_nodes = 4, cpus = 92, memory = "900Gi", gpus = 8 }, cpu = { max_nodes = 1, cpus = 1, memory = "1Gi" } } }`)
 	must(t, err)
 	for role, want := range map[string]string{"controller": "crt key con log nod", "node": "crt nod", "login": "crt log"} {

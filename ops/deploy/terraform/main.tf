@@ -51,7 +51,7 @@ output "helm_values" {
       tolerations = p.gpus > 0 ? [{ key = "nvidia.com/gpu", operator = "Exists" }] : []
     } }
     users        = [for u in var.kubernetes.users : { name = u.name, uid = u.uid, sshKeys = u.ssh_keys }]
-    sharedVolume = { existingClaim = var.kubernetes.shared_claim }
+    sharedVolume = { existingClaim = var.kubernetes.shared_claim, ephemeral = var.kubernetes.ephemeral_homes }
     login        = { ssh = { enabled = var.kubernetes.ssh_service != null, serviceType = coalesce(var.kubernetes.ssh_service, "ClusterIP") } }
     topology     = { enabled = var.kubernetes.topology }
   })

@@ -56,6 +56,8 @@ variable "kubernetes" {
     users = optional(list(object({ name = string, uid = number, ssh_keys = optional(list(string), []) })), [])
     # A ReadWriteMany claim for the home directories.
     shared_claim = optional(string, "")
+    # Instead of shared_claim: home directories that are deleted with each pod.
+    ephemeral_homes = optional(bool, false)
     # The type of the Service for SSH; none if unset.
     ssh_service = optional(string)
     topology    = optional(bool, false)

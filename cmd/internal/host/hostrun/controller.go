@@ -34,6 +34,8 @@ type ControllerOptions struct {
 	ClusterFile string
 	// TLSNames are further DNS names or IP addresses under which clients reach any controller, such as a load balancer's.
 	TLSNames []string
+	// Release is the Helm release of the controller's pod; empty outside the chart.
+	Release string
 	// Maintenance prepares the host but starts no daemon.
 	Maintenance bool
 }
@@ -88,7 +90,7 @@ func (c *controllerHost) serve(ctx context.Context) error {
 		// Muster's own clients check no such name, so the cluster works without it.
 		c.log.Error("the certificate lacks names of --tls-names; clients that use them will refuse it", "error", err)
 	}
-	flags, err := c.prepareBootstrap()
+	flags, err := c.prepareBootstrap(ctx)
 	if err != nil {
 		return err
 	}
@@ -108,6 +110,7 @@ func (c *controllerHost) serve(ctx context.Context) error {
 	if err := c.enterService(ctx, agent); err != nil {
 		return err
 	}
+	c.background.Go(func() { c.recordFounding(ctx) })
 	c.background.Go(func() { c.keepTokens(ctx, enroll.Login, loginSeed) })
 	c.background.Go(func() { c.keepNodeTokens(ctx) })
 	c.watchController(ctx)
@@ -203,9 +206,12 @@ func issueCertificate(ca *pki.CA, keys seed, subject pki.Subject, tlsDir string)
 
 // prepareBootstrap returns the flags with which the controller may found the cluster. The controller itself first asks all
 // controllers of `join` whether one exists. A member does not read the cluster file here, so a mistake in it stops no restart.
-func (c *controllerHost) prepareBootstrap() ([]string, error) {
+func (c *controllerHost) prepareBootstrap(ctx context.Context) ([]string, error) {
 	if !c.isFirst || hostsetup.HasJoinedCluster(c.controller) {
 		return nil, nil
+	}
+	if may, err := c.mayFound(ctx); !may {
+		return nil, err
 	}
 	configuration := hostsetup.DefaultConfiguration(defaultClusterName)
 	if c.options.ClusterFile != "" {

@@ -2,16 +2,8 @@ package hostrun
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"net"
 	"net/http"
 	"net/url"
-	"os"
-	"path/filepath"
 	"strings"
 )
 
@@ -76,33 +68,10 @@ func (t Topology) place(labels map[string]string) (block, switches string) {
 	return block, strings.Join(path, ".")
 }
 
-// readLabels makes its one request itself, because only the controller links a Kubernetes client.
 func (t Topology) readLabels(ctx context.Context) (map[string]string, error) {
-	token, noToken := os.ReadFile(filepath.Join(t.AccountDir, "token"))
-	authority, noAuthority := os.ReadFile(filepath.Join(t.AccountDir, "ca.crt"))
-	if err := errors.Join(noToken, noAuthority); err != nil {
-		return nil, finalError{err}
-	}
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(authority)
-	server := net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT"))
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+server+"/api/v1/nodes/"+url.PathEscape(t.Machine), nil)
-	if err != nil {
-		return nil, finalError{err}
-	}
-	request.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(token)))
-	response, err := (&http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}).RoundTrip(request)
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-	var answer struct {
-		Message  string
+	var node struct {
 		Metadata struct{ Labels map[string]string }
 	}
-	err = json.NewDecoder(response.Body).Decode(&answer)
-	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("the API server answers %s: %s", response.Status, answer.Message)
-	}
-	return answer.Metadata.Labels, err
+	err := callKubernetes(ctx, t.AccountDir, http.MethodGet, "/api/v1/nodes/"+url.PathEscape(t.Machine), nil, &node)
+	return node.Metadata.Labels, err
 }

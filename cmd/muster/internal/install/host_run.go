@@ -58,6 +58,7 @@ func hostRunControllerCommand() *cobra.Command {
 		if names := os.Getenv("MUSTER_TLS_NAMES"); names != "" && len(o.TLSNames) == 0 {
 			o.TLSNames = strings.Split(names, ",")
 		}
+		o.Release = os.Getenv("MUSTER_HELM_RELEASE")
 		return hostrun.RunController(ctx, host, o)
 	})
 }
@@ -68,7 +69,7 @@ func hostRunNodeCommand() *cobra.Command {
 	c.Flags().StringVar(&o.TokenFile, "token-file", "", "`file` with the join token (default: the token in $MUSTER_JOIN_TOKEN)")
 	c.Flags().DurationVar(&o.GracePeriod, "grace-period", defaultGracePeriod, "`time` between SIGTERM and SIGKILL of the container")
 	c.Flags().StringVar(&o.Topology.Machine, "kubernetes-node", "", "`name` of the Kubernetes node whose labels give the block and switches")
-	c.Flags().StringVar(&o.Topology.AccountDir, "service-account", "/var/run/secrets/kubernetes.io/serviceaccount", "`directory` with the token and ca.crt for reading them")
+	c.Flags().StringVar(&o.Topology.AccountDir, "service-account", hostrun.DefaultAccountDir, "`directory` with the token and ca.crt for reading them")
 	c.Flags().StringArrayVar(&o.Topology.BlockLabels, "block-label", nil, "`label` with the block; may be repeated, and the first that is set counts")
 	c.Flags().StringArrayVar(&o.Topology.SwitchLabels, "switch-labels", nil, "`labels` with the switches from the top, separated by commas; may be repeated")
 	return completeHostRun(c, &o.Options, func(ctx context.Context, host *hostctl.Host) error { return hostrun.RunNode(ctx, host, o) })

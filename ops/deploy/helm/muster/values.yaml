@@ -183,12 +183,14 @@ users: []
 groups: []
 
 # A ReadWriteMany volume at mountPath in login and compute pods. It holds the users' home directories.
-# Give existingClaim, or size for a new claim. Without either, each pod has an empty directory of its own there.
+# Required: existingClaim, or size for a new claim, or ephemeral.
 sharedVolume:
   mountPath: /home
   existingClaim: ""
   size: ""
   className: ""
+  # Gives each pod an empty directory of its own instead. What jobs write there, output and checkpoints too, is deleted with the pod.
+  ephemeral: false
 
 # Further sections of the cluster file (docs/operator/configuration.md): partitions, settings, licenses, topology, qos, accounts, users.
 # Without partitions, all pools are in the partition "main".

@@ -39,7 +39,7 @@ would leave half of an upgrade. `helm template` and `helm rollback` cannot make 
 {{- range $claims }}
 {{- $name := dig "metadata" "annotations" "muster-hpc.github.io/cluster-name" "" . }}
 {{- if and $name (ne $name (include "muster.clusterName" $)) }}
-{{- fail (printf "clusterName cannot change from %q: keep that name, or uninstall and delete the controllers' claims to found another cluster" $name) }}
+{{- fail (printf "clusterName cannot change from %q: keep that name, or uninstall and delete the controllers' claims and the Secret %s-founded to found another cluster" $name $.Release.Name) }}
 {{- end }}
 {{- end }}
 

@@ -48,6 +48,7 @@ spec:
         {{- include "muster.options" (list "controller-option" $options) | trim | nindent 8 }}
       env:
         - {name: MUSTER_TLS_NAMES, value: {{ include "muster.tlsNames" . | quote }}}
+        - {name: MUSTER_HELM_RELEASE, value: {{ .Release.Name | quote }}}
         {{- with $values.env }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

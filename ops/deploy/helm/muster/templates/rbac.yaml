@@ -20,6 +20,11 @@ rules:
   - apiGroups: [""]
     resources: [secrets]
     verbs: [create]
+  # Its existence keeps controllers with empty volumes from founding a second cluster.
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [{{ .Release.Name }}-founded]
+    verbs: [get]
   - apiGroups: [""]
     resources: [podtemplates]
     verbs: [get]

@@ -96,8 +96,12 @@
 {{- fail "groups needs users: without them, pods use the image's own /etc/passwd and /etc/group" }}
 {{- end }}
 
-{{- if and .Values.sharedVolume.existingClaim .Values.sharedVolume.size }}
-{{- fail "sharedVolume has both existingClaim and size; give one" }}
+{{- $volumeChoices := pick .Values.sharedVolume "existingClaim" "size" "ephemeral" | values | compact | len }}
+{{- if gt $volumeChoices 1 }}
+{{- fail "sharedVolume has more than one of existingClaim, size and ephemeral; give one" }}
+{{- end }}
+{{- if eq $volumeChoices 0 }}
+{{- fail "sharedVolume is required, because idle compute pods are deleted with their files: set sharedVolume.size or sharedVolume.existingClaim; or sharedVolume.ephemeral=true, if jobs keep their output and checkpoints elsewhere" }}
 {{- end }}
 {{- if pick .Values.configuration "cluster_name" "node_pools" }}
 {{- fail "configuration must not have cluster_name or node_pools: use the values clusterName and pools" }}
