@@ -8,6 +8,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/identity"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/level"
 )
@@ -68,6 +69,7 @@ func (m *Machine) noteTerm(index, term uint64, cmd *logv1.Command) {
 // noteRollback records a rollback, and launches again what was being launched: a node may hold other work under the same job id and
 // fence from the lost history.
 func (m *Machine) noteRollback(rollback *logv1.Rollback) {
+	identity.SuspendJoinTokens(m.tx())
 	if rollback.Restore != nil {
 		m.s.SetRollback(rollback)
 		m.beginRestore()

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/internal/identity"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
@@ -79,6 +80,8 @@ func (m *Machine) settleRestore(c *logv1.SettleRestore) *logv1.Result {
 		refusal = m.holdStartedJobs(step.Hold.GetAttempts())
 	case *logv1.SettleRestore_Recommit:
 		m.recommit(restore, step.Recommit)
+	case *logv1.SettleRestore_Revoke:
+		identity.RepeatRevocations(m.tx(), step.Revoke)
 	case *logv1.SettleRestore_Finish:
 		m.finishRestore(restore, step.Finish)
 	default:

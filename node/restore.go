@@ -45,6 +45,8 @@ type restoreState struct {
 	noticed, reported time.Duration
 	// lastJobID is the highest job id that the agent had heard of before.
 	lastJobID uint32
+	// access is what the node knew of hosts, operators and admins before.
+	access formerAccess
 	// retell is set until the checkpoints of running attempts have been reported again.
 	retell bool
 	// incarnation is that of the last restore according to the orders.
@@ -62,6 +64,7 @@ func (a *Agent) noteRestore(before, now *logv1.Position) bool {
 	a.log.Warn("the controllers' state was restored; reporting what this node runs and has run", "incarnation", now.RestoredIncarnation)
 	a.keepForAdoption(nil)
 	a.restore = restoreState{incarnation: now.RestoredIncarnation, noticed: a.boot(), lastJobID: before.GetLastJobId(), retell: true}
+	a.restore.access = formerAccess{rules: a.HostAccess(), revision: before.GetRevision()}
 	return true
 }
 
@@ -136,6 +139,9 @@ func (a *Agent) inventoryIfDue() *logv1.Inventory {
 	inventory := &logv1.Inventory{
 		Incarnation: restore.Incarnation, KnownSince: log.Since, KnownSinceFirstJoin: log.FirstJoin,
 		LastNodeNumber: a.members.Record().GetLastNodeNumber(), LastJobId: a.restore.lastJobID,
+	}
+	if a.control.level >= revocationsLevel {
+		inventory.Revocations = a.restore.access.lostRevocations(restore, a.HostAccess())
 	}
 	addPast := func(past *logv1.PastAttempt) {
 		// A backup that was taken while an earlier restore waited has jobs above LastJobId. They ran after that restore.

@@ -141,6 +141,12 @@ func (r *leaderTerm) settleRestore(ctx context.Context) {
 
 // advance proposes what the reports so far allow.
 func (s *settlement) advance(ctx context.Context, f *findings) {
+	if revocations := f.lostRevocations(); len(revocations) > 0 {
+		if s.proposeAll(ctx, f.restore, revocations) {
+			s.log.Warn("revoked again what the nodes remember as revoked", "revocations", revocations[0].GetRevoke().String())
+		}
+		return
+	}
 	vanished, tooEarly := f.vanishedAttempts(time.Now().Add(-exitReportWait))
 	adoptions := f.adoptions()
 	s.proposeAll(ctx, f.restore, slices.Concat(vanished, s.withoutRecentRefusals(adoptions)))

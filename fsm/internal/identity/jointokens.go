@@ -51,6 +51,9 @@ func CheckJoinToken(token *apiv1.JoinToken, role apiv1.HostRole, now *timestampp
 	case !records.Later(token.ExpireTime, now):
 		return txn.Refuse("JOIN_TOKEN_EXPIRED", subject, "join token %s expired at %s; "+remedy,
 			token.Id, token.ExpireTime.AsTime().Format(time.RFC3339))
+	case token.Suspended:
+		return txn.Refuse("JOIN_TOKEN_SUSPENDED", subject, "join token %s is suspended, because the cluster was restored and may have lost "+
+			"its revocation; run `muster join-token reinstate %[1]s`, or "+remedy, token.Id)
 	case token.Role != role:
 		return txn.Refuse("JOIN_TOKEN_WRONG_ROLE", subject,
 			"join token %s admits a %s, not a %s; create one for that role with `muster join-token create --role`",
@@ -77,6 +80,21 @@ func ChangeJoinToken(tx txn.Tx, c *logv1.ChangeJoinToken) *logv1.Result {
 	revoked.Revoked = true
 	putJoinToken(tx, revoked)
 	return &logv1.Result{}
+}
+
+// reinstateJoinTokens lets suspended tokens admit hosts again, all or none.
+func reinstateJoinTokens(tx txn.Tx, ids []string) *apiv1.ErrorDetail {
+	for _, id := range ids {
+		if token := JoinToken(tx.View(), id); !token.GetSuspended() || token.Revoked {
+			return txn.Refuse("JOIN_TOKEN_INVALID", "join_token_ids", "%.40q is not the id of a suspended join token; see `muster join-token list`", id)
+		}
+	}
+	for _, id := range ids {
+		reinstated := proto.CloneOf(JoinToken(tx.View(), id))
+		reinstated.Suspended = false
+		putJoinToken(tx, reinstated)
+	}
+	return nil
 }
 
 func createJoinToken(tx txn.Tx, r *apiv1.CreateJoinTokenRequest) *apiv1.ErrorDetail {

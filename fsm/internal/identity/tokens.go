@@ -56,7 +56,7 @@ func ChangeTokens(tx txn.Tx, c *logv1.ChangeTokens) *logv1.Result {
 	case len(c.GetRedeemLink()) > 0:
 		return &logv1.Result{Refusal: redeemConsoleLink(tx, c.GetRedeemLink())}
 	case c.GetReinstate() != nil:
-		return &logv1.Result{Refusal: reinstateTokens(tx, c.GetReinstate().Ids)}
+		return &logv1.Result{Refusal: reinstateTokens(tx, c.GetReinstate())}
 	default:
 		return &logv1.Result{Refusal: revokeToken(tx, c.GetRevoke())}
 	}
@@ -76,7 +76,7 @@ func createToken(tx txn.Tx, c *logv1.ChangeTokens) *apiv1.ErrorDetail {
 	}
 	token := &apiv1.ServiceToken{
 		Id: access.ServiceTokenID([sha256.Size]byte(request.SecretSha256)), Name: request.Name, SecretSha256: request.SecretSha256,
-		User: request.User, Uid: c.Uid, Gid: c.Gid, CreateTime: tx.Now(), Incarnation: v.Incarnation(),
+		User: request.User, Uid: c.Uid, Gid: c.Gid, CreateTime: tx.Now(), Incarnation: v.Incarnation(), UserResolved: c.UserResolves,
 	}
 	if access.ServiceToken(v, token.Id) != nil {
 		return txn.Refuse("TOKEN_INVALID", "secret_sha256", "token %s exists already; use a new secret", token.Id)
@@ -269,18 +269,21 @@ func revokeToken(tx txn.Tx, id string) *apiv1.ErrorDetail {
 	return nil
 }
 
-func reinstateTokens(tx txn.Tx, ids []string) *apiv1.ErrorDetail {
-	v := tx.View()
+func reinstateTokens(tx txn.Tx, r *apiv1.ReinstateTokensRequest) *apiv1.ErrorDetail {
+	v, ids := tx.View(), r.Ids
 	if refusal := access.RequireAdmin(v, tx.Caller(), "reinstate tokens"); refusal != nil {
 		return refusal
 	}
-	if len(ids) == 0 || len(ids) > maxReinstatedTokens {
+	if count := len(ids) + len(r.JoinTokenIds); count == 0 || count > maxReinstatedTokens {
 		return txn.Refuse("TOKEN_INVALID", "ids", "name 1 to %d tokens to reinstate", maxReinstatedTokens)
 	}
 	for _, id := range ids {
 		if access.StateOfToken(v, access.ServiceToken(v, id), tx.Now()) != apiv1.TokenState_TOKEN_STATE_SUSPENDED {
 			return txn.Refuse("TOKEN_INVALID", "ids", "%.40q is not the id of a suspended token; see `muster token list`", id)
 		}
+	}
+	if refusal := reinstateJoinTokens(tx, r.JoinTokenIds); refusal != nil {
+		return refusal
 	}
 	for _, id := range ids {
 		reinstated := proto.CloneOf(access.ServiceToken(v, id))

@@ -67,8 +67,9 @@ func WriteLoss(w io.Writer, state *fsm.View, r replica.Restoration) {
 		fmt.Fprintf(w, "Replaced:   controllers %s, whose state is refused from now on\n", strings.Join(replaced, ", "))
 	}
 	writeLateNodes(w, state)
-	fmt.Fprint(w, "Undone:     later cancellations, drains, checkpoint pins, removals of hosts and changes of the configuration; repeat them.\n"+
+	fmt.Fprint(w, "Undone:     later cancellations, drains, checkpoint pins and changes of the configuration; repeat them.\n"+
 		"            Once the nodes have reported, `muster cluster held` lists the jobs that need a decision\n")
+	writeAccess(w, state)
 	writeSuspendedJobs(w, state)
 	if fsm.HasLiveTokens(state) {
 		fmt.Fprintln(w, "Tokens:     suspended, because revocations may be lost; repeat those, then run `muster token reinstate --all`")
@@ -76,6 +77,16 @@ func WriteLoss(w io.Writer, state *fsm.View, r replica.Restoration) {
 	if RaisesLevel(state) {
 		fmt.Fprintf(w, "Level:      raised from %d to %d; controllers of an earlier release cannot join\n", state.Level(), level.Restores)
 	}
+}
+
+// writeAccess says what becomes of the access that was revoked after the state.
+func writeAccess(w io.Writer, state *fsm.View) {
+	if state.Level() < level.BoundedSecrets {
+		fmt.Fprintln(w, "Access:     hosts, operators, admins and join tokens that were revoked later are accepted again; revoke them again")
+		return
+	}
+	fmt.Fprint(w, "Access:     join tokens are suspended until `muster join-token reinstate`. Hosts, operators and admins that most nodes\n"+
+		"            remember as revoked are revoked again; check `muster hosts` and `sacctmgr show user` once the nodes have reported\n")
 }
 
 // writeLateNodes says what becomes of the nodes and machines that the state does not know.

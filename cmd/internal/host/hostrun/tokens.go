@@ -67,7 +67,8 @@ func (c *controllerHost) keepTokens(ctx context.Context, role enroll.Role, from 
 	}
 }
 
-// createTokens leaves a token that an operator has revoked as it is.
+// createTokens leaves a token that an operator has revoked as it is. It reinstates one that a restore has suspended: the seed decides
+// who may join, and a seed that was replaced gives other tokens.
 func (c *controllerHost) createTokens(ctx context.Context, role enroll.Role, from seed) error {
 	api, err := enroll.DialAsController(c.controller.LocalAddress(), c.controller.TLSDir())
 	if err != nil {
@@ -81,16 +82,29 @@ func (c *controllerHost) createTokens(ctx context.Context, role enroll.Role, fro
 	now := time.Now()
 	for _, date := range []time.Time{now, now.Add(day)} {
 		token := enroll.Token{Secret: from.tokenSecret(role, date)}
-		if slices.ContainsFunc(known.Tokens, func(other *apiv1.JoinToken) bool { return other.Id == token.ID() }) {
-			continue
+		i := slices.IndexFunc(known.Tokens, func(other *apiv1.JoinToken) bool { return other.Id == token.ID() })
+		switch {
+		case i < 0:
+			hash := sha256.Sum256(token.Secret)
+			_, err = api.Hosts().CreateJoinToken(ctx, &apiv1.CreateJoinTokenRequest{
+				RequestId: client.NewRequestID(), SecretSha256: hash[:], Role: role, LifetimeS: uint32(tokenLifetime.Seconds()),
+			})
+		case known.Tokens[i].Suspended && !known.Tokens[i].Revoked:
+			err = c.reinstateToken(ctx, token.ID())
 		}
-		hash := sha256.Sum256(token.Secret)
-		_, err := api.Hosts().CreateJoinToken(ctx, &apiv1.CreateJoinTokenRequest{
-			RequestId: client.NewRequestID(), SecretSha256: hash[:], Role: role, LifetimeS: uint32(tokenLifetime.Seconds()),
-		})
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (c *controllerHost) reinstateToken(ctx context.Context, id string) error {
+	api, err := c.openAsAdmin(ctx)
+	if err != nil {
+		return err
+	}
+	defer api.Close()
+	_, err = api.Tokens().ReinstateTokens(ctx, &apiv1.ReinstateTokensRequest{RequestId: client.NewRequestID(), JoinTokenIds: []string{id}})
+	return err
 }

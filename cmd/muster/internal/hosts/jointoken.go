@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -21,7 +22,8 @@ func JoinTokenCommand(a *cli.App) *cobra.Command {
 	c := cli.Group("join-token", "Create, list and revoke the tokens with which hosts join",
 		"A join token lets any number of hosts join in one role until it expires or is revoked. Managing tokens needs an admin.")
 	connect := addAsControllerFlags(a, c)
-	c.AddCommand(createJoinTokenCommand(a, connect), listJoinTokensCommand(a, connect), revokeJoinTokenCommand(a, connect), deriveJoinTokenCommand(a))
+	c.AddCommand(createJoinTokenCommand(a, connect), listJoinTokensCommand(a, connect), revokeJoinTokenCommand(a, connect),
+		reinstateJoinTokensCommand(a, connect), deriveJoinTokenCommand(a))
 	return c
 }
 
@@ -120,10 +122,12 @@ func joinTokenState(token *apiv1.JoinToken, now time.Time) string {
 	switch {
 	case token.Revoked:
 		return "revoked"
-	case now.Before(token.ExpireTime.AsTime()):
-		return "valid"
-	default:
+	case !now.Before(token.ExpireTime.AsTime()):
 		return "expired"
+	case token.Suspended:
+		return "suspended"
+	default:
+		return "valid"
 	}
 }
 
@@ -153,6 +157,36 @@ func revokeJoinTokenCommand(a *cli.App, connect cli.Connector) *cobra.Command {
 					return a.PrintValue(revoked)
 				}
 				return nil
+			})
+		},
+	}
+}
+
+func reinstateJoinTokensCommand(a *cli.App, connect cli.Connector) *cobra.Command {
+	return &cobra.Command{
+		Use: "reinstate ID|TOKEN...", Short: "Make join tokens valid again after a restore", Args: cli.AtLeastOne("a token or its id"),
+		Long: "A restore suspends all join tokens, because the backup lacks later revocations. Reinstate those that you had not revoked.",
+		RunE: func(c *cobra.Command, args []string) error {
+			var reinstated struct {
+				IDs []string `json:"reinstated"`
+			}
+			for _, word := range args {
+				id, err := enroll.ParseTokenID(word)
+				if err != nil {
+					return cli.Usagef("%v", err)
+				}
+				reinstated.IDs = append(reinstated.IDs, id)
+			}
+			return connect.WithClient(c.Context(), func(cluster *client.Client) error {
+				request := &apiv1.ReinstateTokensRequest{RequestId: client.NewRequestID(), JoinTokenIds: reinstated.IDs}
+				if _, err := cluster.Tokens().ReinstateTokens(c.Context(), request); err != nil {
+					return err
+				}
+				if a.JSON {
+					return a.PrintValue(reinstated)
+				}
+				_, err := fmt.Fprintf(a.Out, "reinstated join token %s\n", strings.Join(reinstated.IDs, ", "))
+				return err
 			})
 		},
 	}

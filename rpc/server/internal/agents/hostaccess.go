@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -19,6 +20,7 @@ const maxRevokedHostsForAgents = 4096
 // cachedHostAccess is what agents are told about other hosts, with the revisions of the entries that it was made from.
 type cachedHostAccess struct {
 	madeFrom [3]state.Rev
+	admins   []uint32
 	access   *apiv1.HostAccess
 }
 
@@ -27,9 +29,9 @@ func (s *Service) hostAccessFor(view *fsm.View, agentVersion uint64) *apiv1.Host
 	madeFrom := [3]state.Rev{
 		view.EntriesChanged(state.EntryHost), view.EntriesChanged(state.EntryHostPolicy), view.EntriesChanged(state.EntryUser),
 	}
-	cached := s.hostAccess.Load()
-	if cached == nil || cached.madeFrom != madeFrom {
-		cached = &cachedHostAccess{madeFrom: madeFrom, access: buildHostAccess(view)}
+	cached, admins := s.hostAccess.Load(), listedAdmins(view)
+	if cached == nil || cached.madeFrom != madeFrom || !slices.Equal(cached.admins, admins) {
+		cached = &cachedHostAccess{madeFrom: madeFrom, admins: admins, access: buildHostAccess(view)}
 		s.hostAccess.Store(cached)
 	}
 	if cached.access.Version == agentVersion {
@@ -38,9 +40,17 @@ func (s *Service) hostAccessFor(view *fsm.View, agentVersion uint64) *apiv1.Host
 	return cached.access
 }
 
+// listedAdmins returns the admins that agents remember for a restore.
+func listedAdmins(view *fsm.View) []uint32 {
+	if view.Level() < level.BoundedSecrets {
+		return nil
+	}
+	return view.Settings().GetOperatorUids()
+}
+
 // buildHostAccess returns the lists sorted by name.
 func buildHostAccess(view *fsm.View) *apiv1.HostAccess {
-	access := &apiv1.HostAccess{RequireTrust: fsm.RequiresTrust(view)}
+	access := &apiv1.HostAccess{RequireTrust: fsm.RequiresTrust(view), AdminUids: slices.Sorted(slices.Values(listedAdmins(view)))}
 	var revoked []*apiv1.Host
 	for entry := range view.Entries(state.EntryHost) {
 		host := entry.GetHost()

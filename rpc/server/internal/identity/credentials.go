@@ -97,7 +97,14 @@ func authenticateServiceToken(ctx context.Context, view *fsm.View, text string) 
 	case fsm.IsConsoleLink(token), fsm.IsConsoleLogin(token) && !isInProcess(ctx):
 		return nil, refuseToken("it belongs to the web console; create one with `muster token create`")
 	}
-	return checkedCaller(view, fsm.PrincipalOfToken(token))
+	caller, err := checkedCaller(view, fsm.PrincipalOfToken(token))
+	if err == nil {
+		err = checkTokenUser(nss.System, token)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return caller, nil
 }
 
 func (e *externalTokens) verifyOidc(ctx context.Context, view *fsm.View, token string) (identity oidcauth.Identity, err error) {

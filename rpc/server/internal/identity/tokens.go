@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/ops/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/roles"
@@ -47,6 +48,7 @@ func (s tokenService) CreateToken(ctx context.Context, request *apiv1.CreateToke
 		}
 		change.Uid, change.Gid = user.UID, user.GID
 	}
+	change.UserResolves = s.core.Replica.View().Level() >= level.BoundedSecrets && resolves(nss.System, inner.User, change.Uid)
 	view, err := s.changeTokens(ctx, command, change)
 	if err != nil {
 		return nil, err
@@ -98,6 +100,9 @@ func showToken(view *fsm.View, token *apiv1.ServiceToken) *apiv1.ServiceToken {
 	shown := proto.CloneOf(token)
 	shown.SecretSha256 = nil
 	shown.State = fsm.StateOfToken(view, token, timestamppb.New(clustertime.Now()))
+	if shown.State == apiv1.TokenState_TOKEN_STATE_VALID && checkTokenUser(nss.System, token) != nil {
+		shown.State = apiv1.TokenState_TOKEN_STATE_ORPHANED
+	}
 	return shown
 }
 
@@ -149,7 +154,7 @@ func (s tokenService) ReinstateTokens(ctx context.Context, request *apiv1.Reinst
 	if err != nil {
 		return nil, err
 	}
-	change := &logv1.ChangeTokens_Reinstate{Reinstate: &apiv1.ReinstateTokensRequest{Ids: request.Ids}}
+	change := &logv1.ChangeTokens_Reinstate{Reinstate: &apiv1.ReinstateTokensRequest{Ids: request.Ids, JoinTokenIds: request.JoinTokenIds}}
 	view, err := s.changeTokens(ctx, command, &logv1.ChangeTokens{Change: change})
 	if err != nil {
 		return nil, err
