@@ -102,6 +102,23 @@ func TestASweepGoesOnWithoutTheTrialThatLoadsAFoundNaN(t *testing.T) {
 	s.expectHold("--checkpoint-dir")
 }
 
+func TestADivergenceSparesTheTrainingBeforeItAlsoWithoutSrun(t *testing.T) {
+	for _, isInSecond := range []bool{true, false} {
+		s := startScript(t, level.Max)
+		s.save("/out/a", 10)
+		good := s.stamp()
+		s.save("/out/a", 40)
+		s.save("/out/b", 10)
+		want := "40" // The first training has diverged, and the second has begun before the report.
+		if isInSecond {
+			good, want = s.stamp(), ""
+		}
+		s.tell(&apiv1.BadOutput{GoodStep: 24, GoodTime: good, Message: "NaN"})
+		s.exitScript(1)
+		s.expectSteps(want, (*apiv1.Checkpoint).GetSkipped)
+	}
+}
+
 func TestAProgramThatLoadsATornFoundSaveIsHeld(t *testing.T) {
 	s := startScript(t, level.Max, declareNothing)
 	s.findSave(10, asFinite)

@@ -1,6 +1,7 @@
 package trainings
 
 import (
+	"path"
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/records"
@@ -31,5 +32,28 @@ func SavedBeforeBadOutput(v *state.View, a *apiv1.Attempt) map[string]bool {
 			paths[c.Path] = true
 		}
 	}
+	if v.Level() >= level.SoundResumes {
+		addEarlierDirectories(paths, v.Ledger(a.JobId), savesOf(v, a), a.BadOutput)
+	}
 	return paths
+}
+
+// addEarlierDirectories tells trainings apart without srun. A training was over if the steps have begun anew in another
+// directory, and the losses were still good at that time.
+func addEarlierDirectories(paths map[string]bool, ledger, saved []*apiv1.Checkpoint, bad *apiv1.BadOutput) {
+	const readingPauseNs = 3e9 // A node dates a line by its reading before.
+	hasEnded := map[string]bool{}
+	for _, c := range ledger {
+		followsElsewhere := func(next *apiv1.Checkpoint) bool {
+			isAnew := path.Dir(next.Path) != path.Dir(c.Path) && 0 < next.Step && next.Step < c.Step && savedAt(next) > savedAt(c)
+			return isAnew && savedAt(next) <= records.Nanos(bad.GoodTime)+readingPauseNs
+		}
+		// The last entry of a directory decides.
+		hasEnded[path.Dir(c.Path)] = bad.GoodTime != nil && slices.ContainsFunc(saved, followsElsewhere)
+	}
+	for _, c := range ledger {
+		if hasEnded[path.Dir(c.Path)] {
+			paths[c.Path] = true
+		}
+	}
 }
