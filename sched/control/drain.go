@@ -4,8 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-
-	"google.golang.org/protobuf/types/known/timestamppb"
+	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
@@ -146,37 +145,21 @@ func (a *around) disturbed(nodes []sched.NodeID, at sched.Time, lifted fsm.StopC
 // lost is for how many seconds an attempt's work would have to be done again if it were ended at a time: since its newest checkpoint, or since its
 // start. Until then it is taken to save as often as it did last.
 func (a *around) lost(job *apiv1.Job, attempt *apiv1.Attempt, at sched.Time) uint64 {
-	if attempt.StartTime == nil {
-		return 0
-	}
-	from := mirror.Time(attempt.StartTime)
-	var saves []sched.Time
+	var newest [2]*apiv1.ResumePoint
 	if job.Spec.Requeue {
-		for _, c := range checkpoint.Candidates(a.v.Ledger(job.Id), job.Spec.Checkpoint) {
-			if saved := mirror.Time(savedAt(c)); c.Fence.GetAttempt() == attempt.Number && saved > from {
-				saves = append(saves, saved)
-			}
+		saves := checkpoint.Candidates(a.v.Ledger(job.Id), job.Spec.Checkpoint)
+		for i, save := range saves[:min(len(saves), len(newest))] {
+			newest[i] = checkpoint.Point(save)
 		}
 	}
-	if len(saves) == 0 {
-		return uint64(max(at-from, 0) / 1000)
+	own := []*apiv1.Attempt{attempt}
+	lost := checkpoint.LostWork(own, newest[0], time.UnixMilli(int64(at)))
+	if at > a.now && newest[0].GetAttempt() == attempt.Number {
+		if every := checkpoint.LostWork(own, newest[1], newest[0].SaveTime.AsTime()); every > 0 {
+			lost %= every
+		}
 	}
-	slices.Sort(saves)
-	last := saves[len(saves)-1]
-	since := max(at-last, 0)
-	before := from
-	if len(saves) > 1 {
-		before = saves[len(saves)-2]
-	}
-	if every := last - before; at > a.now && every > 0 {
-		since %= every
-	}
-	return uint64(since / 1000)
-}
-
-// savedAt is when a checkpoint was complete, as far as known.
-func savedAt(c *apiv1.Checkpoint) *timestamppb.Timestamp {
-	return cmp.Or(checkpoint.Point(c).SaveTime, c.CommitTime)
+	return uint64(lost / time.Second)
 }
 
 // plan returns when each waiting job begins that begins at once or has a promise.
