@@ -100,6 +100,11 @@ func (s clusterService) UpdateNodes(ctx context.Context, request *apiv1.UpdateNo
 	if mayStrand && untrusted == nil { // A host that takes itself out of service reads no warning.
 		response.Warnings = s.warnOfStrandedAt(ctx, before, result.Revision)
 	}
+	if request.GetDrain() && untrusted == nil {
+		if after, err := s.core.ViewAt(ctx, result.Revision); err == nil { // Otherwise the warning above says that nothing is known.
+			response.Warnings = append(response.Warnings, warnOfOtherDeadlines(before, after, request)...)
+		}
+	}
 	return response, nil
 }
 
