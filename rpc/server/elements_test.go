@@ -57,6 +57,10 @@ func TestElementsOfArraysAreChosen(t *testing.T) {
 	}
 	same("the array", list(&apiv1.JobFilter{JobIds: []uint32{array}}), "1-2,7", "3-4", "0,5")
 	same("one element", list(some("4")), "3-4")
+	exact, err := alice.Jobs().ListJobs(t.Context(), &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{JobIds: []uint32{array}}, ExactIds: true})
+	if len(exact.GetJobs()) != 1 || exact.Jobs[0].Id != array {
+		t.Errorf("the record with the array's id: %v, %v", exact, err)
+	}
 	pending := some("1,3,5")
 	pending.States = []apiv1.JobState{apiv1.JobState_JOB_STATE_PENDING}
 	same("those that wait", list(pending), "1-2,7", "0,5")

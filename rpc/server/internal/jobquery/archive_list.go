@@ -106,7 +106,7 @@ func (m *matcher) archiveQuery() (store.Query, bool) {
 	if before := filter.GetSubmittedBefore(); before != nil {
 		query.SubmittedBefore = before.AsTime()
 	}
-	namesOnlyPresentJobs := m.namesJobs() && len(query.Elements) == 0
+	namesOnlyPresentJobs := m.namesJobs() && len(query.Elements) == 0 && len(query.JobIDs) == 0
 	return query, !namesOnlyPresentJobs && !query.EndedSince.After(latestEnd.AsTime())
 }
 
@@ -114,8 +114,11 @@ func (m *matcher) archiveQuery() (store.Query, bool) {
 func (m *matcher) namedQuery() store.Query {
 	var query store.Query
 	for _, id := range m.ids {
-		if fsm.MayBeArchived(m.view, id) {
-			query.JobIDs = append(query.JobIDs, id)
+		if !fsm.MayBeArchived(m.view, id) {
+			continue
+		}
+		query.JobIDs = append(query.JobIDs, id)
+		if !m.hasExactIDs {
 			query.Elements = append(query.Elements, store.WholeArray(id))
 		}
 	}

@@ -25,7 +25,7 @@ func (m *matcher) named(job *apiv1.Job) bool {
 	if array == 0 {
 		return false
 	}
-	if _, ok := slices.BinarySearch(m.ids, array); ok {
+	if _, ok := slices.BinarySearch(m.ids, array); ok && !m.hasExactIDs {
 		return true
 	}
 	if some, ok := m.elements[array]; ok {
@@ -56,7 +56,7 @@ func (m *matcher) records(from uint32) iter.Seq[*apiv1.Job] {
 		return len(ids) <= fewRecords
 	}
 	for _, id := range m.ids {
-		if use := m.view.ArrayUse(id); use == (state.ArrayUse{}) {
+		if use := m.view.ArrayUse(id); use == (state.ArrayUse{}) || m.hasExactIDs {
 			if job := m.view.Job(id); job != nil && id >= from {
 				ids = append(ids, id)
 			}

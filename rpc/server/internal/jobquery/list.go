@@ -44,6 +44,7 @@ func (s *Service) ListJobs(ctx context.Context, request *apiv1.ListJobsRequest) 
 	if err != nil {
 		return nil, err
 	}
+	match.hasExactIDs = request.ExactIds
 	query := jobQuery{ListJobsRequest: request, from: from}
 	areFew, err := s.loadFewArchivedJobs(ctx, query, match)
 	if err != nil {
@@ -263,21 +264,23 @@ func decodeToken(token string) (uint32, error) {
 // matcher is a filter made ready for many jobs: lists are sets, node names are numbers.
 type matcher struct {
 	// present: only the nodes that a job has now count. Who clears a node does not mean jobs that have moved away from it.
-	present    bool
-	view       *fsm.View
-	caller     *apiv1.Principal
-	viewer     *privacy.Viewer
-	filter     *apiv1.JobFilter
-	ids        []uint32 // sorted
-	elements   map[uint32]indexes.Set
-	uids       map[uint32]bool
-	states     map[apiv1.JobState]bool
-	partitions map[string]bool
-	names      map[string]bool
-	accounts   map[string]bool
-	nodes      map[uint32]bool
-	loose      *matcher // for watches
-	archived   archivedPage
+	present bool
+	view    *fsm.View
+	caller  *apiv1.Principal
+	viewer  *privacy.Viewer
+	filter  *apiv1.JobFilter
+	ids     []uint32 // sorted
+	// hasExactIDs: the id of an array names only its own record.
+	hasExactIDs bool
+	elements    map[uint32]indexes.Set
+	uids        map[uint32]bool
+	states      map[apiv1.JobState]bool
+	partitions  map[string]bool
+	names       map[string]bool
+	accounts    map[string]bool
+	nodes       map[uint32]bool
+	loose       *matcher // for watches
+	archived    archivedPage
 	// listed is the number of jobs in the page that was scanned last.
 	listed int
 	// hasMetJobData is set once a job or step with job data was shown or redacted. Another caller may then be due another answer.

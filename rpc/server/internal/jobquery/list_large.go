@@ -230,6 +230,7 @@ func (s *Service) makePage(ctx context.Context, caller *apiv1.Principal, query j
 	if err != nil {
 		return nil, err
 	}
+	match.hasExactIDs = query.ExactIds
 	if err := s.loadArchivedJobs(ctx, query, match, archivePageJobs); err != nil {
 		return nil, err
 	}
