@@ -128,7 +128,7 @@ func (a action) confirm(r *page.Request) (page.Response, error) {
 		return page.Redirect(job.path), nil
 	}
 	details := g.Group{ui.Facts(textFact("Name", job.Job.Spec.Name), textFact("User", job.Job.Owner.GetUser()), textFact("Array elements", job.elements)),
-		h.P(g.Text(a.consequence(job))), job.arrayNotice()}
+		h.P(g.Text(a.consequence(job))), job.arrayNotice(), job.holdNotice()}
 	verb, fields := ui.Capitalize(a.verb), g.Group{ui.HiddenField(elementsField, job.elements)}
 	if a.fields != nil {
 		fields = append(fields, a.fields(r, job))
@@ -139,6 +139,12 @@ func (a action) confirm(r *page.Request) (page.Response, error) {
 		Title: verb + " job " + job.name + "?", Details: details, Fields: fields,
 		Action: job.path + "/" + a.verb, Button: verb + " job", Back: job.path, Danger: a.stopsJob && !job.hasEnded(),
 	}), nil
+}
+
+// holdNotice has the reason for which Muster holds a job. It names the cost of a release, such as a start from the beginning.
+func (j *record) holdNotice() g.Node {
+	needed := j.Job.Status.Intervention
+	return g.If(needed.GetKind() == apiv1.Intervention_KIND_HELD, ui.Notice(ui.Warning, h.ID("hold"), g.Text(sentence(needed.GetMessage()))))
 }
 
 // describeUnsavedWork counts a local checkpoint only for a job that keeps its nodes.
