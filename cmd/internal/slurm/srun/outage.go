@@ -22,16 +22,25 @@ type interruptedError struct{ signal os.Signal }
 
 func (e interruptedError) Error() string { return "got signal " + e.signal.String() }
 
-// requestStep asks for a step. Inside a job it outlasts an outage of the controllers, which would otherwise fail the job's script.
-// The request keeps its id, so that it creates at most one step.
-func (r *run) requestStep(ctx context.Context, cluster session.Cluster, step *apiv1.CreateStepRequest) (*apiv1.CreateStepResponse, error) {
+// requestStep asks for a step. The request keeps its id through an outage, so that it creates at most one step.
+func (r *run) requestStep(ctx context.Context, cluster session.Cluster, step *apiv1.CreateStepRequest) (created *apiv1.CreateStepResponse, err error) {
+	err = r.outlastOutage(ctx, func() error {
+		created, err = cluster.Jobs().CreateStep(ctx, step)
+		return err
+	})
+	return created, err
+}
+
+// outlastOutage makes a call. Inside a job it repeats the call during an outage of the controllers, which would otherwise fail the
+// job's script.
+func (r *run) outlastOutage(ctx context.Context, call func() error) error {
 	isPatient := r.attempt != 0 && r.immediate == nil && r.s.Get(agentsocket.TimeoutVariable) == ""
 	deadline := time.Now().Add(outagePatience)
 	for try := 1; ; try++ {
-		created, err := cluster.Jobs().CreateStep(ctx, step)
+		err := call()
 		if !noanswer.Is(err) || !isPatient || time.Now().After(deadline) {
 			noanswer.Report(ctx, r.s.Get, err)
-			return created, err
+			return err
 		}
 		if try == 1 && !r.options.Has("quiet") {
 			r.s.Line("Job %d step creation waits for the controllers, retrying", r.job)
@@ -40,10 +49,10 @@ func (r *run) requestStep(ctx context.Context, cluster session.Cluster, step *ap
 		case <-time.After(outagePause):
 		case heard := <-r.heard:
 			if ends(heard) {
-				return nil, interruptedError{heard}
+				return interruptedError{heard}
 			}
 		case <-ctx.Done():
-			return nil, err
+			return err
 		}
 	}
 }

@@ -89,6 +89,9 @@ func (r *run) connect(ctx context.Context) int {
 	}
 	r.trace.Mark("vouched")
 	if err := r.killAsTheSiteSays(ctx, cluster); err != nil {
+		if r.job != 0 {
+			return r.noStep(err)
+		}
 		submit.Explain(s, string(request.Allocation), err)
 		return request.ErrorCode(s)
 	}
@@ -113,11 +116,13 @@ func (r *run) killAsTheSiteSays(ctx context.Context, cluster session.Cluster) er
 	if r.options.Has("kill-on-bad-exit") || r.s.Get("SLURMD_NODENAME") != "" {
 		return nil
 	}
-	settings, err := fetch.Settings(ctx, cluster, nil)
-	if settings.GetKillOnBadExit() {
-		r.spec.TaskOptions.KillOnBadExit = true
-	}
-	return err
+	return r.outlastOutage(ctx, func() error {
+		settings, err := fetch.Settings(ctx, cluster, nil)
+		if settings.GetKillOnBadExit() {
+			r.spec.TaskOptions.KillOnBadExit = true
+		}
+		return err
+	})
 }
 
 // launchVariable is environ.LaunchVariable of the agents, which make SLURM_LAUNCH_NODE_IPADDR and SLURM_SRUN_COMM_HOST of it.

@@ -1,6 +1,7 @@
 package srun
 
 import (
+	"context"
 	"os"
 	"reflect"
 	"regexp"
@@ -10,10 +11,15 @@ import (
 	"testing/synctest"
 	"time"
 
+	"connectrpc.com/connect/v2"
+
+	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmtest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 // inside is the environment of the batch script of job 6 on two nodes.
@@ -76,6 +82,45 @@ func TestTheSitesKillOnBadExitHoldsOutsideScripts(t *testing.T) {
 			}
 		})
 	}
+}
+
+// outage is a cluster service that has no quorum until a time.
+type outage struct {
+	apiv1connect.ClusterServiceClient
+	end time.Time
+}
+
+func (o outage) GetCluster(ctx context.Context, request *apiv1.GetClusterRequest) (*apiv1.GetClusterResponse, error) {
+	if time.Now().Before(o.end) {
+		return nil, rpc.Refuse(connect.CodeUnavailable, rpc.ReasonNoQuorum, "cluster", "there is no quorum")
+	}
+	return o.ClusterServiceClient.GetCluster(ctx, request)
+}
+
+type fakeCluster = slurmtest.Cluster
+
+type clusterInOutage struct {
+	*fakeCluster
+	end time.Time
+}
+
+func (c clusterInOutage) Cluster() apiv1connect.ClusterServiceClient {
+	return outage{c.fakeCluster.Cluster(), c.end}
+}
+
+func TestAnSrunUnderSallocWaitsForTheSitesSettingThroughAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := twoAgents(t, &slurmtest.Agent{Exits: slurmtest.Ends(0, 1, 0, 0)}, &slurmtest.Agent{Exits: slurmtest.Ends(1, 1, 0, 0)})
+		c.Settings = &apiv1.Settings{KillOnBadExit: true}
+		s, _, stderr := c.Session(t, "srun", "--gres=none", "hostname")
+		s.Environ = inside
+		s.Dial = func(context.Context) (session.Cluster, error) {
+			return clusterInOutage{c, time.Now().Add(5 * time.Minute)}, nil
+		}
+		if code := Run(t.Context(), s); code != 0 || !c.Created[0].GetSpec().GetTaskOptions().GetKillOnBadExit() {
+			t.Errorf("srun exited with %d and created %v: %s", code, c.Created, stderr)
+		}
+	})
 }
 
 func TestTheShapeOfStepsWithinAJob(t *testing.T) {
