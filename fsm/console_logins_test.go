@@ -202,3 +202,15 @@ func TestANewLoginDisplacesAUsersOldest(t *testing.T) {
 		t.Errorf("%d logins are stored", stored)
 	}
 }
+
+func TestALoginRemembersThatAControllerKnewItsUser(t *testing.T) {
+	r := newTrustRigAt(t, level.BoundedSecrets)
+	request := r.linkRequest(fromUser)
+	request.UserResolves = true
+	r.must(alice, request)
+	redemption := r.redemption()
+	r.must(r.callerByHash(request.GetCreateLink().SecretSha256), redemption)
+	if login := ServiceToken(&r.m.s.View, r.callerByHash(redemption.GetRedeemLink()).TokenId); !login.UserResolved {
+		t.Errorf("the login would outlive its user's account: %v", login)
+	}
+}

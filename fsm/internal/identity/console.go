@@ -44,7 +44,7 @@ func createConsoleLink(tx txn.Tx, c *logv1.ChangeTokens) *apiv1.ErrorDetail {
 	link := &apiv1.ServiceToken{
 		Id: id, Name: consoleLinkName, SecretSha256: request.SecretSha256,
 		User: caller.Name, Uid: caller.Uid, Gid: caller.Gid, Role: access.RoleOf(v, caller), Accounts: caller.Accounts,
-		CreateTime: tx.Now(), Incarnation: v.Incarnation(),
+		CreateTime: tx.Now(), Incarnation: v.Incarnation(), UserResolved: c.UserResolves,
 		Console: &apiv1.ConsoleGrant{LinkExpireTime: secondsFromNow(tx.View(), consoleLinkLifetimeS)},
 	}
 	parent := setCreator(v, link, caller, c.Origin)

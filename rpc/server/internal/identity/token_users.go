@@ -6,6 +6,8 @@ import (
 
 	"connectrpc.com/connect/v2"
 
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -17,9 +19,12 @@ type nameService interface {
 	HasDirectory() bool
 }
 
-// resolves reports whether a name service knows a user under this name and uid.
-func resolves(users nameService, name string, uid uint32) bool {
-	user, err := users.UserByName(name)
+// resolves reports whether this controller knows a user under this name and uid. It is false while the cluster cannot store that.
+func resolves(view *fsm.View, name string, uid uint32) bool {
+	if view.Level() < level.BoundedSecrets {
+		return false
+	}
+	user, err := nss.System.UserByName(name)
 	return err == nil && user.UID == uid
 }
 
