@@ -10,7 +10,7 @@ const (
 	// Header is the request header.
 	Header = "Muster-Level"
 	// Own is what this build sends: the highest feature level.
-	Own = "12"
+	Own = "13"
 	// unstated is the last level whose clients send no header.
 	unstated = 8
 )
