@@ -83,13 +83,16 @@ var exceptionRules = []rule{
 	{"PEER_LOST", kindPeer, []string{"connection reset by peer", "broken pipe"}},
 	{"NCCL", kindSecondary, []string{"nccl error", "distbackenderror"}},
 	{"GPU_MEMORY", kindScript, []string{"cuda out of memory", "hip out of memory", "cublas_status_alloc_failed"}},
-	{"EXCEPTION", kindScript, []string{"syntaxerror", "nameerror", "attributeerror", "typeerror", "cannot import name"}},
+	{"BUG", kindScript, []string{"syntaxerror", "nameerror", "attributeerror", "typeerror", "cannot import name"}},
 	// Another node, an older checkpoint or some patience may cure these.
 	{"SYSTEM", kindUnclear, []string{
 		"cuda", "cublas", "cudnn", "nccl", "nvidia", "gpu", "hip error", "xla", "accelerator", "oserror", "memory",
 		"signal", "timeout", "timed out", "already in use", "checkpoint", "pickl", "eoferror", "pytorchstream",
 		"safetensor",
 	}},
+	// Storage that is not mounted gives these too.
+	{"MISSING_FILE", kindScript, []string{"filenotfounderror", "no such file", "permission denied", "does not exist"}},
+	{"BUG", kindScript, []string{"keyerror", "indexerror", "zerodivisionerror", "unboundlocalerror", "notimplementederror"}},
 }
 
 var (
