@@ -70,6 +70,7 @@ func caseOf(v *View, a *apiv1.Attempt, found *apiv1.Diagnosis) diagnosis.Case {
 	}
 	c.HasLoadedBadSave = resumes.HasLoadedBadSave(v, a)
 	if diagnosis.IsOpen(found) {
+		describeIntent(v, a, &c)
 		successor := v.Job(trainings.FindSuccessor(v, a, diagnosis.FailedStep(v, a)))
 		// Only this job's own restart sets bad saves aside and remembers a hang, so a successor that waits is left waiting.
 		needsOwnRestart := a.BadOutput != nil || found.Symptom == classHang
@@ -242,7 +243,7 @@ func (m *Machine) concludeDiagnosis(a *apiv1.Attempt) {
 	case d.Remedy == apiv1.Diagnosis_REMEDY_SKIP_CHECKPOINT:
 		ledger.SkipTo(m.tx(), job, c.Older)
 		m.clearSuspects(m.s.Job(job.Id), c.Suspects)
-	case d.Action == actionHold:
+	case d.Action == actionHold || diagnosis.IsFailureByDesign(c, d):
 		ledger.Unskip(m.tx(), job, d.Streak.SkippedStep)
 		m.clearSuspects(m.s.Job(job.Id), c.Suspects)
 	}

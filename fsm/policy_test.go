@@ -99,14 +99,19 @@ var findingCases = map[apiv1.FindingKind]func(*scriptRun) bool{
 		return s.hasEnded()
 	},
 	policy.LostSaves: func(s *scriptRun) bool {
-		s.save("/out", 10)
+		s.saveAs("/out/last", 10, apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE)
 		s.must(member, &logv1.EndAttempt{JobId: s.job, Fence: s.fence, Failure: classPreemption})
-		s.failAndBegin("/out/step-10")
+		s.failAndBegin("/out/last")
 		return s.isHeld()
 	},
 	policy.UnfinishedRun: func(s *scriptRun) bool {
 		s.tell(&apiv1.TrainingEnd{Step: 10, TotalSteps: 100})
 		return s.exitScript(0).FinalState == jobPending
+	},
+	policy.InterruptedRun: func(s *scriptRun) bool {
+		s.drainWithin(600)
+		s.save("/out", 16)
+		return s.exitHaving(seen).FinalState == jobPending
 	},
 	policy.SecondSuccessor: func(s *scriptRun) bool {
 		first := s.sbatchIn(s.job, "job", script, afterAny(s.job))
@@ -128,7 +133,7 @@ func TestEachFindingIsActedOnRecordedOrIgnoredAsThePolicySays(t *testing.T) {
 	for kind, play := range findingCases {
 		for _, response := range []apiv1.Response{policy.Act, policy.Warn, policy.Off} {
 			t.Run(policy.RowOf(kind).Name+"/"+response.String(), func(t *testing.T) {
-				s := startScript(t, level.Policies, withPolicy(&apiv1.Policy{Rules: ruleFor(kind, response)}))
+				s := startScript(t, level.Max, withPolicy(&apiv1.Policy{Rules: ruleFor(kind, response)}))
 				want := []apiv1.Response{response}
 				if response == policy.Off {
 					want = nil

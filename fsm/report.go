@@ -73,9 +73,9 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 		case *logv1.TaskReport_Finding:
 			permit.TakeReport(m.tx(), m.attemptFrom(n.Number, line), event.Finding)
 		case *logv1.TaskReport_TrainingEnd:
-			if a := m.attemptFrom(n.Number, line); a != nil {
-				m.changeAttempt(a, func(a *apiv1.Attempt) { a.TrainingEnd = event.TrainingEnd })
-			}
+			m.takeTrainingEnd(m.attemptFrom(n.Number, line), event.TrainingEnd)
+		case *logv1.TaskReport_EvaluatedReplaced:
+			m.noteEvaluatedReplaced(m.attemptFrom(n.Number, line))
 		case *logv1.TaskReport_PairAnswer:
 			m.takePairAnswer(m.attemptFrom(n.Number, line), n.Number, event.PairAnswer)
 		case *logv1.TaskReport_LocalReplicated:
@@ -236,7 +236,7 @@ func (m *Machine) stepEnded(node uint32, line *logv1.TaskReport, e *logv1.StepEn
 		}
 	}
 	m.s.PutStep(next)
-	a = m.noteLostOutputs(a, e.Publications)
+	a = m.noteNoticeSight(m.noteLostOutputs(a, e.Publications), e.NoticeSight)
 	if e.GraceSignalled {
 		m.noteInterrupted(a)
 		a = m.s.Attempt(a.JobId, a.Number)

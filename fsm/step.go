@@ -283,6 +283,7 @@ func (m *Machine) stepOver(step *apiv1.Step, r stepResult) {
 	} else if isOwnExit && isCutOff {
 		end.class, end.sentence = classTimeLimit, m.overTime(a)
 	}
+	a, end = checkSuccess(m.tx(), a, end)
 	m.finishUnlessDrilled(continueUnfinished(m.tx(), a, end))
 }
 

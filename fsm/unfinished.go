@@ -22,6 +22,10 @@ func failForTraining(tx txn.Tx, a *apiv1.Attempt, end ending) (*apiv1.Attempt, e
 	if step == nil || trainings.FindSuccessor(tx.View(), a, step) != 0 {
 		return a, end
 	}
+	if hasOnlyHopelessTrials(tx.View(), a) {
+		end.sentence = fmt.Sprintf("the script exited with 0; its trial in step %d.%d has failed again in the same way", a.JobId, step.Id)
+		return a, end
+	}
 	evidence := fmt.Sprintf("its training, step %d.%d, failed, although the script exited with 0", a.JobId, step.Id)
 	a, mayFail := permit.Action(tx, a, policy.FailedStep, evidence)
 	if mayFail {

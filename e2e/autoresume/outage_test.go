@@ -42,7 +42,7 @@ func TestATypoRepairsNoNodeButABadNodeIsRepaired(t *testing.T) {
 	s.repairSuspects()
 	s.configure(func(c *apiv1.Configuration) { c.Settings.ProgressAfterS = 10 })
 	for range 2 {
-		id := s.submit("pyhton train.py 2>/dev/null", "--auto-resume") // With its error, it would have no suspects.
+		id := s.submit("pyhton train.py 2>/dev/null", "--auto-resume", "--checkpoint-dir=out") // With its error, it would have no suspects.
 		s.await(id, s.output("squeue", "-h", "-j", id), "JobHeldRecovery")
 	}
 	s.checkNoSuspectIsCharged()

@@ -34,7 +34,7 @@ func TestAProgramsFirstErrorIsShownAndDecidesWhatFollows(t *testing.T) {
 	sbatch(c, "code", "[ $MUSTER_ATTEMPT = 2 ] && exit 1; srun "+replay+" exit", "--on-failure=exit=16:requeue")
 	awaitOutcome(t, c, "module", "PENDING USER_CODE USER_CODE")
 	says("muster postmortem 1", "user-code First error ModuleNotFoundError: No module named 'flash_attn'", "train.py:4")
-	awaitOutcome(t, c, "piped", "COMPLETED -")
+	awaitOutcome(t, c, "piped", "FAILED USER_CODE USER_CODE")
 	says("muster postmortem 2", "mat1 and mat2", "ends in an uncaught error")
 	awaitOutcome(t, c, "code", "FAILED USER_CODE USER_CODE") // The file still has the first attempt's summary.
 	checkNothingCharged(t, c, "n1", "n2", "n3")

@@ -32,7 +32,7 @@ func TestTheJobOverrulesTheSiteAndAnOptionOverrulesBoth(t *testing.T) {
 			t.Errorf("%v: %v, not %v", kind, got, want)
 		}
 	}
-	if stored := spec.Recovery.Policy; len(stored.Rules) != len(Rows) || stored.Limits.StandstillS != 100 || stored.Limits.BusySilenceS != 900 {
+	if stored := spec.Recovery.Policy; len(stored.Rules) != int(SecondSuccessor) || stored.Limits.StandstillS != 100 || stored.Limits.BusySilenceS != 900 {
 		t.Error(stored)
 	}
 }

@@ -28,8 +28,8 @@ const (
 	maxLimitS, maxNaNLines = 7 * 86_400, 10_000
 )
 
-// Resolve returns a policy with a rule for every kind and with all limits. What own, which may be nil, leaves open comes from the
-// site's settings, and else from the defaults.
+// Resolve returns a policy with its rules and all limits. What own, which may be nil, leaves open comes from the site's settings, and
+// else from the defaults. A kind that feature level 12 lacks gets no default, because a kind without a rule is acted on.
 func Resolve(own *apiv1.Policy, site *apiv1.Settings) *apiv1.Policy {
 	defaults := &apiv1.Policy{Limits: &apiv1.PolicyLimits{
 		StandstillS:          cmp.Or(site.GetHangStillS(), defaultStandstillS),
@@ -38,7 +38,9 @@ func Resolve(own *apiv1.Policy, site *apiv1.Settings) *apiv1.Policy {
 		OutageRetryS:         cmp.Or(site.GetOutageRetryS(), defaultOutageRetryS),
 	}}
 	for _, row := range Rows {
-		defaults.Rules = append(defaults.Rules, &apiv1.FindingRule{Finding: row.Kind, Response: row.Default})
+		if isKnownAtLevel12 := row.Kind <= SecondSuccessor; isKnownAtLevel12 {
+			defaults.Rules = append(defaults.Rules, &apiv1.FindingRule{Finding: row.Kind, Response: row.Default})
+		}
 	}
 	defaults = Change(defaults, &apiv1.PolicyChange{Rules: site.GetResponses()})
 	return Change(defaults, &apiv1.PolicyChange{Observes: new(own.GetObserves()), Rules: own.GetRules(), Limits: own.GetLimits()})

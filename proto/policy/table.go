@@ -24,6 +24,7 @@ const (
 	UnfinishedRun   = apiv1.FindingKind_FINDING_KIND_UNFINISHED_RUN
 	Notice          = apiv1.FindingKind_FINDING_KIND_NOTICE
 	SecondSuccessor = apiv1.FindingKind_FINDING_KIND_SECOND_SUCCESSOR
+	InterruptedRun  = apiv1.FindingKind_FINDING_KIND_INTERRUPTED_RUN
 )
 
 // The responses, in rising order.
@@ -48,9 +49,9 @@ type Row struct {
 var Rows = []Row{
 	{Crash, "crash", "The script fails, or runs out of memory.",
 		"restart the job on its nodes, and hold it after `--stalled-tries` restarts without progress", Act},
-	{FailedStep, "failed-step", "An `srun` that trains fails. The script exits with 0 or requeues the job, " +
+	{FailedStep, "failed-step", "A training fails, ends in an uncaught error or leaves a torn save. The script exits with 0 or requeues the job, " +
 		"and has neither retried the training nor submitted a successor.",
-		"end the other ranks of that `srun` at once, and treat the attempt as a crash", Act},
+		"end the other ranks of a failed `srun` at once, and treat the attempt as a crash", Act},
 	{Standstill, "standstill", "A job that has trained shows no progress, and no node shows work.",
 		"end the attempt and restart the job", Act},
 	{BusySilence, "busy-silence", "A job that has trained shows no progress for hours, although it may work.",
@@ -90,6 +91,8 @@ var Rows = []Row{
 	{SecondSuccessor, "second-successor", "A restarted script submits its successor with a dependency. " +
 		"The job that the same command submitted in an earlier attempt still waits.",
 		"answer with that job instead of a new one, so that the chain does not fork", Act},
+	{InterruptedRun, "interrupted-run", "The script exits with 0 after a notice or a signal, and its training has not reached a stated total.",
+		"requeue the job, instead of letting it complete", Act},
 }
 
 // RowOf returns the row of a kind; the zero row if the kind is not known.

@@ -105,7 +105,9 @@ func TestABugIsHeldAlthoughOtherJobsHaveAllNodesButItsSuspects(t *testing.T) {
 		defer r.end()
 		r.tidy(5)
 		r.occupy(2)
-		id := r.submit(autoResuming(2))
+		spec := autoResuming(2)
+		spec.Checkpoint = &apiv1.CheckpointOptions{Directories: []string{"/out"}}
+		id := r.submit(spec)
 		isHeld := func() bool { return r.job(id).Status.Reason == apiv1.WaitReason_WAIT_REASON_JOB_HELD_RECOVERY }
 		pauseWasExplained := false
 		for attempt := uint32(1); ; attempt++ {

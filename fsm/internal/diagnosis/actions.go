@@ -176,9 +176,13 @@ func (q *inquiry) restart(reason string) {
 	}
 }
 
-// giveUp holds a job. A group stays stopped only under --auto-resume, and only while another group has the training's state.
+// giveUp holds a job, unless it may fail by design. A group stays stopped only under --auto-resume, and only while another
+// group has the training's state.
 func (q *inquiry) giveUp(after string) {
 	q.Action, q.ActionMessage = hold, "held after "+after+q.describeSearch()
+	if q.mayFailByDesign() {
+		q.Action, q.ActionMessage = fail, "it fails after "+after
+	}
 	if q.IsGroup {
 		q.ActionMessage = "stopped after " + after
 	}

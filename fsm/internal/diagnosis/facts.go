@@ -61,6 +61,12 @@ type Case struct {
 	Error, PriorError *apiv1.ProgramError
 	// SaverError is the first error of the attempt that wrote the checkpoint from which this one failed to resume; it may be nil.
 	SaverError *apiv1.ProgramError
+	// IsOneOfMany is set for an element of an array, and for a trial of a sweep.
+	IsOneOfMany bool
+	// IsNoTraining is set for a job that has never trained, and declares no directory for saves.
+	IsNoTraining bool
+	// FailsAfterTraining is set if its training has finished, and the attempt before has then failed in the same way.
+	FailsAfterTraining bool
 	// Permit records a finding, and reports whether the policy acts on it. If it is nil, nothing is recorded.
 	Permit func(kind apiv1.FindingKind, evidence string) bool
 	// TaskExitCode is that of the task that failed first, and JobExitCode that of the script. 0 is none.

@@ -36,7 +36,7 @@ func (q *inquiry) looksLikeOutage() bool {
 	isPatient := q.Level >= level.OutlastedOutages && q.Spec.Recovery.StalledTries == 0
 	isWaiting := q.streak().Pauses > 0
 	hasNoOtherCause := q.isUnexplained() || q.isInferred || isWaiting
-	failsToStartAgain := q.HasTrained && q.FailedAtStart
+	failsToStartAgain := q.HasTrained && q.FailedAtStart && !q.hasOwnError()
 	hasSymptoms := failsToStartAgain || q.hasServiceError()
 	return isPatient && hasSymptoms && hasNoOtherCause && q.retryTimeLeftS() > 0
 }

@@ -50,6 +50,7 @@ var actions = []row{
 	{(*inquiry).blamesNewNode, (*inquiry).restartExcused},
 	{(*inquiry).isLastGroupToFail, (*inquiry).endAllGroups},
 	{(*inquiry).hasFailedPairs, (*inquiry).replaceFailedPairs},
+	{(*inquiry).failsAsGate, (*inquiry).stopAtGate},
 	{(*inquiry).keepsStartingOver, (*inquiry).stopUnsaved},
 	{(*inquiry).repeatsScriptError, (*inquiry).stopBrokenScript},
 	{(*inquiry).failsFromNewestAgain, (*inquiry).skipCheckpointForGood},

@@ -47,19 +47,22 @@ func FollowsKilledTraining(v *state.View, a *apiv1.Attempt, killed, next *apiv1.
 // Failed returns a training step of an attempt that has failed, and that the script has not made up for; nil if there
 // is none.
 func Failed(v *state.View, a *apiv1.Attempt) *apiv1.Step {
-	steps := stepsOf(v, a)
+	if failed := listFailed(v, a, stepsOf(v, a)); len(failed) > 0 {
+		return failed[0].Step
+	}
+	return nil
+}
+
+func listFailed(v *state.View, a *apiv1.Attempt, steps []*step) []*step {
 	failed := slices.DeleteFunc(slices.Clone(steps), func(s *step) bool { return !HasFailed(s.Step) || s.mayBeServer() || s.Divergence != nil })
 	if len(failed) == 0 {
 		return nil
 	}
 	earlier := earlierTrainings(v, a)
-	for _, s := range failed {
+	return slices.DeleteFunc(failed, func(s *step) bool {
 		isTraining := s.hasTrained || slices.ContainsFunc(earlier, func(t *step) bool { return s.continues(t, steps) })
-		if isTraining && !s.wasRetried(steps) && !s.wasOvertaken(v, a, steps) {
-			return s.Step
-		}
-	}
-	return nil
+		return !isTraining || s.wasRetried(steps) || s.wasOvertaken(v, a, steps)
+	})
 }
 
 // mayBeServer reports whether the script itself may have trained, and then stopped this step.

@@ -35,12 +35,22 @@ func FindSuccessor(v *state.View, a *apiv1.Attempt, lastFailed *apiv1.Step) uint
 	if !HasFailed(failed) {
 		return 0
 	}
-	since := failed.EndTime.GetSeconds() - submitLeadS
+	return findSuccessorSince(v, job, failed.EndTime.GetSeconds()-submitLeadS, func(*apiv1.Job) bool { return true })
+}
+
+// HasHandedOver reports whether an attempt's script has submitted a successor that waits for nothing. A restart would train
+// beside that job.
+func HasHandedOver(v *state.View, a *apiv1.Attempt) bool {
+	isFree := func(later *apiv1.Job) bool { return len(later.Spec.Dependencies) == 0 }
+	return findSuccessorSince(v, v.Job(a.JobId), a.StartTime.GetSeconds(), isFree) != 0
+}
+
+func findSuccessorSince(v *state.View, job *apiv1.Job, since int64, isWanted func(*apiv1.Job) bool) uint32 {
 	for id := v.NextJobID() - 1; id > job.Id && v.NextJobID()-id <= maxLaterJobs; id-- {
 		switch later := v.Job(id); {
 		case later == nil:
 		case later.Status.SubmitTime.GetSeconds() >= since:
-			if mayContinue(later, job) && findCaller(v, later) == job.Id {
+			if mayContinue(later, job) && isWanted(later) && findCaller(v, later) == job.Id {
 				return id
 			}
 		case later.Status.ArrayJobId == 0: // Only an array's elements get their ids after their submission.

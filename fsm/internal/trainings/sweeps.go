@@ -120,7 +120,9 @@ func FindLastDivergence(v *state.View, a *apiv1.Attempt, hasSucceeded bool) *api
 		isTrial := hasSucceeded && s.hasCompleted() && s.likenessTo(steps[at]) >= sameProgram && s.hasEverTrained(v, a)
 		return s.Divergence == nil && (isTrial || s.Id > last.Id && s.hasTrained)
 	}
-	if at < 0 || slices.ContainsFunc(steps, isOtherTraining) {
+	// A run does not succeed without one of its stages.
+	mayBeStage := at >= 0 && hasSucceeded && v.Level() >= level.FinishedRuns && !steps[at].isTrialOfSweep(v, a)
+	if at < 0 || !mayBeStage && slices.ContainsFunc(steps, isOtherTraining) {
 		return nil
 	}
 	return last.Divergence

@@ -1,0 +1,159 @@
+package trainings
+
+import (
+	"fmt"
+	"path"
+	"slices"
+
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// This file says how an attempt's last training has ended.
+
+// HasTrained reports whether an attempt has shown a step, a heartbeat or a save.
+func HasTrained(a *apiv1.Attempt) bool {
+	return a.Progress != nil || a.HasSaved || a.TrainingEnd != nil || a.LocalCheckpoint.GetAttempt() == a.Number
+}
+
+// FindLastTrained returns the last attempt up to a that has trained; nil if none has.
+func FindLastTrained(v *state.View, a *apiv1.Attempt) *apiv1.Attempt {
+	for range maxEarlierAttempts {
+		if a == nil || HasTrained(a) {
+			return a
+		}
+		a = v.Attempt(a.JobId, a.Number-1)
+	}
+	return nil
+}
+
+// isShort reports whether a training, which may be nil, has surely stopped before its total.
+func isShort(end *apiv1.TrainingEnd) bool { return end.GetStep() < end.GetTotalSteps() }
+
+// seemsWhole reports whether a training, which may be nil, is so near its total that the log's interval can hide the rest.
+func seemsWhole(end *apiv1.TrainingEnd) bool { return end.GetTotalSteps() > 0 && !isShort(end) }
+
+// isWhole reports whether a training, which may be nil, has logged its last step. Some programs count from 0.
+func isWhole(end *apiv1.TrainingEnd) bool {
+	isFromOlderAgent := end.GetLoggedStep() == 0
+	return seemsWhole(end) && (end.LoggedStep+1 >= end.TotalSteps || isFromOlderAgent)
+}
+
+// DescribeExit says that an attempt's script has exited with 0, and at which step if that is before the total.
+func DescribeExit(a *apiv1.Attempt) string {
+	if !isShort(a.TrainingEnd) {
+		return "the script exited with 0"
+	}
+	return fmt.Sprintf("the script exited with 0 at training step %d of %d", a.TrainingEnd.Step, a.TrainingEnd.TotalSteps)
+}
+
+// findLastTraining returns the srun of an attempt's last training; nil if the script itself ran that, or none is known.
+func findLastTraining(a *apiv1.Attempt, steps []*step) *step {
+	if a.TrainingEnd.GetStepId() == state.BatchStep {
+		return nil
+	}
+	for _, s := range slices.Backward(steps) {
+		if s.hasTrained {
+			return s
+		}
+	}
+	return nil
+}
+
+// listSavesSince returns what an attempt has saved from some time on, in nanoseconds.
+func listSavesSince(v *state.View, a *apiv1.Attempt, since int64) []*apiv1.Checkpoint {
+	since -= since % 1e9 // Some file systems keep only seconds.
+	return slices.DeleteFunc(savesOf(v, a), func(c *apiv1.Checkpoint) bool { return c.Excluded || savedAt(c) < since })
+}
+
+// findNewestSave returns an attempt's last save that is still in place; nil if it has none.
+func findNewestSave(v *state.View, a *apiv1.Attempt) (newest *apiv1.Checkpoint) {
+	for _, c := range listSavesSince(v, a, records.Nanos(a.StartTime)) {
+		if !c.Pruned && (newest == nil || savedAt(c) >= savedAt(newest)) {
+			newest = c
+		}
+	}
+	return newest
+}
+
+// leastFinalNaNLines is more than the one or two losses that an overflow costs a sound training.
+const leastFinalNaNLines = 3
+
+// FindFinalNaN returns the divergence of a training whose log ends in NaN, although in too few lines to have stopped it;
+// otherwise nil. A trial of a sweep may end so.
+func FindFinalNaN(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
+	ownLimit := v.Job(a.JobId).Spec.Recovery.GetPolicy().GetLimits().GetNanLines()
+	if a.TrainingEnd.GetNanLines() < max(leastFinalNaNLines, ownLimit) {
+		return nil
+	}
+	// A mean over many steps stays NaN after a single overflow.
+	newest := findNewestSave(v, a)
+	if newest.GetWeights() == apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_FINITE && savedAt(newest) > records.Nanos(a.FiniteLoss.GetTime()) {
+		return nil
+	}
+	last := findLastTraining(a, stepsOf(v, a))
+	if last != nil && last.Divergence != nil || isLastTrialOfSweep(v, a, last) {
+		return nil
+	}
+	return &apiv1.BadOutput{
+		GoodStep: a.FiniteLoss.GetStep(), GoodTime: a.FiniteLoss.GetTime(), Message: "its training has ended with a loss that is not a number",
+	}
+}
+
+// FindTornLastSave returns an attempt's last save if that is torn, while an earlier one beside it is complete; otherwise
+// nil. A save that is torn after a restart too is probably as the program means it, for example without its optimizer.
+func FindTornLastSave(v *state.View, a, before *apiv1.Attempt) *apiv1.Checkpoint {
+	last := findNewestSave(v, a)
+	if last.GetVerdict() != apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL || last.FoundDirectory != "" || hasOnlySeemedToSucceed(v, before) {
+		return nil
+	}
+	var hasEarlier bool
+	for _, c := range v.Ledger(a.JobId) {
+		if c.Verdict != apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE || c.Pruned || path.Dir(c.Path) != path.Dir(last.Path) {
+			continue
+		}
+		if c.Step >= last.Step {
+			return nil
+		}
+		hasEarlier = true
+	}
+	if !hasEarlier {
+		return nil
+	}
+	return last
+}
+
+// hasOnlySeemedToSucceed reports whether an attempt, which may be nil, was failed without an error, although its script exited with 0.
+func hasOnlySeemedToSucceed(v *state.View, a *apiv1.Attempt) bool {
+	if a.GetFailure() != apiv1.FailureClass_FAILURE_CLASS_USER_CODE || a.FirstError != nil || a.BadOutput != nil {
+		return false
+	}
+	return v.Step(a.JobId, a.Number, state.BatchStep).GetState() == apiv1.StepState_STEP_STATE_COMPLETED && Failed(v, a) == nil
+}
+
+// HasFinished reports whether the last training up to an attempt has come to its regular end. What fails afterwards is
+// a later part of the script.
+func HasFinished(v *state.View, a *apiv1.Attempt) bool {
+	trained := FindLastTrained(v, a)
+	if trained == nil || trained.BadOutput != nil {
+		return false
+	}
+	last, failed := findLastTraining(trained, stepsOf(v, trained)), Failed(v, trained)
+	switch {
+	case isWhole(trained.TrainingEnd):
+		return failed == nil || last != nil && failed.Id == last.Id
+	case failed != nil || trained != a && Failed(v, a) != nil:
+		return false
+	case last != nil: // Unless the script has failed by itself, the training may have exited with 0 at a notice.
+		return last.hasCompleted() && last.FirstError == nil && trained.Failure == apiv1.FailureClass_FAILURE_CLASS_USER_CODE
+	}
+	return trained.FirstError == nil && (seemsWhole(trained.TrainingEnd) || endsAtSave(v, trained))
+}
+
+// endsAtSave reports whether an attempt's script has failed after a training without a total had saved its last logged step.
+func endsAtSave(v *state.View, a *apiv1.Attempt) bool {
+	end, last := a.TrainingEnd, findNewestSave(v, a)
+	isSaved := last.GetVerdict() == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE && last.Step >= end.GetLoggedStep()
+	return a.Failure == apiv1.FailureClass_FAILURE_CLASS_USER_CODE && end.GetLoggedStep() > 0 && end.TotalSteps == 0 && isSaved
+}
