@@ -67,3 +67,31 @@ func TestEachCheckpointIsEvaluatedOnceWhileLeadersDie(t *testing.T) {
 		t.Error(list)
 	}
 }
+
+// The evaluation of step 1 reads its file after step 2 was written there, of which only its node can know.
+func TestAnEvaluationOfAnOverwrittenSaveDoesNotComplete(t *testing.T) {
+	t.Parallel()
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "2")
+	c.Script("evaluate.sh", `#!/bin/bash
+#SBATCH --job-name=score
+touch started
+until [ -e overwritten ]; do sleep 0.05; done
+muster output set read=$(cat "$MUSTER_EVALUATE_PATH")
+`)
+	c.Script("train.sh", `#!/bin/bash
+#SBATCH --checkpoint-dir=saves --evaluate=evaluate.sh
+mkdir saves && echo 1 > saves/last && muster checkpoint commit --step 1 saves/last
+until [ -e started ]; do sleep 0.05; done
+sleep 1 && echo 2 > saves/last && touch overwritten
+while [ -n "$(squeue -h -n score)" ]; do sleep 0.1; done
+muster checkpoint commit --step 2 saves/last
+`)
+	id := c.Must(c.Dir, "sbatch", "--parsable", "train.sh")
+	c.Eventually(cluster.Slack(time.Minute), "all jobs end", func() bool { return c.Must(c.Dir, "squeue", "-h") == "" })
+	if states := c.Must(c.Dir, "sacct", "-XnP", "--name=score", "-o", "state"); !strings.HasPrefix(states, "CANCELLED") || !strings.HasSuffix(states, "\nCOMPLETED") {
+		t.Errorf("the evaluations are %q", states)
+	}
+	if shown := c.Must(c.Dir, "muster", "show", "job", id); !strings.Contains(shown, "1 skipped") {
+		t.Error(shown)
+	}
+}

@@ -165,6 +165,9 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 	if spot.index == 0 {
 		d.Publications, d.Committed = attempt.Publications, bestCommitted(view, job.Id)
 		lookAfter(view, d, attempt)
+		if state, hasAllJobs := view.(*fsm.View); hasAllJobs {
+			d.Evaluated = fsm.EvaluatedCheckpoint(state, job)
+		}
 	}
 	restrainOlderAgent(view, d, number)
 	if d.Want == nodev1.WorkState_WORK_STATE_ENDED {
