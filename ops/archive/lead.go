@@ -3,6 +3,7 @@ package archive
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -118,6 +119,7 @@ func selectJobs(view *fsm.View, now time.Time, fromID uint32) (ids []uint32, nex
 	soonest := now.Add(-fsm.ArchiveDelay(view))
 	latest := now.Add(-time.Duration(view.Settings().FinishedJobRetentionS) * time.Second)
 	recalled := fsm.RecentlyRecalled(view, now)
+	awaited := sync.OnceValue(func() map[uint32]bool { return findAwaitedElements(view) })
 	steps := 0
 	for job := range view.ScanEndedJobs(fromID) {
 		end := job.Status.EndTime.AsTime()
@@ -125,6 +127,9 @@ func selectJobs(view *fsm.View, now time.Time, fromID uint32) (ids []uint32, nex
 			continue
 		}
 		if !end.Before(latest) && isNeededInState(view, job) {
+			continue
+		}
+		if hasElementOutputs(job) && awaited()[job.Id] {
 			continue
 		}
 		if len(ids) == fsm.MaxBatchJobs || steps >= maxBatchSteps {
@@ -142,9 +147,29 @@ func selectJobs(view *fsm.View, now time.Time, fromID uint32) (ids []uint32, nex
 func isNeededInState(view *fsm.View, job *apiv1.Job) bool {
 	// Apply decides by ledgers who wrote a checkpoint that a later job finds.
 	hasLedger := len(view.Ledger(job.Id)) > 0
-	// An element that depends on this one by aftercorr gets the outputs only when it is placed.
-	hasElementOutputs := job.Status.ArrayJobId != 0 && job.Status.OutputsBlob != ""
-	return hasLedger || hasElementOutputs || (job.Spec.Requeue && isTooLargeToRecall(view, job))
+	return hasLedger || hasElementOutputs(job) || (job.Spec.Requeue && isTooLargeToRecall(view, job))
+}
+
+// hasElementOutputs reports whether a job has outputs that an element with aftercorr may get only when it is placed.
+func hasElementOutputs(job *apiv1.Job) bool {
+	return job.Status.ArrayJobId != 0 && job.Status.OutputsBlob != ""
+}
+
+// findAwaitedElements returns the ids of the array elements on which a pending element depends by aftercorr. They stay whatever
+// their age, or that element would run without their outputs.
+func findAwaitedElements(view *fsm.View) map[uint32]bool {
+	awaited := map[uint32]bool{}
+	for job := range view.ScanPendingJobs() {
+		for _, d := range job.Spec.Dependencies {
+			if d.Kind != apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_CORRESPONDING || job.Status.ArrayJobId == 0 {
+				continue
+			}
+			for _, element := range view.ElementRecords(d.JobId, state.Elements(job), false) {
+				awaited[element.Id] = true
+			}
+		}
+	}
+	return awaited
 }
 
 func isTooLargeToRecall(view *fsm.View, job *apiv1.Job) bool {
