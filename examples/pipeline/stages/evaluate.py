@@ -15,4 +15,4 @@ with open(inputs["test_data"]) as file:
 
 squares = [(model["slope"] * x + model["intercept"] - y) ** 2 for x, y in samples]
 error = math.sqrt(sum(squares) / len(squares))
-subprocess.run(["muster", "output", "set", f"rmse={error:.3f}"], check=True)
+subprocess.run(["muster", "output", "set", f"rmse:={error:.3f}"], check=True)
