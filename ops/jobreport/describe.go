@@ -4,10 +4,29 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
+	"github.com/muster-hpc/muster/proto/suspension"
 )
+
+// StepTime writes for how long a step has run, as sacct counts it; empty if it has not started.
+func StepTime(s *apiv1.Step, attempts []*apiv1.Attempt, now time.Time, format func(time.Duration) string) string {
+	if s.StartTime == nil {
+		return ""
+	}
+	if s.EndTime != nil {
+		now = s.EndTime.AsTime()
+	}
+	var stopped *apiv1.Suspension
+	for _, a := range attempts {
+		if a.Number == s.Attempt && suspension.IsKnownOf(s, a.StartTime.AsTime()) {
+			stopped = a.Suspension
+		}
+	}
+	return format(max(0, suspension.Elapsed(s.StartTime.AsTime(), now, stopped)))
+}
 
 // StepEnd sums up the exits of a step that are not 0.
 func StepEnd(s *apiv1.Step) string {

@@ -38,6 +38,11 @@ func Elapsed(start, until time.Time, s *apiv1.Suspension) time.Duration {
 	return until.Sub(start) - Total(s, until)
 }
 
+// IsKnownOf reports whether a step was stopped for as long as its attempt. That is known only of a step that began with the attempt.
+func IsKnownOf(step *apiv1.Step, attemptStart time.Time) bool {
+	return step.GetStartTime().AsTime().Equal(attemptStart)
+}
+
 // LimitNotice returns the notice of an attempt's time limit, which holds from its time on. It is nil if the attempt gets none, or is
 // suspended.
 func LimitNotice(a *apiv1.Attempt) *apiv1.Notice {

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/suspension"
 )
 
 // line is a row: an allocation, an earlier attempt of it, or a step.
@@ -106,9 +107,9 @@ func (l *line) elapsed() int64 {
 	return max(0, int64((end.Sub(start)-l.suspended())/time.Second))
 }
 
-// suspended is for how long it stood still. Of steps that is known only of the one that began with its job.
+// suspended is for how long it stood still.
 func (l *line) suspended() time.Duration {
-	if l.Step != nil && !record.At(l.Step.GetStartTime()).Equal(l.Start()) {
+	if l.Step != nil && !suspension.IsKnownOf(l.Step, l.Start()) {
 		return 0
 	}
 	return l.Suspended()

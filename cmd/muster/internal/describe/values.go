@@ -17,18 +17,6 @@ func Timestamp(t *timestamppb.Timestamp) string {
 	return DateTime(t.AsTime())
 }
 
-// Elapsed writes the time from start to end, or to now if there is no end.
-func Elapsed(start, end *timestamppb.Timestamp, now time.Time) string {
-	if start == nil {
-		return ""
-	}
-	last := now
-	if end != nil && !end.AsTime().Before(start.AsTime()) {
-		last = end.AsTime()
-	}
-	return Duration(last.Sub(start.AsTime()))
-}
-
 // Duration writes a duration as Slurm does: M:SS, H:MM:SS, D-HH:MM:SS.
 func Duration(d time.Duration) string { return value.Elapsed(int64(max(d, 0) / time.Second)) }
 

@@ -153,7 +153,7 @@ func printJob(ctx context.Context, a *cli.App, c *client.Client, text string, id
 			Right: map[int]bool{1: true, 4: true, 6: true, 7: true}, Paint: cli.PaintStates(3)}
 		for _, s := range answer.Steps {
 			t.Add(describe.StepName(s), strconv.Itoa(int(s.Attempt)), s.Spec.GetName(), describe.StepState(s), strconv.Itoa(int(s.NumTasks)), s.NodeList,
-				describe.Elapsed(s.StartTime, s.EndTime, now), startSkew(s), jobreport.StepEnd(s))
+				jobreport.StepTime(s, answer.Attempts, now, describe.Duration), startSkew(s), jobreport.StepEnd(s))
 		}
 		fmt.Fprintln(a.Out)
 		t.Write(a.Out, a.Colour)
@@ -364,7 +364,10 @@ func printStep(ctx context.Context, a *cli.App, c *client.Client, text string, j
 	if err != nil {
 		return err
 	}
-	jobselect.LookUpAndWarnOfArray(ctx, a, c, text, job)
+	record, err := c.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: job})
+	if err == nil { // The step is shown without its job too.
+		jobselect.WarnOfArray(a, text, record.Job)
+	}
 	if a.JSON {
 		return a.PrintJSON(answer)
 	}
@@ -377,7 +380,7 @@ func printStep(ctx context.Context, a *cli.App, c *client.Client, text string, j
 	f.Add("Site options", "%s", value.SiteOptions(s.Spec.GetTaskOptions()))
 	f.Add("Started", "%s", describe.Timestamp(s.StartTime))
 	f.Add("Ended", "%s", describe.Timestamp(s.EndTime))
-	f.Add("Run time", "%s", describe.Elapsed(s.StartTime, s.EndTime, time.Now()))
+	f.Add("Run time", "%s", jobreport.StepTime(s, record.GetAttempts(), time.Now(), describe.Duration))
 	f.Add("Start skew", "%s", startSkew(s))
 	f.Add("End", "%s", jobreport.StepEnd(s))
 	f.Write(a.Out)

@@ -37,10 +37,7 @@ func (v *view) stepRow(step *apiv1.Step) g.Node {
 	case apiv1.StepState_STEP_STATE_CANCELLED:
 		tone = ui.Neutral
 	}
-	ran := ui.None
-	if step.StartTime != nil {
-		ran = ui.Duration(v.clock.OrNow(step.EndTime).Sub(step.StartTime.AsTime()))
-	}
+	ran := cmp.Or(jobreport.StepTime(step, v.Attempts, v.clock.Now, ui.Duration), ui.None)
 	return h.Tr(h.Td(ui.Link(v.outputLink(step, 0, false), stepWord(step.Id))), ui.TextCell(step.Spec.GetName()),
 		h.Td(ui.Badge(tone, ui.EnumWords(step.State.String(), "STEP_STATE_"))), ui.TextCell(ui.Number(step.NumTasks)), ui.TextCell(step.NodeList),
 		ui.TextCell(ran), ui.TextCell(cmp.Or(jobreport.StepEnd(step), step.ProgressMessage)))
