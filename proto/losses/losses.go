@@ -44,19 +44,25 @@ func RisePercent(before, loss float64) uint32 {
 }
 
 // A Series follows the losses of one training. The zero value is ready to use.
-type Series struct{ last float64 }
+type Series struct {
+	step uint64
+	last float64
+}
 
-// Next returns the range of a single loss, with its rise; nil if the loss is nil or not finite.
+// Next returns the range of a single loss, with its rise; nil if the loss is nil or not finite. Only a later step can have a rise:
+// the same step is another rank's, and an earlier one begins another training.
 func (s *Series) Next(step uint64, loss *float64) *apiv1.LossRange {
 	micros, femtos := Split(loss)
 	if micros == nil {
 		return nil
 	}
 	r := &apiv1.LossRange{LowestMicros: *micros, LowestFemtos: femtos, HighestMicros: *micros, HighestFemtos: femtos, HighestStep: step}
-	if percent := RisePercent(s.last, *loss); percent > 0 {
+	if percent := RisePercent(s.last, *loss); percent > 0 && step > s.step {
 		r.Rise = &apiv1.LossRise{Step: step, Percent: percent, LossMicros: *micros, LossFemtos: femtos}
 	}
-	s.last = *loss
+	if step != s.step {
+		s.step, s.last = step, *loss
+	}
 	return r
 }
 

@@ -18,17 +18,29 @@ func TestALossKeepsItsDigits(t *testing.T) {
 
 func TestARiseIsFoundBelowTheFirstLossesButNotInNoise(t *testing.T) {
 	for want, series := range map[uint64][]float64{
-		3: {10.2, 5, 2.5, 9, 2.4, 3.5},
-		2: {3e-7, 1e-7, 2e-7},
+		4: {10.2, 5, 2.5, 9, 2.4, 3.5},
+		3: {3e-7, 1e-7, 2e-7},
 		0: {2, 2.001, 2, 2.3, -0.1, 0.1},
 	} {
 		var s Series
 		var all *apiv1.LossRange
 		for step, loss := range series {
-			all = Join(all, s.Next(uint64(step), &loss))
+			all = Join(all, s.Next(uint64(step+1), &loss))
 		}
 		if got := all.Rise.GetStep(); got != want {
 			t.Errorf("%v rises most at %d, want %d", series, got, want)
+		}
+	}
+}
+
+func TestAnotherRankOrTrainingIsNoRise(t *testing.T) {
+	var s Series
+	for _, line := range []struct {
+		step uint64
+		loss float64
+	}{{7, 3}, {7, 1}, {8, 3}, {8, 9}, {1, 10}, {2, 10}} {
+		if rise := s.Next(line.step, &line.loss).Rise; rise != nil {
+			t.Errorf("%v is taken for the rise %v", line, rise)
 		}
 	}
 }

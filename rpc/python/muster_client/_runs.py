@@ -110,13 +110,17 @@ def read_finding(message: Message) -> Finding:
     )
 
 
+def read_loss(message: Message, name: str) -> float:
+    return message.read(name + "Micros", int) / 1e6 + message.read(name + "Femtos", int) / 1e15
+
+
 def read_sample(message: Message) -> Sample:
     time, step = message.time("time"), message.read("step", int)
-    loss = message.read("lossMicros", int) / 1e6 if "lossMicros" in message.fields else None
+    loss = read_loss(message, "loss") if "lossMicros" in message.fields else None
     if "lossRange" not in message.fields:
         return Sample(time, step, loss, lowest_loss=loss, highest_loss=loss, highest_loss_step=step)
     extremes = message.child("lossRange")
-    lowest, highest = extremes.read("lowestMicros", int) / 1e6, extremes.read("highestMicros", int) / 1e6
+    lowest, highest = read_loss(extremes, "lowest"), read_loss(extremes, "highest")
     return Sample(time, step, loss, lowest, highest, extremes.read("highestStep", int))
 
 
