@@ -289,6 +289,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	a, e = m.adoptDivergence(a, e)
 	e = m.doubtSuccess(a, m.doubtEnding(a, e))
 	a, e = m.doubtWeights(a, e)
+	a, e = m.doubtLosses(a, e)
 	a, e = m.doubtEvaluation(a, e)
 	e = m.weighInfrastructureFaults(a, e)
 	e = endAtCap(&m.s.View, m.reservations.Book(&m.s.View), a, e)

@@ -157,6 +157,26 @@ func (m *Machine) doubtWeights(a *apiv1.Attempt, e ending) (*apiv1.Attempt, endi
 	return a, e
 }
 
+// doubtLosses turns an attempt's success into a failure if it has only continued another job's divergence.
+func (m *Machine) doubtLosses(a *apiv1.Attempt, e ending) (*apiv1.Attempt, ending) {
+	if e.class != apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED {
+		return a, e
+	}
+	bad := resumes.JudgeInheritedDivergence(&m.s.View, a)
+	if bad == nil {
+		return a, e
+	}
+	a, mayFail := permit.Action(m.tx(), a, policy.LoadedBadSave, bad.Message)
+	if !mayFail {
+		return a, e
+	}
+	if a.Resume == nil { // The diagnosis then holds the job, because every restart would load that save.
+		a = m.warn(a, apiv1.AttemptWarning_KIND_RESUMED_LATER, bad.Message)
+	}
+	e.class, e.sentence, e.exit = classUserCode, bad.Message, exit{code: 1}
+	return m.changeAttempt(a, func(a *apiv1.Attempt) { a.BadOutput = bad }), e
+}
+
 func describeDivergence(c *apiv1.Checkpoint) string {
 	if c.Step == 0 {
 		return "the training has diverged: its checkpoint has NaN weights"

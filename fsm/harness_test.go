@@ -271,6 +271,8 @@ func (r *rig) report(node, job uint32, fence *apiv1.Fence, event any) *logv1.Res
 		line.Event = &logv1.TaskReport_LocalReplicated{LocalReplicated: e}
 	case *apiv1.AttemptWarning:
 		line.Event = &logv1.TaskReport_Warning{Warning: e}
+	case *logv1.TaskReport_UnusedCheckpointStep:
+		line.Event = e
 	case *apiv1.TrainingEnd:
 		line.Event = &logv1.TaskReport_TrainingEnd{TrainingEnd: e}
 	case *apiv1.BadOutput:

@@ -209,6 +209,65 @@ func TestARestartThatPrintsOnlyNaNIsHeldWithoutAGlobalStep(t *testing.T) {
 	}
 }
 
+func printOnlyNaN(s *scriptRun, from uint64) {
+	s.logSteps(from, from+1)
+	s.tell(&apiv1.AttemptWarning{Kind: apiv1.AttemptWarning_KIND_LIKELY_DIVERGED, Message: "NaN"})
+}
+
+func TestASecondSubmissionDoesNotCompleteFromAnOlderSaveWithNaN(t *testing.T) {
+	heal := func(s *scriptRun) { s.tell(&logv1.Progressed{Step: 39, HasTrained: true, LossMicros: new(int64(2e6))}) }
+	saveAndGoOn := func(weights func(*apiv1.Checkpoint)) func(*scriptRun) {
+		return func(s *scriptRun) {
+			s.findDeclared("/out/step-40", 40, weights)
+			s.tell(&logv1.Progressed{Step: 41, HasTrained: true})
+		}
+	}
+	for name, c := range map[string]struct {
+		script string
+		first  uint64
+		then   func(*scriptRun)
+		isHeld bool
+	}{
+		"it exits with 0":        {"train", 31, func(*scriptRun) {}, true},
+		"it saves":               {"train", 31, saveAndGoOn(func(*apiv1.Checkpoint) {}), true},
+		"its weights are finite": {"train", 31, saveAndGoOn(asFinite), false},
+		"a first loss comes":     {"train", 31, heal, false},
+		"it has begun anew":      {"train", 1, func(*scriptRun) {}, false},
+		"it is one trial":        {sweepText, 31, func(*scriptRun) {}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startText(t, c.script)
+			s.tell(&logv1.TaskReport_UnusedCheckpointStep{UnusedCheckpointStep: 30})
+			printOnlyNaN(s, c.first)
+			s.expectHold("")
+			c.then(s)
+			if s.isKilled() != (name == "it saves") {
+				t.Errorf("the attempt is %s", text(s.attempt()))
+			}
+			if s.exitScript(0); s.isHeld() != c.isHeld || !c.isHeld && s.status(s.job).State != jobCompleted {
+				t.Errorf("the job is %s", text(s.status(s.job)))
+			}
+		})
+	}
+}
+
+func TestAContinuedRunThatPrintsOnlyNaNIsHeld(t *testing.T) {
+	first := startScript(t, level.Max, func(spec *apiv1.JobSpec) { spec.Recovery = nil })
+	first.save("/out", 20, 30)
+	first.exitScript(0)
+	s := first.submitScript(func(spec *apiv1.JobSpec) { spec.Checkpoint.FromJobId = first.job })
+	for range 6 {
+		printOnlyNaN(s, 31)
+		if s.exitScript(0); s.isHeld() || s.status(s.job).State != jobPending {
+			break
+		}
+		s.begin()
+	}
+	if !s.isHeld() {
+		t.Errorf("the job is %s", text(s.status(s.job)))
+	}
+}
+
 func TestAJobWhoseSavesAreOutOfSightIsHeldOnlyIfItStartsOver(t *testing.T) {
 	upload := func(s *scriptRun) {
 		s.findDeclared("/out/step-20", 20, func(*apiv1.Checkpoint) {})

@@ -64,7 +64,6 @@ func JudgeLastingDivergence(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
 // hasBegunWithNaNSinceDivergence needs no steps. The attempt that diverged must have begun with a finite loss, which shows that
 // this program does not print NaN at every start.
 func hasBegunWithNaNSinceDivergence(v *state.View, a *apiv1.Attempt) bool {
-	hasLoss := func(s *apiv1.ProgressSample) bool { return s.LossMicros != nil }
 	if a.Progress == nil { // A warning may come before the report of the finite losses that preceded its line.
 		return false
 	}
@@ -76,6 +75,8 @@ func hasBegunWithNaNSinceDivergence(v *state.View, a *apiv1.Attempt) bool {
 	}
 	return false
 }
+
+func hasLoss(s *apiv1.ProgressSample) bool { return s.LossMicros != nil }
 
 // findGoodStepOfDivergence returns 0 unless an earlier attempt has diverged, and none has had a sound loss since.
 func findGoodStepOfDivergence(v *state.View, a *apiv1.Attempt) uint64 {
