@@ -39,6 +39,7 @@ func (a *Agent) findFirstError(ctx context.Context, s *step) firsterror.Result {
 		Settings: settings, Recovery: spec.GetRecovery(), HasSucceeded: !slices.ContainsFunc(final.GetTasks(), hasBadExit),
 		LeavesSharedFiles: !hasFirstRank(order),
 	}
+	scopes := a.watcher.TakeErrorScopes(hook.Name(s.key.job, order.GetFence()), s.id)
 	isWanted := !ended.HasSucceeded || policy.Applies(spec)
 	if !isWanted || dir == "" || order.GetFeatureLevel() < firstErrorsLevel {
 		return firsterror.Result{}
@@ -50,6 +51,10 @@ func (a *Agent) findFirstError(ctx context.Context, s *step) firsterror.Result {
 	}
 	ended.Files = outputFilesOf(order, files, final, dir, owner)
 	ended.Files = append(ended.Files, a.listFoundFiles(s, order, final, owner)...)
+	for i, file := range ended.Files {
+		scope := scopes[file.Path]
+		ended.Files[i].From, ended.Files[i].IsShared = max(file.From, scope.From), scope.IsShared
+	}
 	found := a.firstErrors.Find(ctx, ended)
 	if found.Error != nil && order.GetFeatureLevel() < finishedRunsLevel {
 		found.Error.EndsOutput = false

@@ -9,10 +9,40 @@ import (
 const lastRankDiverges = `#!/bin/sh
 if [ ${SLURM_PROCID:-0} = $((${SLURM_STEP_NUM_TASKS:-1} - 1)) ]; then
 	for step in 1 2 3; do echo "iter $step: loss 2.5"; done
-	for step in 4 5 6 7 8; do echo "iter $step: loss nan"; done
+	for step in 4 5 6 7 8; do echo "iter $step: loss nan"; sleep 1; done
 fi
 sleep 600
 `
+
+func TestOtherRunsLinesLeaveASoundTrainingAlone(t *testing.T) {
+	s := startSite(t, 4)
+	s.Script("train", `#!/bin/sh
+for step in $(seq 20); do echo "step: $step  loss: 2.5"; sleep 0.3; done
+`)
+	s.Script("diverge", `#!/bin/sh
+for step in $(seq 100 3000); do echo "step: $step  loss: nan"; sleep 0.1; done
+`)
+	s.Script("old.log", `step: 6  loss: 2.5
+step: 7  loss: nan
+step: 8  loss: nan
+Traceback (most recent call last):
+  File "train.py", line 4, in <module>
+RuntimeError: CUDA error: uncorrectable ECC error encountered
+`)
+	neighbour := s.submit("./diverge", "-o", "train.log")
+	s.await(neighbour, func() string { return s.read("train.log") }, "nan")
+	var sound []string
+	for _, script := range []string{"cat old.log; sleep 3; ./train", "./train | tee -a train.log", "./train >> train.log"} {
+		sound = append(sound, s.submit(script, "--auto-resume"))
+	}
+	sound = append(sound, s.submit("./train", "--auto-resume", "-o", "train.log"))
+	for _, id := range sound {
+		s.await(id, s.output("sacct", "-XnP", "-oState,Restarts", "-j", id), "COMPLETED|0")
+		if report := s.output("muster", "postmortem", id)(); strings.Contains(report, "ECC") || strings.Contains(report, "diverged") {
+			t.Error(report)
+		}
+	}
+}
 
 func TestOutputIsReadWhereverItGoes(t *testing.T) {
 	s := startSite(t, 5)

@@ -218,7 +218,7 @@ func heartbeatAndRequeue(t *testing.T, s *site, user *account) {
 
 func logInside(t *testing.T, s *site, user *account) {
 	image := s.squash(t, markedRoot(t, "log"), "log.sqsh")
-	const script = `exec >/tmp/train.log; echo "step: 7  loss: 2.5"; echo "step: 8  loss: nan"; echo "step: 9  loss: nan"; sleep 600`
+	const script = `exec >/tmp/train.log; echo "step: 7  loss: 2.5"; for i in 8 9 10 11; do echo "step: $i  loss: nan"; sleep 2; done; sleep 600`
 	for _, option := range []string{"--no-container-remap-root", "--container-remap-root"} {
 		job := user.must(`sbatch --parsable --progress-pattern=auto --container-image=$1 $2 --wrap "$3"`, image, option, script)
 		user.waitFor("good step was 7", "muster postmortem "+job+" | grep -o 'good step was 7' | head -1")

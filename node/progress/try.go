@@ -76,11 +76,12 @@ type trial struct {
 	LogSummary
 	scanner      *trainlog.Scanner
 	lastStepLine int
-	// mayBeQuoted is set while Failure is a NaN that no sound loss has come before.
-	mayBeQuoted bool
 }
 
 func (t *trial) scan(line []byte) {
+	if trainlog.IsShellTrace(line) {
+		return
+	}
 	t.scanner.MatchFailure(line)
 	t.scanner.Scan(line, time.Now())
 	s := t.scanner.Summarize()
@@ -98,9 +99,6 @@ func (t *trial) scan(line []byte) {
 	if s.Warning != "" && !slices.Contains(t.Warnings, s.Warning) {
 		t.Warnings = append(t.Warnings, s.Warning)
 	}
-	if isSound := !t.scanner.Good().Time.IsZero(); t.mayBeQuoted && (isSound || s.Match != nil) {
-		t.Failure, t.FailureLine, t.mayBeQuoted = nil, 0, false
-	}
 	t.noteFailure(s.Match, t.Lines, true)
 	t.noteFailure(s.Failure, t.Lines, false)
 }
@@ -109,6 +107,6 @@ func (t *trial) scan(line []byte) {
 func (t *trial) noteFailure(f *trainlog.Failure, line int, isFailureLine bool) {
 	if f != nil && t.Failure == nil {
 		t.Failure = &apiv1.BadOutput{GoodStep: f.Good.Step, Message: f.Message, IsFailureLine: isFailureLine}
-		t.FailureLine, t.mayBeQuoted = line, f.MayBeQuoted
+		t.FailureLine = line
 	}
 }

@@ -33,6 +33,8 @@ type File struct {
 	IsLocal bool
 	// IsPresumed is set if IsLocal only means that no other node was seen to write it.
 	IsPresumed bool
+	// IsShared is set if another job seems to write it too. Its errors may then explain a failure, but prove none.
+	IsShared bool
 	// HasFailed is set if its task has failed by itself, and FailedFirst if that was the first on this node.
 	HasFailed, FailedFirst bool
 }
@@ -149,6 +151,10 @@ type search struct {
 
 // readFile adds the errors of a file, unless it cannot read all of the crash. The rest would show a bystander.
 func (s *search) readFile(ctx context.Context, file File, tailBytes int64) error {
+	if file.IsShared && s.step.HasSucceeded {
+		return nil
+	}
+	file.IsLocal = file.IsLocal && !file.IsShared
 	w, open := &window{File: file, rules: s.rules}, s.finder.open
 	if open == nil {
 		open = func(path string) (logFile, error) { return rights.OpenRegular(path) }

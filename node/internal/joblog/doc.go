@@ -8,6 +8,8 @@
 // Invariants:
 //   - Files other than the agent's own spools are read with the user's rights.
 //   - What a file held before the attempt wrote to it never counts, and what an earlier agent has read is no progress.
+//   - Nor does what other jobs are seen to write to it (sharing.go). An older log that the job prints is no failure
+//     (older_logs.go).
 //   - A round has a budget of time, and one chunk of one file is in memory. The user is told of output that is not read.
 //   - A divergence is reported once, however many files show it (failures.go). Reading goes on after it.
 //   - Each round makes at most one report of progress, and no line of output leaves the package.

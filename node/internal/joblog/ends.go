@@ -19,7 +19,7 @@ func (r *reporter) reportEnd(ctx context.Context, sources []*file, step uint32, 
 		if extent, hasTrained := f.scanner.TakeExtent(); hasTrained {
 			extents = append(extents, extent)
 		}
-		isRead = isRead && f.failures == 0 && (f.found == nil || f.found.sharedFor == 0)
+		isRead = isRead && f.failures == 0 && !f.sharing.isOn()
 	}
 	if len(extents) == 0 {
 		return

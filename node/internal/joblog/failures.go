@@ -20,7 +20,7 @@ const matchPause = time.Minute
 
 // provesFailure allows for another job's NaN among the sound lines of a file to which both append.
 func (s reading) provesFailure() bool {
-	mayBeShared := s.file.found != nil && s.file.found.keepsContent
+	mayBeShared := s.file.MayBeShared || s.file.found != nil && s.file.found.keepsContent
 	return s.Failure != nil && !(mayBeShared && s.Failure.IsContradicted)
 }
 
@@ -40,7 +40,7 @@ func (r *reporter) reportFailures(ctx context.Context, all []reading) (hasFailed
 		failures, r.matchedAt = append(failures, r.describeFailure(matched.file, matched.Match, true)), time.Now()
 	}
 	if diverged.Failure != nil {
-		failures, r.doubt.held = append(failures, r.describeFailure(diverged.file, diverged.Failure, false)), reading{}
+		failures = append(failures, r.describeFailure(diverged.file, diverged.Failure, false))
 		muteCopies(diverged, all)
 	}
 	if len(failures) == 0 {
@@ -82,6 +82,9 @@ func (r *reporter) beginStep(sources []*file, step uint32) {
 		if f.step() == step || f.isScripts() || f.isDone {
 			f.scanner.NoteNextTraining()
 			f.errorTime = time.Time{}
+		}
+		if f.isScripts() && f.scanner.DismissBurst() {
+			f.errorsFrom = f.beforeTraining
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package joblog
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -20,6 +21,8 @@ const (
 	maxNamedFiles = 520
 	// maxFoundFiles bounds the descriptors that the agent holds for an attempt.
 	maxFoundFiles = 64
+	// burstTime is more than it takes to print a log, and less than the second pause between the rounds of a new step.
+	burstTime = firstInterval * 3 / 2
 )
 
 // identity tells files apart, whatever their names.
@@ -31,7 +34,8 @@ type file struct {
 	// id is zero until the file has been opened.
 	id identity
 	// found is nil for a file that is known by name.
-	found *foundFile
+	found   *foundFile
+	sharing sharing
 	// scanner is shared by a program's standard output and standard error.
 	scanner *trainlog.Scanner
 	// namedBy is the step of a file that is known by name. The progress file and the heartbeats serve every step, and
@@ -44,10 +48,14 @@ type file struct {
 	errors     *firsterror.Detector
 	errorTime  time.Time
 	errorRises int
+	// beforeTraining is how far the file had been read when the latest steps began. It becomes errorsFrom if they go on.
+	beforeTraining, errorsFrom int64
 
 	// start is where the attempt's output begins, and offset where the next line does. Both need isPlaced.
 	start, offset int64
 	isPlaced      bool
+	// backlogEnd is the size that the file had when reading fell behind.
+	backlogEnd int64
 	// replayUntil is how far an earlier agent has read.
 	replayUntil int64
 	// readAt is when the file was last read to its end, so the lines from offset on are no older. lastReadAt is the
@@ -73,6 +81,9 @@ func (f *file) step() uint32 {
 
 func (f *file) isScripts() bool { return f.step() == environ.BatchStep }
 
+// isOver reports whether the step that names a file has ended, and its last lines are read.
+func (f *file) isOver() bool { return f.hasEnded && f.isDone }
+
 // key names a file in the memory.
 func (f *file) key() string {
 	if f.found == nil {
@@ -86,6 +97,8 @@ type fileSet struct {
 	patterns trainlog.Patterns
 	recovery *apiv1.RecoveryPolicy
 	memory   memory
+	// burstTime is that of the files' scanners.
+	burstTime time.Duration
 	// heartbeats has only a scanner, and is not among all.
 	heartbeats *file
 	// all is in the order of addition, with a standard error before its standard output.
@@ -96,7 +109,7 @@ type fileSet struct {
 
 func newFileSet(patterns trainlog.Patterns, recovery *apiv1.RecoveryPolicy, m memory) fileSet {
 	heartbeats := &file{scanner: trainlog.NewScanner(trainlog.Patterns{}), namedBy: environ.BatchStep, isForAllSteps: true}
-	return fileSet{patterns: patterns, recovery: recovery, memory: m, heartbeats: heartbeats}
+	return fileSet{patterns: patterns, recovery: recovery, memory: m, burstTime: burstTime, heartbeats: heartbeats}
 }
 
 // add gives a file the scanner of its sibling, which may be nil.
@@ -105,6 +118,7 @@ func (s *fileSet) add(f, sibling *file) {
 		f.scanner = sibling.scanner
 	} else {
 		f.scanner = trainlog.NewScanner(s.patterns)
+		f.scanner.BurstTime = s.burstTime
 	}
 	f.readAt, f.errors = clustertime.Now(), firsterror.NewDetector(s.recovery)
 	s.memory.restore(f)
@@ -124,7 +138,8 @@ func (s *fileSet) takeNames(steps map[uint32][]Task, progressFile string) {
 		case source.Path == "" || source.Path == os.DevNull:
 		case named[source.Path] != nil:
 			if f := named[source.Path]; f.hasEnded {
-				f.hasEnded, f.namedBy = false, step
+				f.hasEnded = false
+				f.rename(step)
 			}
 		case len(named) == maxNamedFiles:
 			s.isFull = true
@@ -152,13 +167,17 @@ func (s *fileSet) find(id identity) *file {
 }
 
 // takeFindings takes in the result of a search.
-func (s *fileSet) takeFindings(findings []*finding) {
-	for _, n := range findings {
-		f := s.find(n.id)
-		switch {
+func (s *fileSet) takeFindings(result searchResult) {
+	for _, f := range s.all {
+		f.sharing.wasSearched = f.sharing.wasSearched || slices.Contains(result.steps, f.step())
+	}
+	for _, n := range result.findings {
+		switch f := cmp.Or(s.find(n.id), s.findByName(n)); {
 		case f != nil && f.found != nil:
 			f.reopen(n)
-		case f != nil || s.awaitsName(n):
+		case f != nil:
+			f.sharing.writers = n.writers
+		case s.isCopyOfOwnOutput(n):
 		case s.makeRoom():
 			s.addFinding(n)
 		default:
@@ -167,22 +186,32 @@ func (s *fileSet) takeFindings(findings []*finding) {
 	}
 }
 
-// awaitsName reports whether a finding is a named file that has not been opened yet.
-func (s *fileSet) awaitsName(n *finding) bool {
-	return slices.ContainsFunc(s.all, func(f *file) bool {
-		return f.found == nil && f.Path == n.path && (n.isOnHost || f.IsSpool)
-	})
+// findByName returns the named file that a finding is, although it has not been opened yet; otherwise nil.
+func (s *fileSet) findByName(n *finding) *file {
+	for _, f := range s.all {
+		if f.found == nil && f.Path == n.path && (n.isOnHost || f.IsSpool) {
+			return f
+		}
+	}
+	return nil
+}
+
+// isCopyOfOwnOutput reports whether all that the job writes to a finding is also in a file that no other job writes.
+func (s *fileSet) isCopyOfOwnOutput(n *finding) bool {
+	original := s.find(n.copyOf)
+	return original != nil && original.found == nil && !original.MayBeShared && !n.hasOwnLines
 }
 
 func (s *fileSet) addFinding(n *finding) {
 	f := &file{Source: Source{Path: n.path}, id: n.id, found: &foundFile{finding: *n, pin: new(pin)}, isPlaced: true}
+	f.sharing.writers = n.writers
 	// A task's file that the agent does not see under its name is in the attempt's private /tmp.
 	isPrivate := slices.ContainsFunc(s.all, func(f *file) bool { return f.found == nil && f.Path == n.path })
 	if isFresh := !n.keepsContent || n.created.After(s.memory.began) || isPrivate; !isFresh {
 		f.start, f.offset = n.size, n.size
 	}
 	s.add(f, s.find(n.stderr))
-	if f.start > 0 && f.found.findPosition() > 0 { // The program's first lines cannot be told from older ones.
+	if f.start > 0 && f.sharing.findPosition() > 0 { // The program's first lines cannot be told from older ones.
 		f.scanner.NoteGap()
 		f.found.hasMissedLines = f.replayUntil == 0 && n.modified.After(s.memory.began)
 	}
@@ -207,13 +236,13 @@ func (s *fileSet) makeRoom() bool {
 }
 
 func (s *fileSet) dropEnded() {
-	s.all = slices.DeleteFunc(s.all, func(f *file) bool { return f.hasEnded && f.isDone })
+	s.all = slices.DeleteFunc(s.all, (*file).isOver)
 }
 
 func (s *fileSet) listLogs() map[uint32][]Log {
 	logs := map[uint32][]Log{}
 	for _, f := range s.all {
-		if n := f.found; n != nil && n.isOnHost && !n.hasOtherWriters && n.sharedFor == 0 && !n.isBinary {
+		if n := f.found; n != nil && n.isOnHost && !f.sharing.hasOtherWriters && !f.sharing.isOn() && !n.isBinary {
 			logs[n.step] = append(logs[n.step], Log{f.Path, f.start})
 		}
 	}

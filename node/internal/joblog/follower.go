@@ -2,6 +2,7 @@ package joblog
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -40,6 +41,8 @@ type Config struct {
 	// chosen the lines, each one is then progress after the first step, so that an evaluation does not look like a hang.
 	IsSilenceFatal bool
 	IsFirstNode    bool
+	// IsRestart is set if the attempt's first steps may be compared with those of a checkpoint or of an earlier attempt.
+	IsRestart bool
 	// HadProgress is set if an earlier agent has seen progress, perhaps too far back in the output to be read again.
 	HadProgress bool
 
@@ -67,6 +70,8 @@ type Source struct {
 	Path string
 	// IsSpool marks a file in the agent's directory.
 	IsSpool bool
+	// MayBeShared is set if another job may have been given the same name.
+	MayBeShared bool
 }
 
 // Task names the files of one task.
@@ -104,6 +109,8 @@ type Follower struct {
 	nanLines int
 	// errorTime is when the latest uncaught error was read that its program has not got over; zero if there is none.
 	errorTime time.Time
+	trainings Trainings
+	scopes    map[uint32]map[string]Scope
 }
 
 // question asks Run for a round, after which it closes read.
@@ -124,6 +131,7 @@ func New(cfg Config) (*Follower, error) {
 	recovery := cfg.Spec.GetRecovery()
 	cfg.IsSilenceFatal = cfg.IsSilenceFatal && patterns.IsAuto()
 	f := &Follower{cfg: cfg, asked: make(chan question), done: make(chan struct{}), steps: map[uint32][]Task{}}
+	f.scopes = map[uint32]map[string]Scope{}
 	f.reporter = reporter{cfg: cfg, isMute: cfg.IsSilenceFatal && recovery.GetHang().GetProgressPattern() == ""}
 	f.files = newFileSet(patterns, recovery, memory{path: cfg.Memory, began: time.Now(), hadProgress: cfg.HadProgress})
 	f.SetLimits(recovery.GetPolicy().GetLimits())
@@ -250,7 +258,7 @@ func (f *Follower) runRound(ctx context.Context, q question) {
 	if q.catchesUp {
 		ended, f.ended = f.ended, nil
 	}
-	beats, nanLines := f.beats, f.nanLines
+	beats, nanLines, running := f.beats, f.nanLines, slices.Collect(maps.Keys(f.steps))
 	f.beats = nil
 	f.mu.Unlock()
 	if isAwaited := q.read != nil; readsFiles && f.cfg.Processes != nil && !isAwaited {
@@ -271,14 +279,16 @@ func (f *Follower) runRound(ctx context.Context, q question) {
 		return
 	}
 	f.reporter.reportRound(ctx, sources, f.reader.hasOutput, q.isLast)
+	f.reporter.noteTrainingSteps(f.files.all, running, len(beats) > 0)
 	for _, step := range ended {
 		f.reporter.reportEnd(ctx, sources, step, f.reader.budget > 0)
+		f.reporter.endTraining(f.files.all, step)
 	}
 	if q.begins != nil {
 		f.reporter.beginStep(sources, *q.begins)
 	}
 	f.mu.Lock()
-	f.logs, f.errorTime = f.files.listLogs(), f.files.findErrorTime()
+	f.publishKnowledge()
 	f.mu.Unlock()
 	f.files.dropEnded()
 	if ctx.Err() == nil { // Otherwise a failure may not have reached the journal, and the next agent must read it again.

@@ -26,6 +26,7 @@ type job struct {
 	events []string
 	bad    *apiv1.BadOutput
 	losses *apiv1.LossRange
+	finite *apiv1.FiniteLoss
 
 	isSilenceFatal  bool
 	progressPattern string
@@ -66,7 +67,7 @@ func (j *job) startAgent(failurePattern string) {
 				note("first ", step)
 			}
 		},
-		FiniteLoss: func(*apiv1.FiniteLoss) {},
+		FiniteLoss: func(loss *apiv1.FiniteLoss) { j.finite = loss },
 		Failed:     func(_ context.Context, bad *apiv1.BadOutput) { j.bad = bad; note("failed after ", bad.GoodStep) },
 		Ended:      func(_ context.Context, end *apiv1.TrainingEnd) { note("ended at ", end.Step, " of ", end.TotalSteps) },
 		Warn:       func(_ context.Context, w *apiv1.AttemptWarning) { note(w.Kind) },
@@ -78,7 +79,7 @@ func (j *job) startAgent(failurePattern string) {
 	if j.Follower != nil {
 		f.steps = j.steps
 	}
-	j.Follower = f
+	j.Follower, f.files.burstTime = f, 0 // The tests print a whole training at once.
 	f.files.memory.load()
 	j.Cleanup(f.files.release)
 }
@@ -98,13 +99,17 @@ func (j *job) name(name string) *os.File {
 	return j.open(name, os.O_APPEND)
 }
 
+func (j *job) asUser() *syscall.SysProcAttr {
+	if os.Geteuid() != 0 {
+		return nil
+	}
+	return &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: j.user.UID, Gid: j.user.GID}}
+}
+
 // spawn starts a process that shares the test's open files, so that the test can write for it.
 func (j *job) spawn(stdout *os.File, others ...*os.File) (kill func()) {
 	cmd := exec.Command("sleep", "600")
-	cmd.Stdout, cmd.ExtraFiles = stdout, others
-	if os.Geteuid() == 0 {
-		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: j.user.UID, Gid: j.user.GID}}
-	}
+	cmd.Stdout, cmd.ExtraFiles, cmd.SysProcAttr = stdout, others, j.asUser()
 	j.must(cmd.Start())
 	kill = func() { _, _ = cmd.Process.Kill(), cmd.Wait() }
 	j.Cleanup(kill)
@@ -269,7 +274,7 @@ func TestTheNextAgentDoesNotTakeASpoolForANewLog(t *testing.T) {
 	j := newJob(t)
 	j.must(os.Mkdir(j.path("step"), 0o700))
 	out := j.open("step/out", os.O_APPEND)
-	j.AddStep(0, []Task{{Stdout: Source{out.Name(), true}}})
+	j.AddStep(0, []Task{{Stdout: Source{Path: out.Name(), IsSpool: true}}})
 	j.expect("")
 	j.spawn(out)
 	train(out, 5, "1")
@@ -312,7 +317,7 @@ func TestTheLowestRanksAreReadAmongTooManyFiles(t *testing.T) {
 	j := newJob(t)
 	var tasks []Task
 	for rank := range maxNamedFiles + 1 {
-		tasks = append(tasks, Task{Stdout: Source{j.path(fmt.Sprint(rank)), true}})
+		tasks = append(tasks, Task{Stdout: Source{Path: j.path(fmt.Sprint(rank)), IsSpool: true}})
 	}
 	j.AddStep(0, tasks)
 	j.expect("KIND_UNREAD_OUTPUT")

@@ -58,9 +58,13 @@ type chunk struct {
 func (r *reader) read(ctx context.Context, f *file, isLast bool) error {
 	var err error
 	f.lastReadAt = f.readAt
-	if f.found != nil {
+	switch {
+	case f.found != nil:
 		err = r.readFound(ctx, f, isLast)
-	} else {
+	case f.MayBeShared:
+		err = r.readOwnOutput(ctx, f, isLast)
+		f.isDone = isLast
+	default:
 		err = r.readUntil(ctx, f, math.MaxInt64, isLast)
 		f.isDone = isLast
 	}
@@ -102,11 +106,14 @@ func (r *reader) readUntil(ctx context.Context, f *file, end int64, isLast bool)
 			f.found.isBinary = true
 			return nil
 		}
+		if f.offset >= f.backlogEnd { // However long it takes to read a burst, it has come at once.
+			f.scanner.NoteReading(now)
+		}
 		reachesEnd := f.offset+int64(len(c.data)) >= end
 		isScanned := r.scanLines(ctx, f, c.data, isLast && reachesEnd)
 		switch {
 		case isScanned && reachesEnd:
-			f.readAt = now
+			f.readAt, f.backlogEnd = now, 0
 			return nil
 		case !isScanned || len(c.data) < chunkBytes:
 			return f.fallBehind(end, isLast)
@@ -123,6 +130,8 @@ func (f *file) place(c chunk) (hasMoved bool) {
 		f.start, f.offset, f.isPlaced = c.size, c.size, true
 	case c.size < f.offset || isReplaced && f.start == 0: // A copy of a file would bring back what was before the start.
 		f.start, f.offset, f.replayUntil = 0, 0, 0
+		f.beforeTraining, f.errorsFrom, f.backlogEnd = 0, 0, 0
+		f.sharing.stalePosition = f.sharing.lastPosition
 	}
 	f.id, f.replayUntil = c.id, min(f.replayUntil, c.size)
 	f.offset = max(f.offset, f.replayUntil-chunkBytes)
@@ -131,6 +140,9 @@ func (f *file) place(c chunk) (hasMoved bool) {
 
 // fallBehind leaves the lines up to end for later rounds, unless they are too many.
 func (f *file) fallBehind(end int64, isLast bool) error {
+	if f.offset >= f.backlogEnd {
+		f.backlogEnd = end
+	}
 	if end-f.offset > maxLine { // The bars in a sibling get ahead.
 		f.scanner.NoteGap()
 	}
@@ -164,7 +176,7 @@ func (r *reader) scanLines(ctx context.Context, f *file, data []byte, isLast boo
 }
 
 func (r *reader) scanLine(f *file, line []byte) {
-	if line = trainlog.StripColours(line); len(line) == 0 {
+	if line = trainlog.StripColours(line); len(line) == 0 || trainlog.IsShellTrace(line) {
 		return
 	}
 	// A library's own log may quote the job's command line, and with it the pattern.

@@ -50,7 +50,7 @@ func (r *Redirections) Watch(
 			}
 			threads = userThreads{owner, make(chan func())}
 		}
-		for _, n := range s.run(ctx, threads, listProcesses) {
+		for _, n := range s.run(ctx, threads, listProcesses).findings {
 			r.add(n, began)
 		}
 		if hasProcesses.Load() {

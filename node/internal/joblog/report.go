@@ -19,12 +19,13 @@ type reporter struct {
 	// isMute withholds progress, which would start a fatal timeout, until release 0.10 would have seen some too.
 	// Otherwise an upgrade could end a job that has run for weeks at its next evaluation.
 	isMute bool
-	// first is the scanner that has shown the first progress; toldSteps counts its first steps that were reported.
-	first     *trainlog.Scanner
+	// first has shown the first progress; toldSteps counts its first steps that were reported.
+	first     *file
 	toldSteps int
+	// trainingSteps are the job steps whose own output or heartbeats have shown a training, the latest last.
+	trainingSteps []uint32
 	// last has shown the latest progress.
-	last  reading
-	doubt doubt
+	last reading
 	// matchedAt is when a match of the failure pattern was last reported.
 	matchedAt time.Time
 	// toldEnd is the last end of a training that was reported.
@@ -44,14 +45,8 @@ func (r *reporter) reportRound(ctx context.Context, sources []*file, hasOutput, 
 	files := sources[1:]
 	for i, f := range slices.Backward(sources) {
 		s := reading{f.scanner.Summarize(), f} // A shared scanner has nothing to say the second time.
-		if isOver := isLast || f.hasEnded && f.isDone; isOver && s.Failure == nil {
-			s.Failure = f.scanner.UnhealedNaN()
-		}
 		if isFile := i > 0; isFile && s.Losses != nil && f.scanner.HasTrained() {
 			r.cfg.Losses(s.Losses)
-		}
-		if r.doubt.hold(s) {
-			s.Summary = trainlog.Summary{Match: s.Match}
 		}
 		all = append(all, s)
 		switch isHeartbeats := i == 0; {
@@ -67,8 +62,11 @@ func (r *reporter) reportRound(ctx context.Context, sources []*file, hasOutput, 
 			warning = s.Warning
 		}
 	}
-	if held, isDue := r.doubt.settle(sources, isLast); isDue {
-		all, r.doubt.held = append(all, held), reading{}
+	dismissOlderLogs(all, files)
+	for i, s := range all {
+		if isOver := isLast || s.file.isOver(); isOver && s.Failure == nil {
+			all[i].Failure = s.file.scanner.UnhealedNaN()
+		}
 	}
 	if hasFailed := r.reportFailures(ctx, all); hasFailed {
 		warning = ""
@@ -78,6 +76,9 @@ func (r *reporter) reportRound(ctx context.Context, sources []*file, hasOutput, 
 	}
 	if r.cfg.IsFirstNode && slices.ContainsFunc(files, func(f *file) bool { return f.hasNamedFormat }) {
 		r.isMute = false
+	}
+	if !r.isMute {
+		r.reportFirstSteps(files)
 	}
 	isTimed := !r.isMute && slices.ContainsFunc(files, hasTrained)
 	switch {
@@ -92,7 +93,7 @@ func (r *reporter) reportRound(ctx context.Context, sources []*file, hasOutput, 
 func hasTrained(f *file) bool { return f.hasNamedFormat || f.scanner.HasTrained() }
 
 func (r *reporter) reportProgress(stepped []reading) {
-	best, finite, first := stepped[0], stepped[0], stepped[0].file.scanner
+	best, finite := stepped[0], stepped[0]
 	for _, s := range stepped {
 		if s.Step > best.Step || s.Step == best.Step && best.Loss == nil {
 			best = s
@@ -100,16 +101,6 @@ func (r *reporter) reportProgress(stepped []reading) {
 		if s.FiniteStep > finite.FiniteStep {
 			finite = s
 		}
-		if len(s.file.scanner.FirstSteps()) > len(first.FirstSteps()) {
-			first = s.file.scanner
-		}
-	}
-	if r.first == nil {
-		r.first = first
-	}
-	for _, step := range r.first.FirstSteps()[r.toldSteps:] {
-		r.cfg.Trained(step)
-		r.toldSteps++
 	}
 	isLateCopy := best.Step > 0 && best.Step == r.last.Step && best.Loss != nil && r.last.Loss != nil &&
 		*best.Loss == *r.last.Loss && best.file.scanner != r.last.file.scanner
@@ -123,7 +114,9 @@ func (r *reporter) reportProgress(stepped []reading) {
 }
 
 func (r *reporter) reportFiniteLoss(finite reading) {
-	if finite.FiniteStep > 0 {
+	// The losses of an older log would hide that a restart has resumed within a divergence.
+	mayBeOlder := r.cfg.IsRestart && finite.file.isScripts() && finite.file.scanner.IsInDoubt()
+	if finite.FiniteStep > 0 && !mayBeOlder {
 		r.cfg.FiniteLoss(&apiv1.FiniteLoss{Step: finite.FiniteStep, Time: timestamppb.New(clustertime.Now())})
 		for range min(finite.StepsWithoutLoss, 2) { // Two show that the losses have stopped.
 			r.cfg.Trained(0)

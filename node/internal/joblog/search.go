@@ -45,6 +45,15 @@ type finding struct {
 	isOutput bool
 	// stderr is the standard error of a process whose standard output this is; it may be zero.
 	stderr identity
+	// copyOf is the standard output of the tee that writes it; it may be zero. hasOwnLines is set if more than tee does.
+	copyOf      identity
+	hasOwnLines bool
+}
+
+// searchResult has the steps that ran during a search, and what their processes had open.
+type searchResult struct {
+	steps    []uint32
+	findings []*finding
 }
 
 // search finds the logs that a job's processes have open.
@@ -56,10 +65,10 @@ type search struct {
 }
 
 // run returns nothing if no search is due.
-func (s *search) run(ctx context.Context, user userThreads, processes func() map[uint32][]int) []*finding {
+func (s *search) run(ctx context.Context, user userThreads, processes func() map[uint32][]int) searchResult {
 	now := time.Now()
 	if now.Before(s.next) {
-		return nil
+		return searchResult{}
 	}
 	if earliest := now.Add(-searchCredit); s.next.Before(earliest) {
 		s.next = earliest
@@ -70,6 +79,7 @@ func (s *search) run(ctx context.Context, user userThreads, processes func() map
 		began := readThreadTime()
 		p := &pass{user: user, wantsStderr: s.wantsStderr, byName: map[mountedPath]*finding{}}
 		for step, pids := range processes() {
+			p.steps = append(p.steps, step)
 			for _, pid := range slices.Sorted(slices.Values(pids)) {
 				procowner.Do(pid, func() { p.searchProcess(step, pid) })
 			}
@@ -79,10 +89,10 @@ func (s *search) run(ctx context.Context, user userThreads, processes func() map
 	})
 	if err != nil {
 		s.next = now.Add(searchCredit)
-		return nil
+		return searchResult{}
 	}
 	s.next = s.next.Add(searchShare * p.cost)
-	return p.findings
+	return p.searchResult
 }
 
 func readThreadTime() time.Duration {
@@ -95,7 +105,7 @@ func readThreadTime() time.Duration {
 type pass struct {
 	user        userThreads
 	wantsStderr func(path string) bool
-	findings    []*finding
+	searchResult
 	// byName spares the file system a question for each process that has inherited a file. A value may be nil.
 	byName map[mountedPath]*finding
 	cost   time.Duration
@@ -126,7 +136,9 @@ func (p *pass) searchProcess(step uint32, pid int) {
 	}
 	numbers, _ := dir.Readdirnames(maxDescriptors)
 	command, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
+	isTee := string(command) == "tee\n"
 	var stderr identity
+	var copies []*finding
 	var buffer [unix.PathMax]byte
 	for _, number := range slices.Backward(numbers) {
 		length, err := unix.Readlinkat(int(dir.Fd()), number, buffer[:])
@@ -134,7 +146,7 @@ func (p *pass) searchProcess(step uint32, pid int) {
 			continue
 		}
 		path := string(buffer[:length])
-		isOutput := number == "1" || number == "2" || string(command) == "tee\n"
+		isOutput := number == "1" || number == "2" || isTee
 		if path == os.DevNull || !isOutput && !isNamedLikeLog(path) {
 			continue
 		}
@@ -143,11 +155,17 @@ func (p *pass) searchProcess(step uint32, pid int) {
 			continue
 		}
 		n.isOutput = n.isOutput || isOutput
-		switch number {
-		case "2":
+		n.hasOwnLines = n.hasOwnLines || !isTee
+		switch {
+		case number == "2":
 			stderr = n.id
-		case "1":
+		case number == "1":
 			n.stderr = stderr
+			for _, copied := range copies {
+				copied.copyOf = n.id
+			}
+		case isTee:
+			copies = append(copies, n)
 		}
 	}
 }

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"sync"
 	"sync/atomic"
 
+	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/internal/joblog"
 	"github.com/muster-hpc/muster/node/internal/usage"
@@ -85,7 +87,7 @@ func (w *Watcher) listFiles(record *nodev1.StepRecord) (id uint32, tasks []joblo
 		case isOneForAll && rank != 0: // One node is enough to read it.
 			return joblog.Source{}
 		}
-		return joblog.Source{Path: path}
+		return joblog.Source{Path: path, MayBeShared: readsEverywhere(order) && mayNameSharedFile(pattern, order, step)}
 	}
 	stdout := step.GetSpec().GetStdoutPath()
 	stderr := cmp.Or(step.GetSpec().GetStderrPath(), stdout)
@@ -98,22 +100,50 @@ func (w *Watcher) listFiles(record *nodev1.StepRecord) (id uint32, tasks []joblo
 	return step.GetId(), tasks
 }
 
+// ownFileLetters matches the letters of a filename pattern that stand for one job.
+var ownFileLetters = regexp.MustCompile(`%\d*[jJ]|%\d*A.*%\d*a`)
+
+// mayNameSharedFile reports whether the pattern of a step's output may give another job the same file. Without a pattern,
+// the step has the job's files, whose default names have its id.
+func mayNameSharedFile(pattern string, order *nodev1.DesiredAttempt, step *apiv1.Step) bool {
+	patterns := []string{pattern}
+	if spec := order.GetJob().GetSpec(); pattern == "" || step.GetId() == environ.BatchStep {
+		patterns = []string{spec.GetStdoutPath(), spec.GetStderrPath()}
+	}
+	return slices.ContainsFunc(patterns, func(p string) bool { return p != "" && !ownFileLetters.MatchString(p) })
+}
+
 func readsEverywhere(order *nodev1.DesiredAttempt) bool {
 	return order.GetFeatureLevel() >= outputEverywhereLevel
 }
 
 // listLogWriters returns the processes whose open files are searched for logs, by step. It leaves out the steps from
 // before an upgrade: a found log is read from its start, so a NaN of weeks ago would fail the job and discredit every
-// checkpoint since.
+// checkpoint since. Every running step has an entry.
 func (w *Watcher) listLogWriters(job uint32) map[uint32][]int {
 	predatesSearch := func(s usage.Step) bool { return s.FeatureLevel < outputEverywhereLevel }
-	return usage.ListProcesses(slices.DeleteFunc(w.cfg.Steps(job, nil), predatesSearch))
+	running := w.cfg.Steps(job, nil)
+	processes := usage.ListProcesses(slices.DeleteFunc(slices.Clone(running), predatesSearch))
+	for _, step := range running {
+		if processes[step.ID] == nil {
+			processes[step.ID] = []int{}
+		}
+	}
+	return processes
 }
 
 // FoundLogs returns the further logs that a step's processes have written on this node, if the job's output is read.
 func (w *Watcher) FoundLogs(attempt string, step uint32) []joblog.Log {
 	if follower := w.findFollower(attempt); follower != nil {
 		return follower.FoundLogs(step)
+	}
+	return nil
+}
+
+// TakeErrorScopes says, by path, which errors in an ended step's files can be its last. It answers once for each step.
+func (w *Watcher) TakeErrorScopes(attempt string, step uint32) map[string]joblog.Scope {
+	if follower := w.findFollower(attempt); follower != nil {
+		return follower.TakeScopes(step)
 	}
 	return nil
 }
@@ -193,6 +223,7 @@ func (w *Watcher) startFollower(ctx context.Context, name string, latest func() 
 		},
 		IsSilenceFatal: !readsEverywhere(order) || hang.GetTimeoutS() == 0 && !hang.GetNeedsTwoSignals(),
 		IsFirstNode:    order.GetNodeIndex() == 0,
+		IsRestart:      order.GetFence().GetAttempt() > 1 || job.GetSpec().GetCheckpoint().GetFromJobId() != 0 || order.GetResume() != nil,
 		HadProgress:    order.GetProgress().GetStep() > 0,
 	}
 	if readsEverywhere(order) {

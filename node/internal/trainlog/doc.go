@@ -3,7 +3,7 @@
 // A line is split into labelled numbers (fields.go), whose labels say which is the counter and which the loss
 // (entry.go). formats.go lists what some frameworks' lines mean beyond that. A Scanner joins what is spread over several
 // lines, follows the counters (series.go) up to their total (extent.go), and judges the losses (divergence.go). It takes
-// heartbeats like lines.
+// heartbeats like lines, and tells a running training from an older log that is printed (passage.go).
 //
 // Invariants:
 //   - A counter is compared with checkpoints only if it is known to be the global step. Otherwise time decides.

@@ -54,9 +54,11 @@ type counter struct {
 	isOfBar bool
 }
 
+// maxDisorder allows for the lines of several ranks, which arrive slightly out of order.
+const maxDisorder = 2
+
 // beginsAnew reports whether a count is too far below the last one to belong to the same loop.
 func beginsAnew(count, last uint64) bool {
-	const maxDisorder = 2 // Lines of several ranks arrive slightly out of order.
 	return count <= last/2 && count+maxDisorder < last
 }
 

@@ -100,7 +100,7 @@ func (s *Scanner) TakeExtent() (_ Extent, hasTrained bool) {
 	case x.mayBeFinished():
 		end.Step = x.total
 	}
-	if d := &s.divergence; d.symptom == nanLoss && d.hasFiniteLoss && !s.muting.isOn {
+	if d := &s.divergence; d.symptom == nanLoss && d.hasFiniteLoss && !s.muting.isOn && !s.endsInOlderLog() {
 		end.NaNLines = d.lines
 	}
 	return end, hasTrained

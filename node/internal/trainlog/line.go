@@ -18,6 +18,12 @@ func StripColours(line []byte) []byte {
 	return plain
 }
 
+// IsShellTrace reports whether a line without colours is a command that a shell has echoed under "set -x".
+func IsShellTrace(line []byte) bool {
+	command := bytes.TrimLeft(line, "+")
+	return len(command) < len(line) && bytes.HasPrefix(command, []byte(" "))
+}
+
 // FindStep reports whether a line by itself looks like a training step. The step is 0 if the line does not show it.
 func FindStep(line string) (step uint64, ok bool) {
 	e := new(Scanner).parse(strings.ToLower(string(StripColours([]byte(line)))), false)

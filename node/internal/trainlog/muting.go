@@ -25,7 +25,7 @@ func (m *muting) take(e entry, found symptom) {
 
 // Mute says that a divergence has been reported. No other is shown until the training has healed, or the next begins.
 func (s *Scanner) Mute(reported Failure) {
-	s.muting, s.firstNaN = muting{isOn: true, at: reported.at, hasShown: s.divergence.symptom != noSymptom}, nil
+	s.muting, s.unproven = muting{isOn: true, at: reported.at, hasShown: s.divergence.symptom != noSymptom}, nil
 }
 
 // IsMuted reports whether Mute is in effect.

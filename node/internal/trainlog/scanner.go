@@ -32,6 +32,8 @@ type Summary struct {
 	Warning string
 	// Failure is the first divergence, and Match the first line with the failure pattern. Both may be nil.
 	Failure, Match *Failure
+	// HasBegun is set if the first steps have come, or a counter has gone back.
+	HasBegun bool
 }
 
 // Failure is a sure divergence, or a match of the failure pattern.
@@ -44,8 +46,6 @@ type Failure struct {
 	at position
 	// IsContradicted is set if a sound loss has followed a divergence.
 	IsContradicted bool
-	// MayBeQuoted is set for the first divergence if no sound loss has come before, so it may be from an older log.
-	MayBeQuoted bool
 }
 
 // Good is the last point at which a training was sound. The zero value says that there was none.
@@ -59,6 +59,8 @@ type Good struct {
 type Scanner struct {
 	// NaNLines is PolicyLimits.nan_lines. It may be changed between lines.
 	NaNLines int
+	// BurstTime is the longest that it takes to print an older log. If it is zero, no line is doubted (passage.go).
+	BurstTime time.Duration
 
 	patterns Patterns
 	// fields is reused for every line.
@@ -78,15 +80,17 @@ type Scanner struct {
 	divergence divergence
 	muting     muting
 	extent     extent
+	passage    passage
+	// readAt is when the present lines were found.
+	readAt time.Time
 	// toldTotal is the last total of a heartbeat. hasNewTotal is set until a step has come with it or after it.
 	toldTotal    uint64
 	hasNewTotal  bool
 	rises        int
 	bestLossKind lossKind
 	hasTrained   bool
-	hasDiverged  bool
-	// firstNaN is the failure that the last loss shows if no sound one follows; nil if that loss was sound.
-	firstNaN   *Failure
+	// unproven is the failure that the last losses show if no sound one follows; nil if the last was sound.
+	unproven   *suspicion
 	endsInStep bool
 	good       Good
 	// lastLossStep is the global step of the last finite loss.
@@ -125,9 +129,6 @@ func (s *Scanner) EndsInStep() bool { return s.endsInStep }
 // WasNamedFormat reports whether the last line was a step of a framework that --progress-pattern can name. NeMo counts
 // as Megatron-LM.
 func (s *Scanner) WasNamedFormat() bool { return patternNames[s.lastFormat] || s.lastFormat == "nemo" }
-
-// UnhealedNaN is for a program that has ended. It returns the failure if its last loss was a single NaN; otherwise nil.
-func (s *Scanner) UnhealedNaN() *Failure { return s.firstNaN }
 
 // FirstSteps returns up to two global steps with which the training has begun; none if its beginning was not seen.
 func (s *Scanner) FirstSteps() []uint64 { return s.firstSteps }
@@ -223,6 +224,7 @@ type Beat struct {
 
 // Hear takes in a heartbeat as if it were a line that matches the job's own pattern.
 func (s *Scanner) Hear(b Beat) {
+	s.NoteReading(b.Time)
 	e := entry{counter: s.series[countsGlobalSteps].last, format: ownFormat}
 	if b.Step > 0 && beginsAnew(b.Step, e.count) && !s.hasNewTotal {
 		s.toldTotal = 0 // It was another training's.
@@ -376,9 +378,10 @@ func (s *Scanner) noteOther(e entry) {
 // takeStep takes in a line of the training.
 func (s *Scanner) takeStep(e entry, printed time.Time) {
 	s.lastFormat, s.endsInStep = e.format.name, true
+	s.followPassage(e, printed)
 	series := &s.series[e.kind]
 	if s.good.Time.IsZero() && e.isFatalNaN() && !e.mayRestartWithEpoch() {
-		s.judgeLoss(e, series, printed) // If the line is quoted, its step must not count as the training's first.
+		s.judgeLoss(e, series, printed) // The line may be the end of an older log, so its step is not the training's first.
 		return
 	}
 	before := series.globalStep()
@@ -419,21 +422,23 @@ func (s *Scanner) judgeLoss(e entry, series *series, printed time.Time) {
 	d.take(e)
 	s.muting.take(e, d.symptom)
 	isSure := d.isSure(e, series.isWithinEpoch(), s.NaNLines)
-	// A program may skip a bad batch, so a training that was sound gets until its next line.
-	mayHeal := d.symptom == nanLoss && d.lines == 1 && !s.good.Time.IsZero() && s.NaNLines == 0
+	// A program may skip a bad batch, so a training gets until its next line.
+	mayHeal := d.symptom == nanLoss && d.lines == 1 && s.NaNLines == 0
+	mayBeQuoted := s.IsInDoubt() && !s.hasSuspicionGrown()
+	failure := Failure{Message: symptoms[d.symptom].message, Good: s.good, at: e.position}
 	switch {
 	case s.muting.isOn:
-	case isSure && mayHeal:
-		s.firstNaN = &Failure{Message: symptoms[d.symptom].message, Good: s.good, at: e.position}
-		s.summary.Warning = cmp.Or(s.summary.Warning, d.describeSuspicion(e))
+	case isSure && !mayHeal && !mayBeQuoted:
+		s.unproven = nil
+		s.summary.Failure = cmp.Or(s.summary.Failure, new(failure))
+		s.summary.Failure.IsContradicted, s.summary.Failure.IsOver = false, false
 	case isSure:
-		s.firstNaN = nil
-		mayBeQuoted := s.good.Time.IsZero() && !s.hasDiverged && d.symptom == nanLoss
-		failure := &Failure{Message: symptoms[d.symptom].message, Good: s.good, MayBeQuoted: mayBeQuoted, at: e.position}
-		s.summary.Failure = cmp.Or(s.summary.Failure, failure)
-		s.summary.Failure.IsContradicted, s.summary.Failure.IsOver, s.hasDiverged = false, false, true
-	case series.isTraining && s.summary.Warning == "":
-		s.summary.Warning = d.describeSuspicion(e)
+		s.suspect(failure)
+		fallthrough
+	default:
+		if (isSure || series.isTraining) && !mayBeQuoted && s.summary.Warning == "" {
+			s.summary.Warning = d.describeSuspicion(e)
+		}
 	}
 	if e.lossKind != noLoss && isFinite(e.loss) && d.symptom != hiddenNaN {
 		s.takeFiniteLoss(e, series, printed)
@@ -454,12 +459,9 @@ func (s *Scanner) takeFiniteLoss(e entry, series *series, printed time.Time) {
 	if s.divergence.symptom != noSymptom {
 		return
 	}
-	s.good, s.firstNaN = Good{step, printed}, nil
+	s.good, s.unproven = Good{step, printed}, nil
 	if series.hasRestarted { // Checkpoints from before the restart may have any number.
 		s.good.Step = 0
-	}
-	if failure := s.summary.Failure; failure != nil && failure.MayBeQuoted {
-		s.summary.Failure = nil
 	}
 	if failure := s.summary.Failure; failure != nil {
 		failure.IsContradicted = true

@@ -160,7 +160,7 @@ func TestOnlyASureDivergenceFails(t *testing.T) {
 		"one of several terms":       {verl, steps(verl, 10, 40, "nan"), "warns"},
 		"a term without samples":     {verl, steps(verl, 10, 14, "nan"), ""},
 		"a term that is not used":    {"", steps(verl, 1, 40, "nan"), ""},
-		"a quoted NaN":               {"", steps(torchtitan, 70, 71, "nan") + steps(torchtitan, 1, 1, "2"), ""},
+		"a NaN in the first step":    {"", steps(torchtitan, 1, 1, "nan") + steps(torchtitan, 2, 2, "2"), ""},
 		"another loop":               {nanoGPT, steps("batch @ loss $", 1, 90, "nan"), "warns"},
 		"only a metric so far":       {"iter @ mse $", steps(nanoGPT, 10, 90, "nan"), "warns"},
 		"no loss yet":                {"", steps(nanoGPT, 1, 90, "nan"), "warns"},

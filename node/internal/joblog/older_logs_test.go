@@ -1,0 +1,182 @@
+package joblog
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/muster-hpc/muster/node/environ"
+)
+
+const traceback = "Traceback (most recent call last):\n  File \"t.py\", line 4, in <module>\nValueError: bad shape\n"
+
+// newRestart returns a restarted job and its script's output. Only the lines of one round count as a burst.
+func newRestart(t *testing.T) (*job, *os.File) {
+	j := newJob(t)
+	j.files.burstTime, j.reporter.cfg.IsRestart = time.Nanosecond, true
+	return j, j.begin(environ.BatchStep, "script")
+}
+
+// collect runs a round, and returns the events that have one of some beginnings.
+func (j *job) collect(q question, kinds ...string) []string {
+	j.events, j.search.next = nil, time.Time{}
+	j.runRound(j.Context(), q)
+	return slices.DeleteFunc(j.events, func(event string) bool {
+		return !slices.ContainsFunc(kinds, func(kind string) bool { return strings.HasPrefix(event, kind) })
+	})
+}
+
+func printSteps(f *os.File, format string, from, to int, loss string) {
+	for step := from; step <= to; step++ {
+		fmt.Fprintf(f, format+"\n", step, loss)
+	}
+}
+
+func TestAnOlderLogDoesNotSpeakForTheTrainingThatFollows(t *testing.T) {
+	for _, format := range []string{"step: %d  loss: %s", "step %d/500 | loss %s", `{"step": %d, "train/loss": %s}`} {
+		for _, place := range []string{"script", "srun", "own log"} {
+			for _, first := range []int{1, 21, 41} {
+				t.Run(fmt.Sprint(format, place, first), func(t *testing.T) {
+					j, script := newRestart(t)
+					var got []string
+					round := func() { got = append(got, j.collect(question{catchesUp: true}, "failed", "first", "KIND")...) }
+					printSteps(script, format, 1, 30, "2.5")
+					printSteps(script, format, 31, 40, "nan")
+					fmt.Fprint(script, traceback)
+					olderEnd, _ := script.Seek(0, 1)
+					round()
+					round()
+
+					outputs, want := []*os.File{script}, []string{fmt.Sprint("first ", first), fmt.Sprint("first ", first+1)}
+					switch place {
+					case "script":
+						want = nil
+					case "srun":
+						outputs = append(outputs, j.begin(0, "spool"))
+					case "own log":
+						outputs = []*os.File{j.open("train.log", 0)}
+						j.spawn(outputs[0])
+					}
+					for step := first; step < first+9; step += 3 {
+						for _, out := range outputs {
+							printSteps(out, strings.Replace(format, "/500", "", 1), step, step+2, "2.5")
+						}
+						round()
+					}
+					j.end(environ.BatchStep, "")
+					if !slices.Equal(got, want) {
+						t.Errorf("reported %q, want %q", got, want)
+					}
+					if from := j.TakeScopes(environ.BatchStep)[script.Name()].From; from < olderEnd {
+						t.Errorf("errors count from %d, but the older log ends at %d", from, olderEnd)
+					}
+				})
+			}
+		}
+	}
+}
+
+func TestADivergenceAndAnErrorAfterAnOlderLogCount(t *testing.T) {
+	j, script := newRestart(t)
+	trainSteps(script, 1, 30, "1")
+	diverge(script, 31)
+	if j.expectFailure(""); j.finite != nil {
+		t.Errorf("the older log shows a finite loss: %v", j.finite)
+	}
+	trainSteps(script, 21, 22, "1")
+	j.expectFailure("")
+	trainSteps(script, 23, 24, "1")
+	diverge(script, 25)
+	errorStart, _ := script.Seek(0, 1)
+	fmt.Fprint(script, traceback)
+	if j.expectFailure("failed after 24"); j.finite.GetStep() != 24 {
+		t.Errorf("the last finite loss is %v", j.finite)
+	}
+	j.end(environ.BatchStep, "")
+	if from := j.TakeScopes(environ.BatchStep)[script.Name()].From; from > errorStart {
+		t.Errorf("errors count from %d, but the training's begins at %d", from, errorStart)
+	}
+}
+
+func TestANaNInTheFirstBurstFailsIfItGoesOnOrItsProgramEnds(t *testing.T) {
+	beginWithNaN := func() (*job, *os.File) {
+		j, script := newRestart(t)
+		train(script, 5, "1")
+		diverge(script, 6)
+		j.expectFailure("")
+		return j, script
+	}
+	j, script := beginWithNaN()
+	train(script, 8, "nan")
+	j.expectFailure("failed after 5")
+
+	j, _ = beginWithNaN()
+	j.end(environ.BatchStep, "failed after 5")
+
+	t.Log("the lines of a slow rank do not hide it")
+	j, script = beginWithNaN()
+	for step, want := range []string{"", "failed after 5"} {
+		train(script, 1+step, "nan")
+		diverge(script, 20+2*step)
+		j.expectFailure(want)
+	}
+}
+
+func TestALogThatIsPrintedAgainOrAfterTheTrainingIsNoDivergence(t *testing.T) {
+	j, script := newRestart(t)
+	for step := 1; step <= 40; step += 10 {
+		trainSteps(script, step, step+9, "1")
+		j.expectFailure("")
+	}
+	for range 3 {
+		trainSteps(script, 25, 30, "1")
+		diverge(script, 31)
+		j.expectFailure("")
+	}
+	j.end(environ.BatchStep, "")
+}
+
+func TestALongerRunsNaNAfterTheLastStepIsNoDivergence(t *testing.T) {
+	j, script := newRestart(t)
+	for step := range 3 {
+		fmt.Fprintf(script, "iter %d/3: loss 2.5\n", step+1)
+		j.expectFailure("")
+	}
+	printSteps(script, "iter %d: loss %s", 900, 910, "nan")
+	j.expectFailure("")
+	if got := j.collect(question{catchesUp: true, isLast: true}, "failed"); len(got) > 0 {
+		t.Errorf("reported %q", got)
+	}
+}
+
+func TestAnEchoedCommandIsNeitherALossNorAFailureLine(t *testing.T) {
+	j := newJob(t)
+	out := j.name("out")
+	j.expect("")
+	fmt.Fprint(out, "+ grep -q FATAL old.log\n++ echo step: 5  loss: nan\n+ echo step: 6  loss: nan\n")
+	j.expectOf(question{catchesUp: true, isLast: true}, "")
+}
+
+func TestOnlyAStepWhoseOwnOutputShowsATrainingHasTrained(t *testing.T) {
+	j, script := newRestart(t)
+	server, trainer := j.begin(0, "server"), j.begin(1, "trainer")
+	for step := range 3 {
+		fmt.Fprintln(server, "GET /generate 200")
+		fmt.Fprintf(trainer, "step %d/3 loss 2.5\n", step+1)
+		j.expectFailure("")
+	}
+	j.end(1, "ended at 3 of 3")
+	for step := range 30 {
+		if got := j.Trainings(); !slices.Equal(got.Steps, []uint32{1}) || got.HasScriptFinished && step < 29 {
+			t.Fatalf("before step %d of the script: %+v", step+1, got)
+		}
+		fmt.Fprintf(script, "step %d/30 loss 2.5\n", step+1)
+		j.expectFailure("")
+	}
+	if !j.Trainings().HasScriptFinished {
+		t.Error("the script's training has not finished at its total")
+	}
+}
