@@ -55,6 +55,8 @@ type finding struct {
 	workerCode          uint32
 	// time is when it was written, at the latest.
 	time time.Time
+	// offset is the end of its line.
+	offset int64
 	position
 }
 
@@ -82,6 +84,7 @@ type scanner struct {
 	isSeen map[uint64]bool
 	// offset is the end of the current line.
 	offset int64
+	trace  trace
 }
 
 func newScanner(s *stream, givenRules []rule, offset int64) *scanner {
@@ -92,7 +95,12 @@ func newScanner(s *stream, givenRules []rule, offset int64) *scanner {
 
 // scanLine takes in the next line, with its end.
 func (sc *scanner) scanLine(line string) {
+	start := sc.offset
 	sc.offset += int64(len(line))
+	if from, isEchoed := sc.trace.follow(line, start); isEchoed {
+		sc.found = slices.DeleteFunc(sc.found, func(f *finding) bool { return f.offset > from })
+		return
+	}
 	// A finding must not keep the whole chunk in memory.
 	line = strings.Clone(strings.TrimRight(line[:min(len(line), maxLineBytes)], " \n"))
 	if strings.Contains(line, "\x1b") {
@@ -153,7 +161,7 @@ func (sc *scanner) readLine(line string) {
 	case strings.HasPrefix(message, "what():"): // C++ has terminated the process.
 		sc.readException(sc.newFinding(line, message), &traceback{isOpen: true})
 	case tb.isOpen && isIndented: // The source code of a frame may quote any error.
-	case startsWithAny(message, "frame #", "+ ", "++ ", "srun: ", "muster: ", "slurmstepd: "):
+	case startsWithAny(message, "frame #", "+", "# ", "srun: ", "muster: ", "slurmstepd: "):
 	default:
 		sc.readOtherLine(sc.newFinding(line, message))
 	}
@@ -187,7 +195,7 @@ var topFunctions = []string{"", "<module>", "_run_module_as_main", "_bootstrap",
 
 func (sc *scanner) newFinding(line, message string) *finding {
 	s := sc.stream
-	return &finding{stream: s, text: line, message: message, time: s.timeAt(sc.offset), position: s.position}
+	return &finding{stream: s, text: line, message: message, time: s.timeAt(sc.offset), offset: sc.offset, position: s.position}
 }
 
 func (sc *scanner) readException(f *finding, tb *traceback) {
