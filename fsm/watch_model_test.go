@@ -19,8 +19,9 @@ type activity struct {
 	// works and isOpaque describe the second node. The others wait for it.
 	works, isOpaque bool
 	hasExited       bool
-	// showsError and isExcused describe the first node.
-	showsError, isExcused bool
+	// showsError, isExcused, hasFinishedScript and hasTrained describe the first node.
+	showsError, isExcused, hasFinishedScript bool
+	hasTrained                               [2]bool // by step
 	// The first withoutStorage nodes cannot reach the job's storage.
 	withoutStorage uint32
 	hasNCCL        bool
@@ -147,6 +148,12 @@ func (w *watchedRun) answerInspection(doing activity) {
 		}
 		if work.ShowsError = doing.showsError && node == 1; doing.isExcused && node == 1 {
 			work.ExcuseMessage = "it waits for job 2"
+		}
+		work.HasFinishedScriptTraining = doing.hasFinishedScript && node == 1
+		for step, hasTrained := range doing.hasTrained {
+			if hasTrained && node == 1 {
+				work.TrainingSteps = append(work.TrainingSteps, uint32(step))
+			}
 		}
 		if node <= doing.withoutStorage {
 			work.NodesWithoutStorage = 1

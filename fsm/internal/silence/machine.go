@@ -147,7 +147,7 @@ func (m *Machine) Judge(found Inspection) (verdict string) {
 	}
 	wasWarned := w.Phase == quiet
 	m.noteWork(found)
-	if m.hasFinished() || m.hasCompletedTraining(found.Steps) {
+	if m.hasFinished() || m.hasCompletedTraining(found.Steps) || m.hasOnlyServersLeft(found.Steps) {
 		m.noteFinished(limits)
 		return ""
 	}

@@ -31,5 +31,25 @@ func (m *Machine) hasCompletedTraining(steps []*apiv1.Step) bool {
 	return slices.ContainsFunc(steps, spansSigns) && !slices.ContainsFunc(steps, mayStillTrain)
 }
 
+// hasOnlyServersLeft reports whether everything that has shown a training has finished. A server computes while the steps
+// come, so its processes look like trainers, but its own output has no steps. The nodes tell that from level.OwnEvidence on.
+func (m *Machine) hasOnlyServersLeft(steps []*apiv1.Step) bool {
+	work, first, last := m.Watch.Work, m.Watch.FirstSignTime.GetSeconds(), m.Watch.LastSignTime.GetSeconds()
+	var hasFirstSign, hasLastSign bool
+	for _, step := range steps {
+		if !slices.Contains(work.GetTrainingSteps(), step.Id) {
+			continue
+		}
+		mayHaveLastSign := step.EndTime == nil || step.EndTime.Seconds+stepMarginS >= last
+		if mayHaveLastSign && step.State != apiv1.StepState_STEP_STATE_COMPLETED {
+			return false
+		}
+		// If the signs began earlier, these steps may only be evaluations of a training that prints nothing.
+		hasFirstSign = hasFirstSign || step.StartTime.GetSeconds() <= first
+		hasLastSign = hasLastSign || mayHaveLastSign
+	}
+	return hasFirstSign && hasLastSign || work.GetHasFinishedScriptTraining()
+}
+
 // hasLostTask reports whether a step runs on after one of its tasks has failed.
 func hasLostTask(step *apiv1.Step) bool { return step.EndTime == nil && step.FirstFailure != nil }

@@ -3,6 +3,7 @@ package silence
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -12,6 +13,9 @@ const (
 	working = apiv1.WorkSigns_VERDICT_WORKING
 	still   = apiv1.WorkSigns_VERDICT_STILL
 )
+
+// maxTrainingSteps is the protocol's bound on a sum.
+const maxTrainingSteps = 256
 
 // AddWork returns a sum, which is nil at first, with the answer of one more node. An attempt works if one node does, and
 // stands still only if all do. answer is nil from an agent of an older release.
@@ -29,6 +33,9 @@ func AddWork(sum *apiv1.WorkSigns, node string, answer *apiv1.WorkSigns) *apiv1.
 		ExcuseMessage:       sum.GetExcuseMessage(),
 
 		OffersCollectiveCounts: sum.GetOffersCollectiveCounts() || answer.OffersCollectiveCounts,
+
+		TrainingSteps:             joinSteps(sum.GetTrainingSteps(), answer.TrainingSteps),
+		HasFinishedScriptTraining: sum.GetHasFinishedScriptTraining() || answer.HasFinishedScriptTraining,
 	}
 	if len(answer.ExcuseMessage) <= bounds.MaxNameBytes {
 		next.ExcuseMessage = cmp.Or(next.ExcuseMessage, answer.ExcuseMessage)
@@ -47,6 +54,14 @@ func AddWork(sum *apiv1.WorkSigns, node string, answer *apiv1.WorkSigns) *apiv1.
 		}
 	}
 	return next
+}
+
+// joinSteps keeps the newest ids of two lists.
+func joinSteps(a, b []uint32) []uint32 {
+	all := slices.Concat(a, b)
+	slices.Sort(all)
+	all = slices.Compact(all)
+	return all[max(0, len(all)-maxTrainingSteps):]
 }
 
 // describeObstacle says why an inspection shows nothing about the job; empty if it does. A few nodes without storage

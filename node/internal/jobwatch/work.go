@@ -20,6 +20,9 @@ import (
 // lateSignS is how long after an error the last sign may be read, as from another rank or another node's buffer.
 const lateSignS = 10
 
+// ownEvidenceLevel is the feature level from which controllers accept which steps have trained.
+const ownEvidenceLevel = 13
+
 // gauges has the gauge of each attempt that the controllers watch. The zero value is ready for use.
 type gauges struct {
 	mu       sync.Mutex
@@ -122,6 +125,10 @@ func (w *Watcher) describeWork(
 	}
 	work.ExcuseMessage = cmp.Or(announced.GetExcuseMessage(), work.ExcuseMessage)
 	work.ShowsError = w.showsError(at, heard)
+	if follower := w.findFollower(at.Name); follower != nil && at.Order.GetFeatureLevel() >= ownEvidenceLevel {
+		trainings := follower.Trainings()
+		work.TrainingSteps, work.HasFinishedScriptTraining = trainings.Steps, trainings.HasScriptFinished && work.HasExitedTrainers
+	}
 	if work.Verdict == apiv1.WorkSigns_VERDICT_STILL && mayAskNCCL(at.Order) {
 		tasks, _ := w.cfg.Usage(at.Job, nil)
 		work.OffersCollectiveCounts = nccl.IsOffered(listPIDs(tasks))
