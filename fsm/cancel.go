@@ -173,6 +173,10 @@ func (m *Machine) cancelStep(job *apiv1.Job, id uint32) *apiv1.ErrorDetail {
 	if refusal != nil {
 		return refusal
 	}
+	if m.s.Level() >= level.OwnEvidence && !step.Ending {
+		step = state.CopyStep(step)
+		step.EndOrderTime = m.now()
+	}
 	m.orderStepEnd(step, apiv1.StepState_STEP_STATE_CANCELLED, cmp.Or(m.overTime(m.lastAttempt(job)), "cancelled by "+m.cmd.Principal.Name))
 	return nil
 }

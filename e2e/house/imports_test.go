@@ -116,7 +116,7 @@ var rules = []rule{
 	{"rpc/internal/summary", []string{"proto", "fsm", "rpc/internal/privacy"}},
 	{"rpc/internal/jobsearch", []string{"proto", "fsm", "rpc/internal/fairqueue", "ops/archive/store"}},
 	{"rpc/internal/auditquery", []string{"proto", "fsm"}},
-	{"rpc/internal/jobsteps", []string{"proto"}},
+	{"rpc/internal/jobsteps", []string{"proto", "ops/jobreport"}},
 	{"rpc/internal/jobwait", []string{"proto", "fsm/state"}},
 	{"rpc/client", []string{"proto", "rpc", "ops/hostlayout", "ops/clustertime"}},
 	{"rpc/login", []string{"rpc/agentsocket", "rpc/tokentext", "rpc/internal/jwtform", "ops/hostlayout", "ops/smallfile"}},

@@ -58,6 +58,16 @@ func areStepsComparable(attempt *apiv1.Attempt, resume *apiv1.ResumePoint) bool 
 	return resume == nil || resume.Step > 0 && !slices.ContainsFunc(attempt.Samples, wasAheadOfSave)
 }
 
+// IsOutlivedError reports whether a step has ended with an error, and its attempt has later ended of another one. The attempt
+// may be nil.
+func IsOutlivedError(step *apiv1.Step, attempt *apiv1.Attempt) bool {
+	if step.FirstError == nil || step.EndTime == nil || attempt.GetFirstError() == nil {
+		return false
+	}
+	last := attempt.FirstError.Time.AsTime()
+	return last.After(step.EndTime.AsTime()) && last.After(step.FirstError.Time.AsTime())
+}
+
 // FirstFailedStep returns the step of an attempt in which a task failed first; nil if no task failed by itself.
 func FirstFailedStep(steps []*apiv1.Step, attempt uint32) *apiv1.Step {
 	var first *apiv1.Step

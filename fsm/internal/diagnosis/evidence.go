@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/firsterrors"
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -20,6 +21,8 @@ const (
 	maxEvidence = 256
 	// answerS is what a node may take beyond its programs: to read its GPUs, scan for checkpoints and report.
 	answerS = 60
+	// scriptExitS is what a script may take to clean up and exit after its last step.
+	scriptExitS = 60
 	// defaultCheckTimeoutS and defaultEpilogTimeoutS are the agent's.
 	defaultCheckTimeoutS, defaultEpilogTimeoutS = 60, 300
 )
@@ -128,7 +131,7 @@ func OfFirstFailure(v *state.View, step *apiv1.Step, first *apiv1.ProgramError) 
 		return ofFirstError(first)
 	}
 	n := v.Node(task.GetNode())
-	if n == nil {
+	if n == nil || passesOnStop(v, step, first) {
 		return nil
 	}
 	who, how := fmt.Sprintf("task %d", task.Rank), fmt.Sprintf("exited with exit code %d", task.Code)
@@ -139,6 +142,17 @@ func OfFirstFailure(v *state.View, step *apiv1.Step, first *apiv1.ProgramError) 
 		how = fmt.Sprintf("was ended by signal %d", task.Signal)
 	}
 	return &apiv1.Evidence{Kind: apiv1.Evidence_KIND_FAILED_FIRST, Node: n.Spec.Name, Message: fmt.Sprintf("%s on node %s %s", who, n.Spec.Name, how)}
+}
+
+// passesOnStop reports whether a step is a script that has failed only because its last step was stopped, as by srun --wait
+// or by that step's time limit. first may be nil.
+func passesOnStop(v *state.View, script *apiv1.Step, first *apiv1.ProgramError) bool {
+	if v.Level() < level.OwnEvidence || script.Id != state.BatchStep || firsterrors.IsCause(first) {
+		return false
+	}
+	last := v.LastStep(script.JobId, script.Attempt)
+	wasStopped := last.GetEndOrderTime() != nil || last.GetState() == apiv1.StepState_STEP_STATE_TIMEOUT
+	return wasStopped && last.EndTime.GetSeconds()+scriptExitS >= script.FirstFailure.Time.GetSeconds()
 }
 
 // ofFirstError is the evidence of the node on which a cause has shown; nil if there is none, or its node is not known.
@@ -154,9 +168,10 @@ func ofFirstError(e *apiv1.ProgramError) *apiv1.Evidence {
 // script that goes on to complete another step has got over the failures before.
 func FailedStep(v *state.View, a *apiv1.Attempt) *apiv1.Step {
 	var failed *apiv1.Step
+	aside := firsterrors.FindBystanders(v, a)
 	for step := range v.AttemptSteps(a.JobId, a.Number) {
 		switch {
-		case step.Id == state.BatchStep:
+		case step.Id == state.BatchStep || aside.Has(step):
 		case step.FirstFailure != nil:
 			failed = step
 		case failed.GetEndTime() != nil && step.State == apiv1.StepState_STEP_STATE_COMPLETED && records.Later(step.CreateTime, failed.EndTime):

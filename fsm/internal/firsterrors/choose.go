@@ -109,11 +109,14 @@ func OfAttempt(v *state.View, a *apiv1.Attempt, failed *apiv1.Step) *apiv1.Progr
 		last = v.LastStep(a.JobId, a.Number)
 	}
 	var ofTasks, ofScript *apiv1.ProgramError
+	aside := FindBystanders(v, a)
 	for step := range v.AttemptSteps(a.JobId, a.Number) {
 		switch e := step.FirstError; {
-		case e == nil || hasTrainedSince(a, e):
+		case e == nil || hasTrainedSince(a, e) || aside.Has(step):
 		case step.Id == state.BatchStep:
-			ofScript = e
+			if !aside.isFarewell(e) {
+				ofScript = e
+			}
 		case step.Id == last.GetId() || !hasEndedBefore(step, last): // A script may start a step for each node.
 			ofTasks = merge(ofTasks, e)
 		}

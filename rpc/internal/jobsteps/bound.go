@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 )
@@ -16,7 +17,7 @@ const maxSteps = 50
 // The answer takes over record.
 func Bound(record *apiv1.GetJobResponse, attempt uint32) *queryv1.GetJobDetailResponse {
 	attempt = cmp.Or(attempt, latestAttempt(record.Steps), record.Job.Status.Attempt)
-	failed := firstFailedSteps(record.Steps)
+	failed := firstFailedSteps(record)
 	steps := slices.DeleteFunc(record.Steps, func(step *apiv1.Step) bool { return step.Attempt != attempt })
 	record.Steps = steps[max(len(steps)-maxSteps, 0):]
 	return &queryv1.GetJobDetailResponse{Record: record, StepsAttempt: attempt, TotalSteps: uint32(len(steps)), FirstFailedSteps: failed}
@@ -30,10 +31,14 @@ func latestAttempt(steps []*apiv1.Step) uint32 {
 	return latest
 }
 
-func firstFailedSteps(steps []*apiv1.Step) []*apiv1.Step {
+func firstFailedSteps(record *apiv1.GetJobResponse) []*apiv1.Step {
+	attempts := map[uint32]*apiv1.Attempt{}
+	for _, attempt := range record.Attempts {
+		attempts[attempt.Number] = attempt
+	}
 	byAttempt := map[uint32]*apiv1.Step{}
-	for _, step := range steps {
-		if step.FirstFailure == nil {
+	for _, step := range record.Steps {
+		if step.FirstFailure == nil || jobreport.IsOutlivedError(step, attempts[step.Attempt]) {
 			continue
 		}
 		first := byAttempt[step.Attempt]

@@ -277,7 +277,8 @@ func describeResume(resume *apiv1.ResumePoint) string {
 
 // firstTask is the task that ended with an error before all others of the attempt; nil if none did by itself.
 func (q *inquest) firstTask(at *apiv1.Attempt) *deadTask {
-	step := jobreport.FirstFailedStep(q.detail.Steps, at.Number)
+	isOutlived := func(step *apiv1.Step) bool { return jobreport.IsOutlivedError(step, at) }
+	step := jobreport.FirstFailedStep(slices.DeleteFunc(slices.Clone(q.detail.Steps), isOutlived), at.Number)
 	if step == nil {
 		return nil
 	}
