@@ -208,10 +208,14 @@ func (m *Machine) signal(c *logv1.CancelJobs, job *apiv1.Job) *apiv1.ErrorDetail
 	next := state.CopyAttempt(attempt)
 	next.Revision = m.rev
 	notifiesScript := c.Notification != "" && c.Step == nil && job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH
-	next.Signals = append(slices.Clone(attempt.Signals), &apiv1.SignalOrder{
+	order := &apiv1.SignalOrder{
 		Ordinal: uint32(len(attempt.Signals)) + 1, Signal: c.Signal, Step: c.Step, BatchOnly: c.BatchOnly || notifiesScript, Full: c.Full,
 		Notification: c.Notification,
-	})
+	}
+	if m.s.Level() >= level.FinishedRuns && c.Notification == "" {
+		order.Time = m.now()
+	}
+	next.Signals = append(slices.Clone(attempt.Signals), order)
 	m.s.PutAttempt(next)
 	m.touchPlacement(next.Placement)
 	if c.Notification != "" && job.Spec.Kind == apiv1.JobKind_JOB_KIND_ALLOCATION && m.s.Level() >= level.SlurmRecords {

@@ -149,6 +149,7 @@ func TestATrainingThatObeysASignalIsRequeued(t *testing.T) {
 			s.ms += 3300_000
 			s.exitScript(0)
 		}, "COMPLETED"},
+		"of scancel": {func(s *scriptRun) { signal(s, nil); s.save("/out", 16); s.exitScript(0) }, "PENDING"},
 		"of scancel, to save and go on": {func(s *scriptRun) {
 			signal(s, nil)
 			s.save("/out", 16, 20, 30)
