@@ -191,6 +191,7 @@ func TestOnlyAScriptThatNeverTrainedIsHeldForTheSameErrorOfItsOwn(t *testing.T) 
 		return newRemedyRig(t, level.Max, 2, &apiv1.RecoveryPolicy{StalledTries: tries})
 	}
 	bug, otherBug := written(errorOfScript), written(errorOfScript)
+	bug.Name = "BUG"
 	otherBug.Fingerprint++
 	for name, c := range map[string]struct {
 		r             *remedyRig

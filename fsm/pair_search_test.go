@@ -226,7 +226,7 @@ func TestNoPairSearchRunsWhereItCannotHelp(t *testing.T) {
 	}
 
 	r = newSearchRig(t, 4, &apiv1.RecoveryPolicy{})
-	if r.failStarts(10); r.status(r.job).Held == 0 || strings.Contains(r.status(r.job).Sentence, "pairs") {
+	if r.failStarts(10); !Ended(r.status(r.job).State) || strings.Contains(r.attempt().Diagnosis.ActionMessage, "pairs") {
 		t.Errorf("after crashes the job is %s", text(r.status(r.job)))
 	}
 }

@@ -97,7 +97,7 @@ func (r *remedyRig) crashScript() {
 
 // failStarts fails so many attempts at their starts, or fewer if the job is held. It returns how many.
 func (r *remedyRig) failStarts(most int) (count int) {
-	for ; count < most && r.status(r.job).Held == 0; count++ {
+	for ; count < most && r.status(r.job).Held == 0 && !Ended(r.status(r.job).State); count++ {
 		r.launch()
 		r.crashScript()
 	}
@@ -155,7 +155,7 @@ func TestAJobThatFailsEverywhereChargesNoNode(t *testing.T) {
 		r.failStarts(1)
 		r.wantCharged()
 	}
-	if s := r.status(r.job); s.Held == 0 || len(s.AvoidedNodes) > 0 || s.ReviewTime != nil {
+	if s := r.status(r.job); !Ended(s.State) || len(s.AvoidedNodes) > 0 || s.ReviewTime != nil {
 		t.Errorf("the job is %s", text(s))
 	}
 }

@@ -29,10 +29,20 @@ func (q *inquiry) hasOwnError() bool {
 	return slices.Contains(bugRules, e.Name) || q.failedAlikeBeforeLoading()
 }
 
-// mayFailByDesign is for a job that restarts have not helped. A gate does not give its verdict by a missing module or a typo.
+// mayFailByDesign is for a job that restarts have not helped.
 func (q *inquiry) mayFailByDesign() bool {
-	isBroken := slices.Contains([]string{"BUG", "USAGE", "MISSING_PROGRAM"}, q.Error.GetName())
-	return (q.IsOneOfMany || q.IsNoTraining && !isBroken) && q.mayEndInsteadOfHold()
+	hasTypo := q.Error.GetName() == "BUG" || q.Error.GetName() == "USAGE"
+	mayBeGate := q.IsNoTraining && q.mayBeVerdict() && !hasTypo
+	return (q.IsOneOfMany || mayBeGate) && q.mayEndInsteadOfHold()
+}
+
+// mayBeVerdict reports whether the program has no error, or one that points to nothing outside the program.
+func (q *inquiry) mayBeVerdict() bool {
+	switch q.Error.GetKind() {
+	case apiv1.ErrorKind_ERROR_KIND_UNSPECIFIED, apiv1.ErrorKind_ERROR_KIND_SCRIPT, apiv1.ErrorKind_ERROR_KIND_SECONDARY:
+		return !slices.Contains(absenceRules, q.Error.GetName())
+	}
+	return false
 }
 
 // mayEndInsteadOfHold is false for a job whose owner has said what follows a failure, or after how many tries to hold it.
@@ -45,10 +55,7 @@ func (q *inquiry) mayEndInsteadOfHold() bool {
 
 // failsAsGate reports whether the script has failed twice in the same way after its training had finished.
 func (q *inquiry) failsAsGate() bool {
-	isPlain := !slices.Contains(absenceRules, q.Error.GetName()) && slices.Contains([]apiv1.ErrorKind{
-		apiv1.ErrorKind_ERROR_KIND_UNSPECIFIED, apiv1.ErrorKind_ERROR_KIND_SCRIPT, apiv1.ErrorKind_ERROR_KIND_SECONDARY,
-	}, q.Error.GetKind())
-	return q.FailsAfterTraining && q.Progress != Saved && isPlain && q.mayEndInsteadOfHold()
+	return q.FailsAfterTraining && q.Progress != Saved && q.mayBeVerdict() && q.mayEndInsteadOfHold()
 }
 
 func (q *inquiry) stopAtGate() {
