@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/proto/losses"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -61,9 +62,9 @@ type beats struct {
 	// known is the last progress that the controllers told; met: they have been asked.
 	known *apiv1.Progress
 	met   bool
-	// heardAt is the time of the last sign on this node; 0 if there was none. lossMicros is the last loss in the output; it may be nil.
+	// heardAt is the time of the last sign on this node; 0 if there was none. loss is the last finite one in the output; it may be nil.
 	heardAt      time.Duration
-	lossMicros   *int64
+	loss         *float64
 	lastStep     uint64
 	pace         pace
 	ranks        map[uint32]*beat
@@ -210,7 +211,7 @@ func (b *beats) due(now time.Duration, r Rules) (*logv1.Progressed, *logv1.Hung)
 
 // tell returns the report of progress that is due; nil if none is. order may be nil.
 func (b *beats) tell(now time.Duration, order *nodev1.DesiredWatch) *logv1.Progressed {
-	addsLoss := b.lossMicros != nil && !order.GetOtherReportsLoss()
+	addsLoss := b.loss != nil && !order.GetOtherReportsLoss()
 	if order.GetOtherReportsSteps() && !addsLoss && !b.isFlushed {
 		b.untold = false
 	}
@@ -219,7 +220,8 @@ func (b *beats) tell(now time.Duration, order *nodev1.DesiredWatch) *logv1.Progr
 		return nil
 	}
 	b.untold, b.isFlushed, b.toldAt = false, false, max(now, 1)
-	progressed := &logv1.Progressed{Step: b.memory.Step, LossMicros: b.lossMicros}
+	progressed := &logv1.Progressed{Step: b.memory.Step}
+	progressed.LossMicros, progressed.LossFemtos = losses.Split(b.loss)
 	b.training.tell(progressed)
 	if order != nil && b.heardAt != 0 {
 		progressed.LastTime, progressed.LastStep, progressed.IntervalS = timeAgo(now-b.heardAt), b.lastStep, b.pace.usualS()

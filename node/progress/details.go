@@ -5,7 +5,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/muster-hpc/muster/node/internal/trainlog"
 	"github.com/muster-hpc/muster/ops/clustertime"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -52,7 +51,9 @@ func (w *Watch) HearDetails(name string, beat *nodev1.HeartbeatRequest) {
 	if a == nil {
 		return
 	}
-	a.lossMicros = cmp.Or(trainlog.ToMicros(beat.Loss), a.lossMicros)
+	if loss := beat.GetLoss(); beat.Loss != nil && !math.IsNaN(loss) && !math.IsInf(loss, 0) {
+		a.loss = &loss
+	}
 	if beat.LoadedStep != nil && len(a.training.firstSteps) == 0 {
 		// The controllers conclude from the first two steps where a program has begun.
 		loaded := min(*beat.LoadedStep, math.MaxUint64-2)

@@ -1,7 +1,7 @@
 package progress
 
 import (
-	"github.com/muster-hpc/muster/node/internal/trainlog"
+	"github.com/muster-hpc/muster/proto/losses"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -11,6 +11,9 @@ type untoldLosses struct {
 	extremes *apiv1.LossRange
 	// isToldElsewhere is set while another node reports the attempt's loss.
 	isToldElsewhere bool
+	// isDetailed is Attempt.HasDetailedLosses.
+	isDetailed bool
+	heartbeats losses.Series
 }
 
 // take returns nil if there is nothing to tell. u may be nil.
@@ -20,6 +23,9 @@ func (u *untoldLosses) take() *apiv1.LossRange {
 	}
 	extremes := u.extremes
 	u.extremes = nil
+	if extremes != nil && !u.isDetailed {
+		return &apiv1.LossRange{LowestMicros: extremes.LowestMicros, HighestMicros: extremes.HighestMicros, HighestStep: extremes.HighestStep}
+	}
 	return extremes
 }
 
@@ -29,6 +35,7 @@ func (w *Watch) tendLosses(a Attempt) {
 		w.losses[a.Name] = &untoldLosses{}
 	}
 	u := w.losses[a.Name]
+	u.isDetailed = a.HasDetailedLosses
 	// If this node took over the reports later, its old losses would look like a spike.
 	if u.isToldElsewhere = a.Rules.Order.GetOtherReportsLoss(); u.isToldElsewhere {
 		u.extremes = nil
@@ -36,11 +43,20 @@ func (w *Watch) tendLosses(a Attempt) {
 }
 
 // HearLosses takes in losses, which may be nil, for the next report. The controllers must have feature level 12.
-func (w *Watch) HearLosses(name string, losses *apiv1.LossRange) {
+func (w *Watch) HearLosses(name string, more *apiv1.LossRange) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if u := w.losses[name]; u != nil && !u.isToldElsewhere {
-		u.extremes = trainlog.JoinLosses(u.extremes, losses)
+		u.extremes = losses.Join(u.extremes, more)
+	}
+}
+
+// HearLoss is HearLosses for the loss of a heartbeat, which may be nil.
+func (w *Watch) HearLoss(name string, step uint64, loss *float64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if u := w.losses[name]; u != nil && !u.isToldElsewhere {
+		u.extremes = losses.Join(u.extremes, u.heartbeats.Next(step, loss))
 	}
 }
 

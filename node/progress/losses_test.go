@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-hpc/muster/node/internal/trainlog"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -14,8 +13,8 @@ import (
 // trainFor prints a loss twice a second, from a step on.
 func (s *scene) trainFor(length time.Duration, step uint64, loss float64) (next uint64) {
 	for range 2 * length / time.Second {
-		s.w.HearLosses("a", trainlog.RangeOf(step, &loss))
-		s.w.HearOutput("a", step, trainlog.ToMicros(&loss))
+		s.w.HearLoss("a", step, &loss)
+		s.w.HearOutput("a", step, &loss)
 		time.Sleep(500 * time.Millisecond)
 		step++
 	}
@@ -58,4 +57,17 @@ func TestANodeKeepsNoLossesWhileAnotherReportsThem(t *testing.T) {
 			t.Errorf("the reports have the losses %v", s.losses)
 		}
 	})
+}
+
+func TestOnlyControllersThatAcceptThemAreToldOfSmallLossesAndRises(t *testing.T) {
+	for _, isAccepted := range []bool{false, true} {
+		play(t, func(s *scene) {
+			s.w.Tend(Attempt{Name: "a", HasDetailedLosses: isAccepted})
+			step := s.trainFor(time.Second, 1, 2e-7)
+			s.trainFor(time.Second, step, 4e-7)
+			if last := s.w.TakeLastLosses("a"); (last.HighestFemtos == 4e8) != isAccepted || (last.Rise.GetStep() == step) != isAccepted {
+				t.Errorf("accepted: %t; the losses are %v", isAccepted, last)
+			}
+		})
+	}
 }

@@ -67,15 +67,15 @@ func TestTheDefaultTimeoutRunsOnlyIfTheControllersDoNotWatch(t *testing.T) {
 
 func TestANodeReportsOnlyWhatNoOtherNodeDoes(t *testing.T) {
 	play(t, func(s *scene) {
-		hear := func(order *nodev1.DesiredWatch, step uint64, loss *int64) {
+		hear := func(order *nodev1.DesiredWatch, step uint64, loss *float64) {
 			s.w.Tend(Attempt{Name: "a", Rules: Rules{Order: order}})
 			s.w.HearTraining("a", step)
 			s.w.HearOutput("a", step, loss)
 			time.Sleep(2 * time.Minute)
 		}
 		hear(&nodev1.DesiredWatch{OtherReportsSteps: true}, 1, nil)
-		hear(&nodev1.DesiredWatch{OtherReportsSteps: true}, 2, new(int64(5)))
-		hear(&nodev1.DesiredWatch{OtherReportsSteps: true, OtherReportsLoss: true}, 3, new(int64(5)))
+		hear(&nodev1.DesiredWatch{OtherReportsSteps: true}, 2, new(5.0))
+		hear(&nodev1.DesiredWatch{OtherReportsSteps: true, OtherReportsLoss: true}, 3, new(5.0))
 		s.expect("step 2")
 		s.w.Flush(t.Context(), "a") // The other node may have had no part in the step that ends.
 		s.expect("step 2, step 3")

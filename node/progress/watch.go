@@ -39,6 +39,8 @@ type Attempt struct {
 	IsSaving func() bool
 	// Steps has the cluster time at which each of its live steps here was created, apart from the script. nil keeps the last.
 	Steps map[uint32]time.Time
+	// HasDetailedLosses is set if the controllers accept the digits of small losses, and rises.
+	HasDetailedLosses bool
 	// Told is what the controllers know of its progress.
 	Told *apiv1.Progress
 	// Memory is what an earlier life of the agent remembered of it; may be nil.
@@ -167,11 +169,11 @@ func (w *Watch) Hear(name string, rank *uint32, step uint64) bool {
 	return true
 }
 
-// HearOutput takes in a sign of progress in an attempt's output. lossMicros may be nil.
-func (w *Watch) HearOutput(name string, step uint64, lossMicros *int64) {
+// HearOutput takes in a sign of progress in an attempt's output. loss may be nil.
+func (w *Watch) HearOutput(name string, step uint64, loss *float64) {
 	w.mu.Lock()
 	if a := w.attempts[name]; a != nil {
-		a.lossMicros = lossMicros
+		a.loss = loss
 		if hasGlobalSteps := len(a.training.firstSteps) > 0; !hasGlobalSteps {
 			a.lastStep = step // A counter within an epoch is 0 after the first epoch, and its last value is then out of date.
 		}
@@ -252,6 +254,9 @@ func (w *Watch) look(ctx context.Context) bool {
 		progressed, hung := a.due(now, rules)
 		if progressed != nil {
 			progressed.LossRange = w.losses[a.Name].take()
+			if !a.HasDetailedLosses {
+				progressed.LossFemtos = 0
+			}
 			reports = append(reports, &logv1.TaskReport{JobId: a.Job, Fence: a.Fence, Event: &logv1.TaskReport_Progressed{Progressed: progressed}})
 		}
 		if progressed != nil || a.announcement.isUnsaved {

@@ -46,8 +46,8 @@ type Config struct {
 	// HadProgress is set if an earlier agent has seen progress, perhaps too far back in the output to be read again.
 	HadProgress bool
 
-	// Progressed says that the training has advanced. The step is 0 if it is not known, and lossMicros may be nil.
-	Progressed func(step uint64, lossMicros *int64)
+	// Progressed says that the training has advanced. The step is 0 if it is not known, and loss may be nil.
+	Progressed func(step uint64, loss *float64)
 	// Losses precedes Progressed and Failed with the extremes of a round's losses in the output.
 	Losses func(*apiv1.LossRange)
 	// Worked says that an evaluation, or a bar other than the training's, has advanced.

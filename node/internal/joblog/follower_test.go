@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-hpc/muster/node/internal/trainlog"
 	"github.com/muster-hpc/muster/node/rights"
+	"github.com/muster-hpc/muster/proto/losses"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -59,8 +59,8 @@ func (j *job) startAgent(failurePattern string) {
 		Memory:     j.path("memory"),
 		User:       func() (rights.User, error) { return j.user, nil },
 		Processes:  func() map[uint32][]int { return map[uint32][]int{0: j.pids} },
-		Progressed: func(step uint64, _ *int64) { note("step ", step) },
-		Losses:     func(r *apiv1.LossRange) { j.losses = trainlog.JoinLosses(j.losses, r) },
+		Progressed: func(step uint64, _ *float64) { note("step ", step) },
+		Losses:     func(r *apiv1.LossRange) { j.losses = losses.Join(j.losses, r) },
 		Worked:     func() { note("worked") },
 		Trained: func(step uint64) {
 			if step > 0 {

@@ -86,7 +86,7 @@ func (r *reporter) reportRound(ctx context.Context, sources []*file, hasOutput, 
 		slices.Reverse(stepped) // The script's file has all streams in their order, so it wins a tie.
 		r.reportProgress(stepped)
 	case hasOutput && r.cfg.IsSilenceFatal && isTimed:
-		r.cfg.Progressed(r.last.Step, trainlog.ToMicros(r.last.Loss))
+		r.cfg.Progressed(r.last.Step, r.last.Loss)
 	}
 }
 
@@ -110,7 +110,7 @@ func (r *reporter) reportProgress(stepped []reading) {
 	r.cfg.Trained(0)
 	r.reportFiniteLoss(finite)
 	r.last = best
-	r.cfg.Progressed(best.Step, trainlog.ToMicros(best.Loss))
+	r.cfg.Progressed(best.Step, best.Loss)
 }
 
 func (r *reporter) reportFiniteLoss(finite reading) {

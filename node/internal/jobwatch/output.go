@@ -193,7 +193,7 @@ func (w *Watcher) startFollower(ctx context.Context, name string, latest func() 
 		Spec:       job.GetSpec(),
 		Memory:     w.cfg.NoticeFile(job.GetId(), order.GetFence().GetAttempt()) + OffsetsSuffix,
 		User:       func() (rights.User, error) { return w.cfg.UserOf(job.GetOwner()) },
-		Progressed: func(step uint64, lossMicros *int64) { w.progress.HearOutput(name, step, lossMicros) },
+		Progressed: func(step uint64, loss *float64) { w.progress.HearOutput(name, step, loss) },
 		Losses:     func(losses *apiv1.LossRange) { w.hearLosses(latest(), losses) },
 		Worked:     func() { w.gauges.noteBar(name) },
 		Trained: func(step uint64) {

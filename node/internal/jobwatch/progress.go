@@ -20,6 +20,9 @@ import (
 // lossRangesLevel is the feature level from which controllers accept the extremes of the loss.
 const lossRangesLevel = 12
 
+// trueFiguresLevel is the feature level from which they accept small losses and rises too.
+const trueFiguresLevel = 13
+
 // Heartbeat counts a heartbeat of a running attempt. It does not block.
 func (w *Watcher) Heartbeat(at hook.Attempt, request *nodev1.HeartbeatRequest) {
 	w.progress.Tend(w.describeProgress(at))
@@ -27,7 +30,9 @@ func (w *Watcher) Heartbeat(at hook.Attempt, request *nodev1.HeartbeatRequest) {
 		w.progress.HearDetails(at.Name, request)
 		w.progress.HearTraining(at.Name, request.GetStep())
 	}
-	w.hearLosses(at.Order, trainlog.RangeOf(request.Step, request.Loss))
+	if at.Order.GetFeatureLevel() >= lossRangesLevel {
+		w.progress.HearLoss(at.Name, request.Step, request.Loss)
+	}
 	w.progress.Hear(at.Name, request.Rank, request.GetStep())
 	if follower := w.findFollower(at.Name); follower != nil {
 		follower.Hear(trainlog.Beat{Step: request.Step, Total: request.TotalSteps, Loss: request.Loss, Time: clustertime.Now()})
@@ -82,7 +87,7 @@ func (w *Watcher) forgetProgress(at hook.Attempt) {
 func (w *Watcher) describeProgress(at hook.Attempt) progress.Attempt {
 	order := at.Order
 	p := progress.Attempt{Name: at.Name, Job: at.Job, Fence: at.Fence, Told: order.GetProgress(), Memory: at.Progress}
-	p.Rules.Order = order.GetWatch()
+	p.Rules.Order, p.HasDetailedLosses = order.GetWatch(), order.GetFeatureLevel() >= trueFiguresLevel
 	hang := order.GetJob().GetSpec().GetRecovery().GetHang()
 	if !judgesHangs(order) || !at.IsStarted {
 		p.Rules.IsTimedElsewhere = hang != nil && (hang.TimeoutS > 0 || !hang.NeedsTwoSignals)

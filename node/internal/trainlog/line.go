@@ -2,7 +2,6 @@ package trainlog
 
 import (
 	"bytes"
-	"math"
 	"strings"
 )
 
@@ -31,13 +30,4 @@ func FindStep(line string) (step uint64, ok bool) {
 		return 0, false
 	}
 	return (&series{last: e.counter}).shownStep(), true
-}
-
-// ToMicros returns a loss in millionths; nil if it is nil or not finite.
-func ToMicros(loss *float64) *int64 {
-	if loss == nil || !isFinite(*loss) {
-		return nil
-	}
-	const maxLoss = 1e12 // Its millionths fit into 64 bits.
-	return new(int64(math.Round(max(-maxLoss, min(*loss, maxLoss)) * 1e6)))
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/proto/frameworks"
+	"github.com/muster-hpc/muster/proto/losses"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -77,6 +78,7 @@ type Scanner struct {
 	lastOther    position
 
 	series     [counterKinds]series
+	losses     losses.Series
 	divergence divergence
 	muting     muting
 	extent     extent
@@ -447,7 +449,7 @@ func (s *Scanner) judgeLoss(e entry, series *series, printed time.Time) {
 
 func (s *Scanner) takeFiniteLoss(e entry, series *series, printed time.Time) {
 	s.summary.Loss = new(e.loss)
-	s.summary.Losses = JoinLosses(s.summary.Losses, RangeOf(series.shownStep(), s.summary.Loss))
+	s.summary.Losses = losses.Join(s.summary.Losses, s.losses.Next(series.shownStep(), s.summary.Loss))
 	// Trainer and Megatron-LM print a mean since their last line, and leave NaN out of it. So the loss speaks only for
 	// the first of those steps.
 	step := series.globalStep()
