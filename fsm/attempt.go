@@ -510,6 +510,7 @@ func (m *Machine) concludeAttempt(a *apiv1.Attempt) {
 		a = m.s.Attempt(a.JobId, a.Number)
 	}
 	a = m.concludeFirstError(m.warnOfFailedLastStep(m.diagnoseSelfRequeue(a)))
+	m.skipAfterLateNaN(a)
 	m.recordUnfencedNodes(a, nil)
 	next := state.CopyAttempt(a)
 	next.State, next.Revision = attemptEnded, m.rev

@@ -157,12 +157,12 @@ func (m *Machine) doubtWeights(a *apiv1.Attempt, e ending) (*apiv1.Attempt, endi
 	return a, e
 }
 
-// doubtLosses turns an attempt's success into a failure if it has only continued another job's divergence.
+// doubtLosses turns an attempt's success into a failure if it has resumed into a divergence.
 func (m *Machine) doubtLosses(a *apiv1.Attempt, e ending) (*apiv1.Attempt, ending) {
 	if e.class != apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED {
 		return a, e
 	}
-	bad := resumes.JudgeInheritedDivergence(&m.s.View, a)
+	bad := resumes.JudgeOnlyNaN(&m.s.View, a)
 	if bad == nil {
 		return a, e
 	}
@@ -170,11 +170,34 @@ func (m *Machine) doubtLosses(a *apiv1.Attempt, e ending) (*apiv1.Attempt, endin
 	if !mayFail {
 		return a, e
 	}
-	if a.Resume == nil { // The diagnosis then holds the job, because every restart would load that save.
-		a = m.warn(a, apiv1.AttemptWarning_KIND_RESUMED_LATER, bad.Message)
-	}
 	e.class, e.sentence, e.exit = classUserCode, bad.Message, exit{code: 1}
-	return m.changeAttempt(a, func(a *apiv1.Attempt) { a.BadOutput = bad }), e
+	return m.changeAttempt(m.blameLoadedSave(a, bad), func(a *apiv1.Attempt) { a.BadOutput = bad }), e
+}
+
+// blameLoadedSave rejects the save from which an attempt has printed only NaN, and returns the attempt. If the program has picked
+// that save itself, the warning makes the diagnosis hold the job.
+func (m *Machine) blameLoadedSave(a *apiv1.Attempt, bad *apiv1.BadOutput) *apiv1.Attempt {
+	job := m.s.Job(a.JobId)
+	if a.Resume == nil {
+		return m.warn(a, apiv1.AttemptWarning_KIND_RESUMED_LATER, bad.Message)
+	}
+	if loaded := resumes.FindLoaded(a); loaded != nil && policy.Acts(job.Spec, policy.LoadedBadSave) {
+		ledger.Reject(m.tx(), job, loaded, "the program printed only NaN when it resumed from it")
+	}
+	return a
+}
+
+// skipAfterLateNaN is for an attempt whose nodes have all confirmed their cleanup. A requeue has no diagnosis that would
+// skip its last saves.
+func (m *Machine) skipAfterLateNaN(a *apiv1.Attempt) {
+	if isRequeuedUndiagnosed(&m.s.View, a) {
+		ledger.SkipAfterBadOutput(m.tx(), a, trainings.SavedBeforeBadOutput(&m.s.View, a))
+	}
+}
+
+// isRequeuedUndiagnosed reports whether an attempt is ending for a requeue, a notice or a restart, and a NaN in its last lines counts.
+func isRequeuedUndiagnosed(v *View, a *apiv1.Attempt) bool {
+	return v.Level() >= level.SoundResumes && a.State == attemptEnding && a.FinalState == jobPending && a.Diagnosis == nil
 }
 
 func describeDivergence(c *apiv1.Checkpoint) string {

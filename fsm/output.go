@@ -58,7 +58,12 @@ func withSample(old []*apiv1.ProgressSample, now *timestamppb.Timestamp, p *logv
 // takeBadOutput ends an attempt whose output shows a failure. If the program has crashed of it already, the diagnosis takes it into account.
 func (m *Machine) takeBadOutput(node uint32, line *logv1.TaskReport, bad *apiv1.BadOutput) {
 	a := m.attemptOf(line.JobId, line.Fence)
-	if a == nil || a.BadOutput != nil || !slices.Contains(a.Unaccounted, node) || a.State != attemptRunning && !diagnosis.IsOpen(a.Diagnosis) {
+	if a == nil || a.BadOutput != nil || !slices.Contains(a.Unaccounted, node) {
+		return
+	}
+	// A failure pattern may match what a program prints when it is stopped.
+	isLateNaN := !bad.IsFailureLine && isRequeuedUndiagnosed(&m.s.View, a)
+	if a.State != attemptRunning && !diagnosis.IsOpen(a.Diagnosis) && !isLateNaN {
 		return
 	}
 	if len(bad.Message) > bounds.MaxNameBytes || bad.GoodTime != nil && bad.GoodTime.CheckValid() != nil {

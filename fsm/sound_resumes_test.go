@@ -251,20 +251,62 @@ func TestASecondSubmissionDoesNotCompleteFromAnOlderSaveWithNaN(t *testing.T) {
 	}
 }
 
-func TestAContinuedRunThatPrintsOnlyNaNIsHeld(t *testing.T) {
-	first := startScript(t, level.Max, func(spec *apiv1.JobSpec) { spec.Recovery = nil })
-	first.save("/out", 20, 30)
-	first.exitScript(0)
-	s := first.submitScript(func(spec *apiv1.JobSpec) { spec.Checkpoint.FromJobId = first.job })
-	for range 6 {
-		printOnlyNaN(s, 31)
-		if s.exitScript(0); s.isHeld() || s.status(s.job).State != jobPending {
-			break
+func TestASaveFromWhichAProgramPrintsOnlyNaNIsRejected(t *testing.T) {
+	saveAndCrash := func(loss *int64) func(*testing.T) *scriptRun {
+		return func(t *testing.T) *scriptRun {
+			s := startScript(t, level.Max)
+			s.tell(&logv1.Progressed{Step: 1, HasTrained: true, LossMicros: loss})
+			s.save("/out", 20, 30)
+			s.failAndBegin()
+			return s
 		}
-		s.begin()
 	}
-	if !s.isHeld() {
-		t.Errorf("the job is %s", text(s.status(s.job)))
+	continueRun := func(t *testing.T) *scriptRun {
+		first := startScript(t, level.Max, func(spec *apiv1.JobSpec) { spec.Recovery = nil })
+		first.save("/out", 20, 30)
+		first.exitScript(0)
+		return first.submitScript(func(spec *apiv1.JobSpec) { spec.Checkpoint.FromJobId = first.job })
+	}
+	for name, c := range map[string]struct {
+		start    func(*testing.T) *scriptRun
+		rejected string
+	}{
+		"its own save":             {saveAndCrash(new(int64(2e6))), "30"},
+		"an earlier job's":         {continueRun, "30"},
+		"it never printed a value": {saveAndCrash(nil), ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := c.start(t)
+			printOnlyNaN(s, 31)
+			s.exitScript(0)
+			s.expectSteps(c.rejected, (*apiv1.Checkpoint).GetSkipped)
+			if status := s.status(s.job); s.isHeld() || (status.State == jobCompleted) != (c.rejected == "") {
+				t.Errorf("the job is %s", text(status))
+			}
+		})
+	}
+}
+
+func TestANaNThatIsReadAfterARequeueRejectsTheLastSave(t *testing.T) {
+	for name, c := range map[string]struct {
+		level         uint32
+		isFailureLine bool
+		step          uint64
+	}{
+		"a NaN":               {level.Max, false, 10},
+		"a failure line":      {level.Max, true, 20},
+		"at the level before": {level.SoundResumes - 1, false, 20},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startScript(t, c.level)
+			s.save("/out", 10, 20)
+			s.requeueItself()
+			s.tell(&apiv1.BadOutput{GoodStep: 12, GoodTime: s.stamp(), Message: "NaN", IsFailureLine: c.isFailureLine})
+			s.tell(&logv1.AttemptReaped{})
+			if s.begin(); s.attempt().Resume.GetStep() != c.step {
+				t.Errorf("it resumes from %s", text(s.attempt().Resume))
+			}
+		})
 	}
 }
 

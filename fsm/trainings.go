@@ -91,15 +91,14 @@ func (m *Machine) endLastingDivergence(a *apiv1.Attempt) {
 		return
 	}
 	bad := resumes.JudgeLastingDivergence(&m.s.View, a)
-	if bad == nil && a.HasSaved {
-		bad = resumes.JudgeInheritedDivergence(&m.s.View, a)
-	}
 	if bad == nil {
+		if bad = resumes.JudgeOnlyNaN(&m.s.View, a); bad != nil && a.HasSaved {
+			m.endForBadOutput(m.blameLoadedSave(a, bad), policy.LoadedBadSave, bad)
+		}
 		return
 	}
-	if a.Resume == nil { // The diagnosis goes by this warning, which a program that has ignored its resume point has got already.
-		a = m.warn(a, apiv1.AttemptWarning_KIND_RESUMED_LATER, bad.Message)
-	}
+	// The diagnosis goes by this warning. It is missing if the attempt before has got no further than this one.
+	a = m.warn(a, apiv1.AttemptWarning_KIND_RESUMED_LATER, bad.Message)
 	if !m.endHopelessTraining(a, policy.LoadedBadSave, trainings.Divergence{Output: bad}) {
 		m.endForBadOutput(a, policy.LoadedBadSave, bad)
 	}

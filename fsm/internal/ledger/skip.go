@@ -23,6 +23,11 @@ func SkipTo(tx txn.Tx, job *apiv1.Job, target *apiv1.Checkpoint) {
 	setSkipped(tx, job, keptFailing, func(c *apiv1.Checkpoint) bool { return slices.Contains(better, c) })
 }
 
+// Reject skips a resume point for good, unless its path has another save by now.
+func Reject(tx txn.Tx, job *apiv1.Job, p *apiv1.ResumePoint, why string) {
+	setSkipped(tx, job, why, func(c *apiv1.Checkpoint) bool { return c.Path == p.Path && c.ManifestHash == p.ManifestHash })
+}
+
 // isSkippedForTry recognises the entries of SkipTo, which may be sound.
 func isSkippedForTry(c *apiv1.Checkpoint) bool { return c.SkipMessage == keptFailing }
 
