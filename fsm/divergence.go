@@ -166,7 +166,7 @@ func (m *Machine) doubtLosses(a *apiv1.Attempt, e ending) (*apiv1.Attempt, endin
 	if bad == nil {
 		return a, e
 	}
-	a, mayFail := permit.Action(m.tx(), a, policy.LoadedBadSave, bad.Message)
+	a, mayFail := permit.Action(m.tx(), a, policy.NaNLoss, bad.Message)
 	if !mayFail {
 		return a, e
 	}
@@ -181,7 +181,7 @@ func (m *Machine) blameLoadedSave(a *apiv1.Attempt, bad *apiv1.BadOutput) *apiv1
 	if a.Resume == nil {
 		return m.warn(a, apiv1.AttemptWarning_KIND_RESUMED_LATER, bad.Message)
 	}
-	if loaded := resumes.FindLoaded(a); loaded != nil && policy.Acts(job.Spec, policy.LoadedBadSave) {
+	if loaded := resumes.FindLoaded(a); loaded != nil && policy.Acts(job.Spec, policy.NaNLoss) {
 		ledger.Reject(m.tx(), job, loaded, "the program printed only NaN when it resumed from it")
 	}
 	return a

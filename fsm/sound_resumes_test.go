@@ -261,18 +261,32 @@ func TestASaveFromWhichAProgramPrintsOnlyNaNIsRejected(t *testing.T) {
 			return s
 		}
 	}
-	continueRun := func(t *testing.T) *scriptRun {
-		first := startScript(t, level.Max, func(spec *apiv1.JobSpec) { spec.Recovery = nil })
-		first.save("/out", 20, 30)
-		first.exitScript(0)
-		return first.submitScript(func(spec *apiv1.JobSpec) { spec.Checkpoint.FromJobId = first.job })
+	divergeAtSave := func(t *testing.T) *scriptRun {
+		s := startText(t, "train pre; train sft")
+		s.tell(&logv1.Progressed{Step: 1, HasTrained: true, LossMicros: new(int64(2e6))})
+		s.save("/out", 61440) // It counts samples.
+		s.divergeAfter(29)
+		s.failAndBegin()
+		return s
+	}
+	continueRun := func(rules ...*apiv1.FindingRule) func(*testing.T) *scriptRun {
+		return func(t *testing.T) *scriptRun {
+			first := startScript(t, level.Max, func(spec *apiv1.JobSpec) { spec.Recovery = nil })
+			first.save("/out", 20, 30)
+			first.exitScript(0)
+			return first.submitScript(func(spec *apiv1.JobSpec) {
+				spec.Checkpoint.FromJobId, spec.Recovery.Policy = first.job, &apiv1.Policy{Rules: rules}
+			})
+		}
 	}
 	for name, c := range map[string]struct {
 		start    func(*testing.T) *scriptRun
 		rejected string
 	}{
 		"its own save":             {saveAndCrash(new(int64(2e6))), "30"},
-		"an earlier job's":         {continueRun, "30"},
+		"one that was spared":      {divergeAtSave, "61440"},
+		"an earlier job's":         {continueRun(), "30"},
+		"its policy only warns":    {continueRun(&apiv1.FindingRule{Finding: policy.NaNLoss, Response: policy.Warn}), ""},
 		"it never printed a value": {saveAndCrash(nil), ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -1,7 +1,6 @@
 package resumes
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
@@ -20,21 +19,13 @@ func JudgeOnlyNaN(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
 	if v.Level() < level.SoundResumes || hasShownLoss || !hasWarning(a, apiv1.AttemptWarning_KIND_LIKELY_DIVERGED) {
 		return nil
 	}
-	from := a.GetUnusedCheckpointStep()
-	if a.Resume != nil {
-		from = a.Resume.Step
-	}
-	if from == 0 || a.FirstTrainingStep <= from || !isLoadWatched(v, a, a.FirstTrainingStep) || mayNeverPrintLoss(v, a) {
-		return nil
-	}
 	disprovesLog := func(c *apiv1.Checkpoint) bool {
 		return checkpoint.IsSound(c) && (c.Fence.GetAttempt() == a.Number || c.Path == FindLoaded(a).GetPath())
 	}
-	// A sweep may only have come to its one bad trial again.
-	if slices.ContainsFunc(v.Ledger(a.JobId), disprovesLog) || trainings.MayRunSeveral(v, a.JobId) {
+	if !pointsToSave(v, a) || slices.ContainsFunc(v.Ledger(a.JobId), disprovesLog) || !isLoadWatched(v, a, a.FirstTrainingStep) {
 		return nil
 	}
-	return &apiv1.BadOutput{Message: fmt.Sprintf("its program has resumed at step %d, and prints only NaN", a.FirstTrainingStep)}
+	return &apiv1.BadOutput{Message: "its program has printed only NaN since it resumed"}
 }
 
 // FindLoaded returns an attempt's resume point, or nil if its program has probably loaded something else.
@@ -45,8 +36,19 @@ func FindLoaded(a *apiv1.Attempt) *apiv1.ResumePoint {
 	return a.Resume
 }
 
-// mayNeverPrintLoss reports whether the attempt that wrote the resume point has shown no finite loss either.
-func mayNeverPrintLoss(v *state.View, a *apiv1.Attempt) bool {
+// pointsToSave reports whether the save from which an attempt has started is the likely cause of its NaN.
+func pointsToSave(v *state.View, a *apiv1.Attempt) bool {
 	writer := v.Attempt(a.JobId, a.Resume.GetAttempt())
-	return writer != nil && !slices.ContainsFunc(writer.Samples, hasLoss)
+	if mayAlwaysPrintNaN := writer != nil && !slices.ContainsFunc(writer.Samples, hasLoss); mayAlwaysPrintNaN || hasDroppedTrial(v, a) {
+		return false
+	}
+	if bad := writer.GetBadOutput(); bad != nil && !bad.IsFailureLine { // The save was too close to that divergence to tell.
+		return true
+	}
+	from := a.GetUnusedCheckpointStep()
+	if a.Resume != nil {
+		from = a.Resume.Step
+	}
+	// A sweep may only have come to its one bad trial again.
+	return from > 0 && a.FirstTrainingStep > from && !trainings.MayRunSeveral(v, a.JobId)
 }

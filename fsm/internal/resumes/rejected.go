@@ -45,10 +45,8 @@ func JudgeLastingDivergence(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
 	if !showsOnlyNaN || !hasChosenItself || !isLoadWatched(v, a, a.FirstTrainingStep) {
 		return nil
 	}
-	for step := range v.AttemptSteps(a.JobId, a.Number) {
-		if step.Divergence != nil { // That trial is dealt with, and the warning is not about the next one.
-			return nil
-		}
+	if hasDroppedTrial(v, a) { // That trial is dealt with, and the warning is not about the next one.
+		return nil
 	}
 	good := findGoodStepOfDivergence(v, a)
 	if good == 0 || a.FirstTrainingStep <= good+1 { // The step after the good one follows on a sound save.
@@ -59,6 +57,15 @@ func JudgeLastingDivergence(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
 	}
 	return &apiv1.BadOutput{Message: fmt.Sprintf("its program has resumed at step %d and still diverges; "+
 		"the last good step was %d", a.FirstTrainingStep, good)}
+}
+
+func hasDroppedTrial(v *state.View, a *apiv1.Attempt) bool {
+	for step := range v.AttemptSteps(a.JobId, a.Number) {
+		if step.Divergence != nil {
+			return true
+		}
+	}
+	return false
 }
 
 // hasBegunWithNaNSinceDivergence needs no steps. The attempt that diverged must have begun with a finite loss, which shows that
