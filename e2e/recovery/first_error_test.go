@@ -30,7 +30,7 @@ func TestAProgramsFirstErrorIsShownAndDecidesWhatFollows(t *testing.T) {
 	replay := c.Script("replay", "#!/bin/sh\ncat "+recorded+"/torchrun-$1.txt >&2; exit 1\n")
 
 	sbatch(c, "module", "srun "+replay+" import", "--auto-resume")
-	sbatch(c, "piped", replay+" shape 2>&1 | tee log; echo done", "--auto-resume")
+	sbatch(c, "piped", replay+" shape 2>&1 | grep -v loss; echo done", "--auto-resume")
 	sbatch(c, "code", "[ $MUSTER_ATTEMPT = 2 ] && exit 1; srun "+replay+" exit", "--on-failure=exit=16:requeue")
 	awaitOutcome(t, c, "module", "PENDING USER_CODE USER_CODE")
 	says("muster postmortem 1", "user-code First error ModuleNotFoundError: No module named 'flash_attn'", "train.py:4")
