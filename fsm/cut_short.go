@@ -167,7 +167,9 @@ func describeIntent(v *View, a *apiv1.Attempt, c *diagnosis.Case) {
 	}
 	const firstCodeOfSignal = 129 // A shell exits so if its command was killed.
 	result := resultOfScript(v, a)
-	isRepeatedVerdict := result == resultOfScript(v, before) && result.signal == 0 && result.code < firstCodeOfSignal
+	wasStopped := v.LastStep(a.JobId, a.Number).GetEndOrderTime() != nil // srun --wait ends a server so.
+	wasKilled := result.signal != 0 || result.code >= firstCodeOfSignal && !wasStopped
+	isRepeatedVerdict := result == resultOfScript(v, before) && !wasKilled
 	c.FailsAfterTraining = isRepeatedVerdict && trainings.HasFinished(v, before) && trainings.HasFinished(v, a)
 }
 

@@ -120,6 +120,22 @@ func TestAServerThatIsStoppedBlamesNoNodeAndGivesNoError(t *testing.T) {
 	}
 }
 
+func TestAServerThatIsStoppedAfterTheTrainingLeadsToNoHold(t *testing.T) {
+	for lastStep, want := range map[uint64]string{40: "FAILED 2", 20: "HELD 4"} {
+		got := startScript(t, level.Max).repeat(func(s *scriptRun, _ bool) {
+			both := s.srun("train-and-serve")
+			s.logSteps(lastStep)
+			s.stopStep(both)
+			s.tell(&apiv1.TrainingEnd{Step: lastStep, TotalSteps: 40, LoggedStep: lastStep, StepId: both.Id})
+			s.endWithError(both.Id, 143, 0, true)
+			s.endScriptWithError(143, 0)
+		})
+		if got != want {
+			t.Errorf("after step %d of 40: %s, want %s", lastStep, got, want)
+		}
+	}
+}
+
 func TestAFinishedTrainingBesideAServerIsNoHang(t *testing.T) {
 	const other, trainer = 0, 1
 	for name, c := range map[string]struct {
