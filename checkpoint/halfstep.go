@@ -14,7 +14,7 @@ import (
 type stepParts map[string]int
 
 // partRules say what a feature level tells apart from the parts of one state.
-type partRules struct{ hasStages, hasExports bool }
+type partRules struct{ hasStages, hasExports, hasRivals bool }
 
 // wholeStateName is a name that has no word for what it holds, such as ckpt_step400.pt, and so names no part.
 var wholeStateName = regexp.MustCompile(`(?i)^(ckpt|checkpoint|snapshot|global|steps?|iter(ation)?|epoch|pth?|tar|[^a-z])*$`)

@@ -228,6 +228,9 @@ func findExcluded(job *apiv1.Job, ledger []*apiv1.Checkpoint, ranBeside func(*ap
 	for i, isConcurrent := range ofConcurrentJobs(job, ledger, positions, ranBeside) {
 		excluded[i] = excluded[i] || isConcurrent
 	}
+	if rules.hasRivals {
+		excludeRivals(job, ledger, positions, excluded)
+	}
 	excludeHalfSteps(ledger, positions, excluded, rules)
 	return excluded
 }

@@ -16,6 +16,12 @@ func DeclaredAbove(job *apiv1.Job, p string) string {
 	return directory
 }
 
+// IsPrivate reports whether a path lies below a declared directory whose pattern has the job's id or the element's index.
+func IsPrivate(job *apiv1.Job, p string) bool {
+	_, private := declaredAbove(job, p)
+	return private
+}
+
 // declaredAbove also reports whether the directory is private: its pattern has the job's id or the element's index.
 func declaredAbove(job *apiv1.Job, p string) (directory string, private bool) {
 	for _, pattern := range job.GetSpec().GetCheckpoint().GetDirectories() {

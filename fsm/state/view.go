@@ -253,6 +253,17 @@ func (v *View) Attempts(job uint32) iter.Seq[*apiv1.Attempt] {
 	}
 }
 
+// AllAttempts yields the attempts of all jobs, by job and number.
+func (v *View) AllAttempts() iter.Seq[*apiv1.Attempt] {
+	return func(yield func(*apiv1.Attempt) bool) {
+		for _, a := range v.attempts.From(0) {
+			if !yield(a) {
+				return
+			}
+		}
+	}
+}
+
 // LiveAttempts yields the attempts that are not ENDED, by job and number.
 func (v *View) LiveAttempts() iter.Seq[*apiv1.Attempt] {
 	return func(yield func(*apiv1.Attempt) bool) {

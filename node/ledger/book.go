@@ -108,10 +108,9 @@ func (b *book) tend(ctx context.Context) {
 		}
 		if a.Started && a.isScanned() && started.IsZero() {
 			started, due = time.Now(), due || a.racesNaN()
+			b.startWatch(ctx, a)
 			if a.declared() {
 				b.reportUnused(ctx, a)
-			} else {
-				b.startWatch(ctx, a)
 			}
 		}
 		if a.Started {
@@ -185,13 +184,14 @@ func (b *book) scan(limited context.Context, a Attempt, writing bool) ([]*apiv1.
 	found, outage := a.withoutOutages(limited, found)
 	err = errors.Join(err, outage, searchErr)
 	var all []*apiv1.Checkpoint
-	otherUsers := map[string]bool{}
+	otherUsers, evidence := map[string]bool{}, b.attest(limited, a, found)
 	for i := range found {
 		if found[i].OtherUser {
 			otherUsers[found[i].Path] = true
 		}
 		b.settling[found[i].Path] = found[i].Settling
 		entry := found[i].Entry()
+		entry.WriteEvidence = evidence[entry.Path]
 		if a.isSearched() && !b.search.claim(entry, found[i], !writing) && !b.isTold(entry) {
 			continue
 		}

@@ -34,9 +34,11 @@ const (
 // search is the state of the search for one attempt's directories.
 type search struct {
 	// watch is nil until the attempt has started.
-	watch  *savesearch.Watch
-	chosen []string
-	next   time.Time
+	watch *savesearch.Watch
+	// sampling is full while a sample is taken.
+	sampling chan struct{}
+	chosen   []string
+	next     time.Time
 }
 
 func (a Attempt) isSearched() bool {
@@ -59,20 +61,32 @@ func (a Attempt) limitIfFound(ctx context.Context) (context.Context, context.Can
 
 // startWatch has the attempt's processes sampled until ctx ends.
 func (b *book) startWatch(ctx context.Context, a Attempt) {
+	if !a.watchesWriters() {
+		return
+	}
 	nodes, _ := notation.Count(a.Order.GetNodeList()) // The controllers have written the list.
-	watch := savesearch.NewWatch(nodes)
-	b.search.watch = watch
+	b.search.watch, b.search.sampling = savesearch.NewWatch(nodes), make(chan struct{}, 1)
 	b.k.wg.Go(func() {
 		for ctx.Err() == nil {
 			began := time.Now()
-			pids := slices.Concat(slices.Collect(maps.Values(a.Processes()))...)
-			// Only the agent itself may look into a user namespace. A sample that blocks is left behind.
-			_ = rights.User{}.Within(ctx, func() error {
-				watch.Sample(a.Order.GetJob().GetOwner().GetUid(), pids)
-				return nil
-			})
+			_ = b.search.sample(ctx, a) // It fails only when ctx has ended.
 			wake.Sleep(ctx, min(max(costFactor*time.Since(began), leastSamplePause), longestSamplePause))
 		}
+	})
+}
+
+// sample has the watch read the attempt's processes, unless ctx ends first.
+func (s *search) sample(ctx context.Context, a Attempt) error {
+	select {
+	case s.sampling <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	// Only the agent itself may look into a user namespace. A sample that blocks is left behind.
+	return rights.User{}.Within(ctx, func() error {
+		defer func() { <-s.sampling }()
+		s.watch.Sample(a.Order.GetJob().GetOwner().GetUid(), slices.Concat(slices.Collect(maps.Values(a.Processes()))...))
+		return nil
 	})
 }
 

@@ -90,9 +90,12 @@ func endSearch(tx txn.Tx, job *apiv1.Job) {
 	PutChanged(tx, job, entries)
 }
 
-// FollowOptions ends the search if a job's new options rule it out.
+// FollowOptions ends the search if a job's new options rule it out. A narrower directory may also show which saves are the job's.
 func FollowOptions(tx txn.Tx, job *apiv1.Job) {
 	if !checkpoint.IsSearched(job.Spec) {
 		endSearch(tx, job)
+	}
+	if entries := tx.State.Ledger(job.Id); slices.ContainsFunc(entries, checkpoint.HasRival) {
+		PutChanged(tx, job, entries)
 	}
 }

@@ -46,7 +46,7 @@ func Inherit(tx txn.Tx, job *apiv1.Job) {
 		e := state.CopyCheckpoint(c)
 		e.JobId, e.Fence, e.Revision = job.Id, &apiv1.Fence{Incarnation: tx.State.Incarnation()}, tx.Revision
 		e.Origin, e.OtherJobId, e.Shared, e.Pinned = originOwn, id, true, false
-		e.VerifiedNumber, e.Evaluation = 0, nil
+		e.VerifiedNumber, e.Evaluation, e.RivalJobId = 0, nil, 0
 		if checkpoint.IsCommitted(c) {
 			e.Origin = originCommitted
 		}

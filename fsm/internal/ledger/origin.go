@@ -98,6 +98,7 @@ func commitsCheckpoints(job *apiv1.Job, ledger []*apiv1.Checkpoint) bool {
 // attribute sets the origin of a checkpoint that is about to be entered, and marks it as shared in the ledgers of other jobs that have it.
 // The result is stored because it rests on jobs that leave the state after they have ended.
 func attribute(tx txn.Tx, e *apiv1.Checkpoint, committed bool) {
+	e.RivalJobId, e.RivalDeclares = 0, false
 	if e.FoundDirectory != "" { // admit has judged it, and a guess must not change the ledgers of other jobs.
 		setOrigin(e, checkpoint.Attribution{Origin: originOwn}, false)
 		return
@@ -108,8 +109,12 @@ func attribute(tx txn.Tx, e *apiv1.Checkpoint, committed bool) {
 	self := writerOfJob(v, job)
 	isNamed := e.Origin == originOwn // by the agent
 	setOrigin(e, checkpoint.Attribute(e, self, others), committed)
+	if v.Level() >= level.OwnSaves && !isNamed {
+		noteRival(v, e, self, others)
+	}
 	if at := recovery.Find(self.Ledger, e.Path); at >= 0 {
 		inheritOrigin(e, self.Ledger[at], isNamed)
+		inheritRival(e, self.Ledger[at], isNamed)
 	}
 	if e.Origin == originCommitted {
 		e.WeightsOnly = false // the training code says that it goes on from there
@@ -150,8 +155,10 @@ func ReconcileWithCommit(v *state.View, job uint32, scanned *apiv1.Checkpoint) (
 // so does a name that the agent has confirmed since.
 func enterAttributed(tx txn.Tx, ledger []*apiv1.Checkpoint, e *apiv1.Checkpoint) ([]*apiv1.Checkpoint, *apiv1.Checkpoint) {
 	job := tx.State.Job(e.JobId)
+	weighed := withOrigins(tx, job, append(slices.Clone(ledger), e))
+	e.Origin, e.OtherJobId = weighed[len(ledger)].Origin, weighed[len(ledger)].OtherJobId
 	// A full ledger never forgets the entry to resume from, so it must be known now whether that is the new one.
-	e.Excluded = findExclusions(tx.View(), job, append(slices.Clone(ledger), e))[len(ledger)]
+	e.Excluded = findExclusions(tx.View(), job, weighed)[len(ledger)]
 	next, entered := recovery.Enter(ledger, e)
 	isCommitted := e.Origin == originCommitted && entered.Origin != originCommitted
 	isConfirmed := e.Origin == originOwn && entered.Origin == originUncertain
@@ -191,7 +198,7 @@ func markShared(tx txn.Tx, other checkpoint.Writer, job *apiv1.Job, e *apiv1.Che
 		ledger = recovery.Change(ledger, i, func(c *apiv1.Checkpoint) {
 			c.Shared, c.OtherJobId, c.Revision = true, cmp.Or(c.OtherJobId, e.JobId), tx.Revision
 			if losesClaim {
-				c.Origin, c.OtherJobId = originForeign, e.JobId
+				c.Origin, c.OtherJobId, c.RivalJobId = originForeign, e.JobId, 0
 			}
 		})
 	}
@@ -217,6 +224,9 @@ func findExclusions(v *state.View, job *apiv1.Job, ledger []*apiv1.Checkpoint) [
 	if v.Level() >= level.OptionalExports {
 		find = checkpoint.ExcludedDespiteExports
 	}
+	if v.Level() >= level.OwnSaves {
+		find = checkpoint.ExcludedAmongRivals
+	}
 	return find(job, ledger, func(c *apiv1.Checkpoint) bool {
 		other := v.Job(c.OtherJobId)
 		if other == nil {
@@ -228,6 +238,7 @@ func findExclusions(v *state.View, job *apiv1.Job, ledger []*apiv1.Checkpoint) [
 
 // withExclusions returns the ledger with exactly those entries excluded that the job must not resume from.
 func withExclusions(tx txn.Tx, job *apiv1.Job, ledger []*apiv1.Checkpoint) []*apiv1.Checkpoint {
+	ledger = withOrigins(tx, job, ledger)
 	for i, excluded := range findExclusions(tx.View(), job, ledger) {
 		if ledger[i].Excluded != excluded {
 			ledger = recovery.Change(ledger, i, func(c *apiv1.Checkpoint) { c.Excluded, c.Revision = excluded, tx.Revision })

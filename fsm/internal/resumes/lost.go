@@ -17,6 +17,7 @@ func ReasonToHold(v *state.View, a *apiv1.Attempt, unfetched *apiv1.ResumePoint)
 	lastRun, rollback, wasReleased := sinceLastRun(v, a)
 	job := v.Job(a.JobId)
 	fromJob := job.Spec.Checkpoint.GetFromJobId()
+	undecided := describeUndecided(v, job, a)
 	var cause string
 	switch {
 	case wasReleased:
@@ -27,6 +28,8 @@ func ReasonToHold(v *state.View, a *apiv1.Attempt, unfetched *apiv1.ResumePoint)
 	case rollback != nil && (a.Resume == nil || a.Resume.Step != *rollback):
 		cause = fmt.Sprintf("the checkpoint of step %d, to which it was rolled back, is gone or damaged; "+
 			"to choose another, run: muster restart %d --from-step STEP", *rollback, job.Id)
+	case undecided != "" && rollback == nil:
+		return undecided
 	case a.Resume != nil && mayLoadVacantPath(v, job):
 		return fmt.Sprintf("held: the program would probably start from the beginning, because a save is set aside and "+
 			"Muster could not copy the chosen checkpoint to its path (muster checkpoint list %d names both); "+

@@ -27,7 +27,8 @@ func JudgeLoadedSave(v *state.View, a *apiv1.Attempt, steps []uint64, isRejected
 		isRejected = func(c *apiv1.Checkpoint) bool { return slices.Contains(bad, c) && (hasNaN(c) || isPartial(c)) }
 	}
 	for _, c := range slices.Backward(v.Ledger(a.JobId)) {
-		isInSight := c.AsidePath == "" && !c.Pruned && c.Fence.GetAttempt() < a.Number
+		isRivals := checkpoint.HasRival(c) && c.Excluded
+		isInSight := c.AsidePath == "" && !c.Pruned && c.Fence.GetAttempt() < a.Number && !isRivals
 		isFollowed := a.Resume.GetStep() < c.Step && c.Step < steps[0] && steps[0] <= c.Step+interval
 		if isInSight && isFollowed && isRejected(c) {
 			return &apiv1.BadOutput{Message: fmt.Sprintf("its program has loaded the checkpoint of step %d, which was rejected", c.Step)}

@@ -69,7 +69,7 @@ func stepsOf(v *state.View, a *apiv1.Attempt) []*step {
 // savesOf includes torn and deleted saves, which show just as well that a step has trained.
 func savesOf(v *state.View, a *apiv1.Attempt) []*apiv1.Checkpoint {
 	return slices.DeleteFunc(slices.Clone(v.Ledger(a.JobId)), func(c *apiv1.Checkpoint) bool {
-		return c.Fence.GetAttempt() != a.Number || c.Origin == apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_FOREIGN
+		return c.Fence.GetAttempt() != a.Number || c.Origin == apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_FOREIGN || checkpoint.MayBeRivals(c)
 	})
 }
 

@@ -1,5 +1,5 @@
-// Package savesearch watches the processes of a job that declares no checkpoint directory. It says where their saves
-// may be, and whether a checkpoint there is theirs.
+// Package savesearch watches the processes of a job. It says where their saves may be if the job declares no
+// directory, and whether a checkpoint is theirs.
 //
 // Files do not tell who wrote them. So a checkpoint counts only if a process of the job had one of its files open for
 // writing, or if the job wrote enough bytes at the time of the save.

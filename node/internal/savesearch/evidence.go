@@ -33,6 +33,8 @@ const (
 	clockSlack = 2 * time.Second
 	// unevenness is by what factor this node may write less than an equal share of a checkpoint.
 	unevenness = 4
+	// slowestBytesPerSecond tells how long before its time a large file may have been begun.
+	slowestBytesPerSecond = 10 << 20
 )
 
 var (
@@ -47,27 +49,20 @@ func (w *Watch) Weigh(f checkpoint.Found, hasEnded bool) Evidence {
 	if w.isInput(f.Path) {
 		return Foreign
 	}
-	if slices.ContainsFunc(w.written, func(file string) bool { return isWithin(temporary.ReplaceAllString(file, ""), f.Path) }) {
+	if w.wasOpenSince(f.Path, time.Time{}) {
 		return Certain
 	}
 	share := f.Bytes / (unevenness * w.nodes)
-	// A file's time is that of its last write, and a large one was begun long before.
-	const slowestBytesPerSecond = 10 << 20
 	from := f.First.Add(-clockSlack - time.Duration(share/slowestBytesPerSecond)*time.Second)
-	var byPrograms, byTools uint64
-	for _, s := range w.spans {
-		if s.to.After(from) && s.from.Before(f.Last.Add(clockSlack)) {
-			byPrograms, byTools = byPrograms+s.byPrograms, byTools+s.byTools
-		}
-	}
+	around := w.sum(from, f.Last.Add(clockSlack))
 	switch {
 	case f.Last.Before(w.began):
 		return Unwatched
-	case byPrograms > share && w.isOutput(f.Path):
+	case around.byPrograms > share && w.isOutput(f.Path):
 		return Certain
-	case byPrograms > share:
+	case around.byPrograms > share:
 		return Simultaneous
-	case byTools > share:
+	case around.byTools > share:
 		return Copied
 	case hasEnded && f.Last.After(w.programSeen.Add(-clockSlack)): // A process takes its last count with it.
 		return Unwatched

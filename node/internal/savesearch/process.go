@@ -31,7 +31,9 @@ var (
 	outputName = regexp.MustCompile(`(?i)(^|[^a-z])(out|save|ckpt|checkpoint|(run|exp|work|root|log).?dir)`)
 
 	// tool matches programs that move files, and train nothing. A shell is credited with what its children wrote.
-	tool       = regexp.MustCompile(`^(.{0,2}sh|busybox|s?cp|mv|rsync|tar|unzip|curl|wget|rclone|git.*|tee|sleep|muster.*)$`)
+	tool = regexp.MustCompile(`^(.{0,2}sh|busybox|s?cp|mv|rsync|tar|unzip|curl|wget|rclone|git.*|tee|sleep|muster.*)$`)
+	// client matches programs whose work is done by processes outside the job.
+	client     = regexp.MustCompile(`^(docker|nerdctl|ssh|pdsh)$`)
 	systemPath = regexp.MustCompile(`^/(dev|proc|sys|usr|etc|s?bin|lib)(/|$)|^/$`)
 )
 
@@ -40,8 +42,10 @@ type process struct {
 	isTool bool
 	// written counts the bytes of all its write calls.
 	written uint64
-	writing []string
-	names   map[string]role
+	// isUncounted is set if its writes are not known, or if it has another process do its work.
+	isUncounted bool
+	writing     []string
+	names       map[string]role
 	// identity changes with the program and its directory. names and mounts are read again only then.
 	identity string
 	mounts   []mount
@@ -77,7 +81,8 @@ func readProcess(pid int, p process, host []mount) (process, bool) {
 		}
 	}
 	var read uint64
-	_, _ = fmt.Sscanf(readText(proc+"io"), "rchar: %d\nwchar: %d", &read, &p.written) // Without it, open files still tell.
+	_, err = fmt.Sscanf(readText(proc+"io"), "rchar: %d\nwchar: %d", &read, &p.written) // Without it, open files still tell.
+	p.isUncounted = err != nil || client.MatchString(filepath.Base(program))
 	p.writing = nil
 	for _, path := range listWrittenFiles(proc + "fd/") {
 		if path = toHost(path, p.mounts, host); path != "" {

@@ -78,7 +78,7 @@ func TestOnlyTheJobsOwnSavesAreChosen(t *testing.T) {
 				save(t, filepath.Join(cwd, file), now.Add(30*time.Second))
 			}
 			now, p.written = now.Add(time.Minute), p.written+written
-			w.record(now, map[int]process{1: p})
+			w.record(now, map[int]process{1: p}, false)
 		}
 		pass(100, c.before)
 		for _, file := range strings.Fields(c.own) {
@@ -113,7 +113,7 @@ func TestOldRunsDoNotUseUpTheSearch(t *testing.T) {
 		must(t, os.Chtimes(old, began, began.Add(-time.Hour)))
 	}
 	save(t, root+"/new/out/ckpt.pt", time.Now())
-	w.record(time.Now(), map[int]process{1: {written: 8000, names: findNames(root, nil, nil)}})
+	w.record(time.Now(), map[int]process{1: {written: 8000, names: findNames(root, nil, nil)}}, false)
 	if got := choose(t, w, began); got != root+"/new/out" {
 		t.Errorf("chose %q", got)
 	}

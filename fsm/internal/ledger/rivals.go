@@ -1,0 +1,110 @@
+package ledger
+
+import (
+	"cmp"
+	"path"
+	"slices"
+
+	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/recovery"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// This file records which other job may have saved a checkpoint. checkpoint.OriginsAmongRivals then decides whose it is.
+
+// noteRival sets the rival of a scanned checkpoint that has its first origin, if there is one.
+func noteRival(v *state.View, e *apiv1.Checkpoint, self checkpoint.Writer, others []checkpoint.Writer) {
+	switch {
+	case e.Origin == originUncertain:
+		e.RivalJobId, e.RivalDeclares = e.OtherJobId, true
+	case e.Origin == originOwn && e.OtherJobId == 0:
+		e.RivalJobId = findUndeclaredRival(v, self.Job, e)
+	case e.Origin == originForeign && !ranAtSave(self, e) && self.Job.Spec.Checkpoint.GetAcceptOlder():
+		e.RivalJobId = findOtherRun(v, e, self.Job, others)
+	}
+	if e.RivalJobId != 0 && !ranAtSave(self, e) {
+		e.WriteEvidence = apiv1.WriteEvidence_WRITE_EVIDENCE_NONE
+	}
+}
+
+// findUndeclaredRival returns a job of the same user that ran when a checkpoint was saved, and does not say where it saves; 0 if none did.
+func findUndeclaredRival(v *state.View, job *apiv1.Job, e *apiv1.Checkpoint) uint32 {
+	if e.WriteEvidence == apiv1.WriteEvidence_WRITE_EVIDENCE_SEEN || checkpoint.IsPrivate(job, e.Path) {
+		return 0
+	}
+	for a := range v.AllAttempts() {
+		if a.JobId == job.Id || !checkpoint.MayHaveSaved(a, e) {
+			continue
+		}
+		other := v.Job(a.JobId)
+		isEvaluation := other.GetStatus().GetEvaluatedJobId() != 0
+		if other != nil && other.Owner.GetUid() == job.Owner.GetUid() && len(other.Spec.Checkpoint.GetDirectories()) == 0 && !isEvaluation {
+			return other.Id
+		}
+	}
+	return 0
+}
+
+// findOtherRun returns a job that may have saved a checkpoint which is older than the job, if that lies apart from all checkpoints of the
+// job's earlier submissions; otherwise 0.
+func findOtherRun(v *state.View, e *apiv1.Checkpoint, job *apiv1.Job, others []checkpoint.Writer) (rival uint32) {
+	directory, hasEarlierSaves := path.Dir(checkpoint.StepRoot([]*apiv1.Checkpoint{e})[0]), false
+	for _, other := range others {
+		if !isSameCommand(other.Job.Spec, job.Spec) {
+			if checkpoint.DeclaredAbove(other.Job, e.Path) != "" && ranAtSave(other, e) {
+				rival = other.Job.Id
+			}
+			continue
+		}
+		for _, c := range other.Ledger {
+			if !c.Excluded && checkpoint.Within(c.Path, directory) {
+				return 0
+			}
+			hasEarlierSaves = hasEarlierSaves || !c.Excluded && checkpoint.DeclaredAbove(job, c.Path) != ""
+		}
+	}
+	if !hasEarlierSaves {
+		return 0
+	}
+	return cmp.Or(rival, findUndeclaredRival(v, job, e))
+}
+
+func ranAtSave(w checkpoint.Writer, e *apiv1.Checkpoint) bool {
+	return slices.ContainsFunc(w.Attempts, func(a *apiv1.Attempt) bool { return checkpoint.MayHaveSaved(a, e) })
+}
+
+func isSameCommand(a, b *apiv1.JobSpec) bool {
+	return a.ScriptBlob == b.ScriptBlob && a.Name == b.Name && a.WorkDir == b.WorkDir && slices.Equal(a.Args, b.Args)
+}
+
+// inheritRival keeps what was known of an earlier entry of the same path. The last save before a crash often has no evidence of its own.
+func inheritRival(e, before *apiv1.Checkpoint, isNamed bool) {
+	isSameSave := checkpoint.SameSave(before, e)
+	if isSameSave && e.Origin != originCommitted && !isNamed {
+		e.RivalJobId, e.RivalDeclares = before.RivalJobId, before.RivalDeclares
+	}
+	if isSameSave || e.RivalJobId != 0 && before.Origin == originOwn {
+		e.WriteEvidence = cmp.Or(e.WriteEvidence, before.WriteEvidence)
+	}
+}
+
+// withOrigins returns the ledger with the origins that follow from the evidence for all its entries.
+func withOrigins(tx txn.Tx, job *apiv1.Job, ledger []*apiv1.Checkpoint) []*apiv1.Checkpoint {
+	if !slices.ContainsFunc(ledger, checkpoint.HasRival) {
+		return ledger
+	}
+	for i, origin := range checkpoint.OriginsAmongRivals(job, ledger) {
+		if ledger[i].Origin == origin {
+			continue
+		}
+		ledger = recovery.Change(ledger, i, func(c *apiv1.Checkpoint) {
+			c.Origin, c.OtherJobId, c.Revision = origin, cmp.Or(c.OtherJobId, c.RivalJobId), tx.Revision
+			if origin == originOwn && !c.Shared {
+				c.OtherJobId = 0
+			}
+		})
+	}
+	return ledger
+}

@@ -1,0 +1,125 @@
+package savesearch
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/muster-hpc/muster/checkpoint"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// This file weighs the checkpoints in a declared directory, below which other jobs may save too.
+
+// timeResolution is by how much a file's time may differ from that of its write calls if one clock tells both.
+const timeResolution = 50 * time.Millisecond
+
+// Attest returns what ties a checkpoint to the job's processes. scan has all checkpoints that were found with it, and declared the
+// job's directories. The last sample must be later than the scan.
+func (w *Watch) Attest(f checkpoint.Found, scan []checkpoint.Found, declared []string) apiv1.WriteEvidence {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if f.Last.Before(w.spans[0].from) {
+		return apiv1.WriteEvidence_WRITE_EVIDENCE_UNSPECIFIED
+	}
+	from, to := w.timeOfWriting(f)
+	around := w.sum(from.Add(-clockSlack), to.Add(clockSlack))
+	hasWrittenEnough := covers(w.withoutChatter(around), w.share(f))
+	hasSeenAll := w.nodes == 1 && !around.isBlind && !from.Before(w.spans[0].from)
+	named := w.roleOfDirectory(f.Path, declared)
+	switch {
+	case w.wasOpenSince(f.Path, from.Add(-2*clockSlack)):
+		return apiv1.WriteEvidence_WRITE_EVIDENCE_SEEN
+	case hasSeenAll && around.bytes() < f.Bytes/unevenness:
+		return apiv1.WriteEvidence_WRITE_EVIDENCE_NONE
+	case named == output, named != 0 && (hasWrittenEnough || w.nodes == 1):
+		return apiv1.WriteEvidence_WRITE_EVIDENCE_SEEN
+	case !hasWrittenEnough, w.namesSibling(f, scan, declared):
+		return apiv1.WriteEvidence_WRITE_EVIDENCE_UNSPECIFIED
+	}
+	return w.compareBytes(f, scan)
+}
+
+// namesSibling reports whether the processes name another directory with saves beside that of a checkpoint. A job that is told where to
+// save is told so for each of its trainings, so matching bytes are then likely to be chance.
+func (w *Watch) namesSibling(f checkpoint.Found, scan []checkpoint.Found, declared []string) bool {
+	parent, isChecked := filepath.Dir(filepath.Dir(f.Path)), map[string]bool{}
+	for _, other := range scan {
+		dir := filepath.Dir(other.Path)
+		if !isChecked[dir] && filepath.Dir(dir) == parent && w.roleOfDirectory(other.Path, declared) != 0 {
+			return true
+		}
+		isChecked[dir] = true
+	}
+	return false
+}
+
+// compareBytes holds what the job wrote at the moment of a save against all saves of that moment.
+func (w *Watch) compareBytes(f checkpoint.Found, scan []checkpoint.Found) apiv1.WriteEvidence {
+	moment := w.sum(w.timeOfWriting(f))
+	if !covers(w.withoutChatter(moment), w.share(f)) {
+		return apiv1.WriteEvidence_WRITE_EVIDENCE_NEARBY
+	}
+	needed, from, to := w.share(f), moment.from, moment.to
+	for _, other := range scan {
+		isLinked := other.Bytes == f.Bytes && other.Last.Equal(f.Last) && filepath.Dir(other.Path) == filepath.Dir(f.Path) // f itself too
+		if !isLinked && other.Last.After(moment.from) && !other.Last.After(moment.to) {
+			begun, ended := w.timeOfWriting(other)
+			needed += w.share(other)
+			from = slices.MinFunc([]time.Time{from, begun}, time.Time.Compare)
+			to = slices.MaxFunc([]time.Time{to, ended}, time.Time.Compare)
+		}
+	}
+	if !covers(w.withoutChatter(w.sum(from, to)), needed) {
+		return apiv1.WriteEvidence_WRITE_EVIDENCE_CONTESTED
+	}
+	return apiv1.WriteEvidence_WRITE_EVIDENCE_ENOUGH
+}
+
+// withoutChatter returns the bytes of a span that may have gone into saves. Tools such as srun and tee write to sockets and logs while they
+// start or accompany a program, which would be enough for another job's small save.
+func (w *Watch) withoutChatter(s span) uint64 {
+	const chatter = 64 << 10
+	if isScriptAlone := s.byPrograms == 0 && s.from.After(w.began.Add(clockSlack)); isScriptAlone {
+		return s.bytes()
+	}
+	return max(s.bytes()-min(s.bytes(), chatter), min(s.bytes(), s.byPrograms))
+}
+
+// covers allows for padding that a program skips instead of writing it.
+func covers(written, needed uint64) bool { return written >= needed-needed/10 }
+
+// share is this node's part of a checkpoint, if the job has saved it. One node writes a single file.
+func (w *Watch) share(f checkpoint.Found) uint64 {
+	if f.First.Equal(f.Last) {
+		return f.Bytes
+	}
+	return f.Bytes / w.nodes
+}
+
+// timeOfWriting returns when a checkpoint's write calls were made. A file's time is that of its last one.
+func (w *Watch) timeOfWriting(f checkpoint.Found) (from, to time.Time) {
+	from = f.First.Add(-timeResolution - time.Duration(w.share(f)/(slowestBytesPerSecond/1000))*time.Millisecond)
+	if keepsOnlySeconds := f.Last.Nanosecond() == 0; keepsOnlySeconds {
+		return from, f.Last.Add(time.Second)
+	}
+	return from, f.Last.Add(timeResolution)
+}
+
+// roleOfDirectory returns what a checkpoint's own directory is to the job's processes; 0 if they do not name it, or only read it. A
+// declared directory tells no jobs apart.
+func (w *Watch) roleOfDirectory(path string, declared []string) (named role) {
+	dir := filepath.Dir(path)
+	for _, own := range []string{dir, strings.TrimSuffix(dir, "/checkpoints")} {
+		if checkpoint.Holds(own, declared) {
+			continue
+		}
+		for name, r := range w.names {
+			if r != input && name == own || r == label && filepath.Base(name) == filepath.Base(own) {
+				named = max(named, r)
+			}
+		}
+	}
+	return named
+}

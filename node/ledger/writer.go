@@ -1,0 +1,41 @@
+package ledger
+
+import (
+	"context"
+	"time"
+
+	"github.com/muster-hpc/muster/checkpoint"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+const (
+	// writersLevel is the feature level from which controllers accept evidence of who has written a checkpoint.
+	writersLevel = 13
+	// sampleTimeout bounds a scan's wait for a sample of the processes, which blocks while one of them waits for a file system.
+	sampleTimeout = time.Second
+)
+
+// watchesWriters reports whether the attempt's processes are sampled.
+func (a Attempt) watchesWriters() bool {
+	return !a.declared() || a.Order.GetFeatureLevel() >= writersLevel
+}
+
+// attest returns, by path, what ties the new checkpoints of a declared directory to the job's processes. The controllers need that
+// if another job may have saved there.
+func (b *book) attest(ctx context.Context, a Attempt, found []checkpoint.Found) map[string]apiv1.WriteEvidence {
+	if !a.declared() || b.search.watch == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
+	defer cancel()
+	if b.search.sample(ctx, a) != nil {
+		return nil
+	}
+	evidence := map[string]apiv1.WriteEvidence{}
+	for _, f := range found {
+		if b.known[f.Path].GetManifestHash() != f.Manifest {
+			evidence[f.Path] = b.search.watch.Attest(f, found, a.Directories)
+		}
+	}
+	return evidence
+}
