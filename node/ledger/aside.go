@@ -49,6 +49,7 @@ func (a Attempt) rules() store.Rules {
 	if a.Order.GetFeatureLevel() >= soundLevel {
 		rules.FromJob = a.options().GetFromJobId()
 	}
+	rules.HidesBest = a.Order.GetFeatureLevel() >= writersLevel
 	if a.Order.GetRestartClass() == apiv1.FailureClass_FAILURE_CLASS_USER_CODE {
 		rules.FailedAttempt = a.Order.GetFence().GetAttempt() - 1
 	}

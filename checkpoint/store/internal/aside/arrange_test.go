@@ -43,7 +43,9 @@ var examples = []example{
 	{"Megatron", megatron, "iter_01@1 iter_02@2,skipped", "latest_checkpointed_iteration.txt=2", "iter_01=1 latest_checkpointed_iteration.txt=1"},
 	{"Megatron from a release", megatron, "iter_02@2,partial", "latest.txt=2 release=0", "latest.txt=release release=0"},
 	{"empty pointer", deepspeed, "global_step1@1 global_step2@2,partial", "latest=", "global_step1=1 latest=global_step1"},
-	{"links", torchSave, "a/step1/@1 a/step2/@2,abandoned", "best>a/step2 latest>a/step2/f", "a/step1/f=1 best>a/step2 latest>a/step1/f"},
+	{"links", torchSave, "a/step1/@1 a/step2/@2,abandoned", "best>a/step2 latest>a/step2/f", "a/step1/f=1 latest>a/step1/f"},
+	{"the best stays", torchSave, "step1@1 step2@2,abandoned", "best>step1", "best>step1 step1=1"},
+	{"no other save becomes the best", torchSave, "step1@1 step2@2,abandoned", "current_best>step2", "step1=1"},
 	{"container's path", torchSave, "step1@1 step2@2,abandoned", "latest=/mnt/none/step2", "latest=/mnt/none/step1 step1=1"},
 	{"an older mark", torchSave, "step1@1 step2@2 step3@3,skipped", "last_good>step1 latest>step3",
 		"last_good>step1 latest>step2 step1=1 step2=2"},
@@ -110,6 +112,7 @@ func (e example) build(t *testing.T) Job {
 		inDirectory, _ := os.ReadFile(c.Path + "/f")
 		return &checkpoint.Found{Verdict: c.Verdict, Manifest: string(file) + string(inDirectory)}, nil
 	}}
+	job.HidesBest = true
 	for word := range strings.FieldsSeq(e.saves) {
 		name, rest, _ := strings.Cut(word, "@")
 		step, marks, _ := strings.Cut(rest, ",")

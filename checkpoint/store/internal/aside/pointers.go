@@ -24,8 +24,9 @@ const (
 )
 
 var (
-	// pointerName is the name of a link or file that names the newest save. One that names the best save is left alone.
+	// pointerName is the name of a link or file that names the newest save.
 	pointerName = regexp.MustCompile(`(?i)(^|[^a-z])(latest|last|newest|current|resume|tracker)([^a-z]|$)|^(checkpoint|ckpt)(\.[a-z.]+)?$`)
+	bestName    = regexp.MustCompile(`(?i)(^|[^a-z])best([^a-z]|$)`)
 	digits      = regexp.MustCompile(`\d+`)
 )
 
@@ -150,7 +151,7 @@ func (h shelf) replace(p pointer) error {
 // listPointers returns the pointers of a directory, with those that are set aside.
 func (h shelf) listPointers(dir string) (pointers []pointer) {
 	for _, name := range listNames(dir) {
-		if !pointerName.MatchString(name) {
+		if !pointerName.MatchString(name) && !bestName.MatchString(name) {
 			continue
 		}
 		if p, ok := readPointer(filepath.Join(dir, name)); ok {
@@ -203,6 +204,9 @@ func (all saves) correctPointer(p pointer, isDue func(target *save) bool) error 
 		return nil
 	}
 	named := all[at]
+	if p.marksBest() && (named.job.HidesBest || !pointerName.MatchString(filepath.Base(p.path))) {
+		return p.followBest(named)
+	}
 	target := all.best(named.isContinuedBy)
 	if !isDue(target) || !p.isWrong(named, target) {
 		return nil
@@ -227,6 +231,26 @@ func (all saves) correctPointer(p pointer, isDue func(target *save) bool) error 
 	}
 	if err == nil {
 		named.job.note(stalePointer, p.describeError(named, target))
+	}
+	return named.noteRefusal(filepath.Base(p.path)+" was not corrected", err)
+}
+
+func (p pointer) marksBest() bool {
+	return p.declaredFor == "" && bestName.MatchString(filepath.Base(p.path))
+}
+
+// followBest sets a pointer to the best save aside with that save, and brings it back with it. Muster does not know the next best. Left
+// in place, the pointer would dangle, and later name whatever the program saves at that step.
+func (p pointer) followBest(named *save) error {
+	var err error
+	wasMoved := !named.isPresent && named.AsidePath != ""
+	switch {
+	case p.isHidden && named.isReturning && wasMoved:
+		err = named.shelf.replace(p)
+	case !p.isHidden && wasMoved && !named.isReturning && named.job.HidesBest && acts(named.job.StalePointer):
+		if _, err = named.shelf.put(p.path, oldPointer, named.Format); err == nil {
+			named.AsideMessage = filepath.Base(p.path) + " was set aside too"
+		}
 	}
 	return named.noteRefusal(filepath.Base(p.path)+" was not corrected", err)
 }
