@@ -314,6 +314,7 @@ func TestAFailureByDesignEndsAsWithRequeueAndARepeatedCrashIsHeld(t *testing.T) 
 		want   string
 	}{
 		"a trial":                      {play: playTrainings(0, low, mid, high), want: "COMPLETED 2"},
+		"a trial that all name":        {play: playTrainings(0, low+" --plot high", mid+" --plot high", high+" --plot high"), want: "COMPLETED 2"},
 		"one of two learning rates":    {play: playTrainings(0, "t.py --lr 1e-3", "t.py --lr 3e-3"), want: "COMPLETED 2"},
 		"a trial that ends its script": {play: playTrainings(1, low, mid, high), want: "FAILED 5"},
 		"a trial or a stage":           {play: playTrainings(0, low, high), want: "FAILED 5"},

@@ -77,15 +77,17 @@ func (s *step) differsAsTrial(other *step) bool {
 
 // isOtherStage reports whether a value that only this command has names a program or a stage, or is an input of the other.
 func (c command) isOtherStage(other command) bool {
-	theirs := other.listArguments()
-	for _, own := range c.listArguments() {
+	ours, theirs := c.listArguments(), other.listArguments()
+	for _, own := range ours {
 		followsOtherValue := !strings.HasPrefix(own.before, "-") && slices.Contains(other, own.word)
 		if slices.Contains(theirs, own) || followsOtherValue || strings.HasPrefix(own.word, "-") {
 			continue
 		}
 		isProgram := slices.Contains([]string{".py", ".sh"}, path.Ext(own.word))
 		isNumber := strings.Trim(own.word, "0123456789.e") == ""
-		isInput := !isNumber && slices.ContainsFunc(other, func(word string) bool { return word == own.word || strings.HasPrefix(word, own.word+"/") })
+		isInput := !isNumber && slices.ContainsFunc(theirs, func(their argument) bool {
+			return strings.HasPrefix(their.word+"/", own.word+"/") && !slices.Contains(ours, their)
+		})
 		if isProgram || isInput || namesStage(own.before) && strings.HasPrefix(own.before, "-") || namesStage(own.word) {
 			return true
 		}
