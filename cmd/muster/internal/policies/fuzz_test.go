@@ -25,7 +25,8 @@ func FuzzPolicyChange(f *testing.F) {
 		if err != nil {
 			return
 		}
-		changed := policy.Change(policy.Resolve(nil, nil), change)
+		implied := &apiv1.Policy{Rules: []*apiv1.FindingRule{{Finding: policy.InterruptedRun, Response: policy.Act}}}
+		changed := policy.Change(policy.Resolve(implied, nil), change)
 		if err := policy.Check(changed.Rules, changed.Limits); err != nil {
 			t.Fatal(err)
 		}
