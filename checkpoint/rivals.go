@@ -2,7 +2,9 @@ package checkpoint
 
 import (
 	"cmp"
+	"path"
 	"slices"
+	"strings"
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -26,6 +28,13 @@ const negligibleWork = time.Minute
 // MayHaveSaved reports whether an attempt ran at the time of a save, or had ended only shortly before.
 func MayHaveSaved(a *apiv1.Attempt, c *apiv1.Checkpoint) bool {
 	return Writer{Attempts: []*apiv1.Attempt{a}}.ranAt(saveTime(c).AsTime(), lateSave)
+}
+
+// LiesInDirectoryOf reports whether a path leads from a job's declared directory through one that is named after that job, and not after
+// the other one too.
+func LiesInDirectoryOf(job, other *apiv1.Job, p string) bool {
+	names := strings.Split(strings.TrimPrefix(path.Dir(p), DeclaredAbove(job, p)), "/")
+	return slices.ContainsFunc(names, func(name string) bool { return isNamedAfter(name, job) && !isNamedAfter(name, other) })
 }
 
 // HasRival reports whether an entry's origin follows from the evidence; see OriginsAmongRivals.

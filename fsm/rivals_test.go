@@ -86,6 +86,7 @@ func TestAJobGetsOnlyItsOwnSavesBesideAnotherJob(t *testing.T) {
 			saves: "a/step-10:ENOUGH a/step-20 !a/step-30", start: "a/step-20", own: "a/step-10 a/step-20 a/step-30",
 		},
 		"no evidence in the declared directory": {saves: "step-10 step-20", start: "step-20", own: "step-10 step-20"},
+		"a directory with the job's id":         {saves: "job-1/step-10", start: "job-1/step-10", own: "job-1/step-10"},
 		"two stages": {
 			saves: "pre/step-10:ENOUGH sft/step-20:ENOUGH", start: "sft/step-20", own: "pre/step-10 sft/step-20",
 		},

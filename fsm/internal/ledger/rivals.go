@@ -40,7 +40,8 @@ func findUndeclaredRival(v *state.View, job *apiv1.Job, e *apiv1.Checkpoint) uin
 		}
 		other := v.Job(a.JobId)
 		isEvaluation := other.GetStatus().GetEvaluatedJobId() != 0
-		if other != nil && other.Owner.GetUid() == job.Owner.GetUid() && len(other.Spec.Checkpoint.GetDirectories()) == 0 && !isEvaluation {
+		maySaveAnywhere := other != nil && len(other.Spec.Checkpoint.GetDirectories()) == 0 && !isEvaluation
+		if maySaveAnywhere && other.Owner.GetUid() == job.Owner.GetUid() && !checkpoint.LiesInDirectoryOf(job, other, e.Path) {
 			return other.Id
 		}
 	}
