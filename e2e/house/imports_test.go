@@ -170,7 +170,7 @@ var rules = []rule{
 	// What the commands of muster share imports no command.
 	{"cmd/muster/internal/cli", []string{"proto", "rpc", "cmd/internal/slurm/value", "cmd/internal/job/noanswer"}},
 	{"cmd/muster/internal/describe", []string{"proto", "ops/jobreport", "cmd/internal/slurm"}},
-	{"cmd/muster/internal/jobselect", []string{"proto", "rpc", "ops/nss", "cmd/internal", "cmd/muster/internal/cli", "cmd/muster/internal/describe"}},
+	{"cmd/muster/internal/jobselect", []string{"proto", "rpc", "ops/nss", "ops/jobreport", "cmd/internal", "cmd/muster/internal/cli", "cmd/muster/internal/describe"}},
 	{"cmd/muster/internal/policies", []string{"proto", "rpc", "checkpoint", "node/progress", "cmd/internal", "cmd/muster/internal"}},
 	{"cmd/muster", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched/simulate", "cmd/internal", "cmd/muster/internal"}},
 	{"cmd", []string{"proto", "rpc", "ops", "checkpoint", "sched/simulate", "cmd"}},
