@@ -58,7 +58,7 @@ until [ -e finish ]; do sleep 0.2; done
 	if hasSamples {
 		b.waitText("#gpus", "11%")
 	} else {
-		b.waitText("#gpus", "Not measured")
+		b.waitText("#gpus", "No measurement")
 	}
 
 	// The form chooses one rank, whose output grows without a reload.
