@@ -44,6 +44,9 @@ type point struct {
 func binPoints(attempts []*apiv1.Attempt, axis ui.Axis, read func([]*apiv1.ProgressSample) []reading) (points []point) {
 	for _, attempt := range attempts {
 		for _, r := range read(attempt.Samples) {
+			if end := attempt.EndTime; end != nil && r.at.After(end.AsTime()) { // The last output is read after the program's exit.
+				r.at = end.AsTime()
+			}
 			if !overlaps(axis, r.at, r.at) {
 				continue
 			}
