@@ -23,7 +23,7 @@ func TestWhatAPageSaysIsTrue(t *testing.T) {
 	}{
 		{"reserved nodes", checkReservedNodes}, {"second drain", checkSecondDrain}, {"rollback", checkRollback},
 		{"suspended job", checkSuspendedJob}, {"names of jobs", checkNamesOfJobs}, {"filters", checkFilters},
-		{"jobs that need a person", checkNeedyJobs}, {"lost node", checkLostNode},
+		{"losses", checkLosses}, {"jobs that need a person", checkNeedyJobs}, {"lost node", checkLostNode},
 	} {
 		t.Run(part.name, func(t *testing.T) {
 			b.t = t
@@ -162,6 +162,33 @@ func findDuration(t *testing.T, text, pattern string) time.Duration {
 		t.Fatal(err)
 	}
 	return duration
+}
+
+// replayedTraining prints its arguments as losses, all within the minute of one sample.
+const replayedTraining = `#!/bin/bash
+#SBATCH --auto-resume --mem=10M
+for loss; do
+	echo "step: $((++step))  loss: $loss"
+	sleep 0.5
+done
+`
+
+func checkLosses(t *testing.T, c *cluster.Cluster, b *browser) {
+	script := c.Script("losses.sh", replayedTraining)
+	spiking := submit(t, c, script, "10.2", "10.1", "10", "5", "2.5", "9.0", "2.4")
+	flat := submit(t, c, script, "2.0", "2.0", "2.0", "2.0", "2.0", "2.001", "2.0")
+	small := submit(t, c, script, "2e-7", "2e-7", "2e-7", "2e-7")
+	for _, job := range []string{spiking, flat, small} {
+		c.WaitState(patience, job, "COMPLETED")
+	}
+	b.open("/jobs/" + spiking)
+	b.waitText("#progress", "The largest rise of the loss was to 9, at step 6")
+	b.open("/jobs/" + flat)
+	b.waitText("#progress", "Loss")
+	b.waitNoText("#progress", "rise")
+	b.open("/jobs/" + small)
+	b.waitText("#progress", "2e-07")
+	requireText(t, "muster show job", c.Must(c.Dir, "muster", "show", "job", small), "loss 2e-07")
 }
 
 func checkSuspendedJob(t *testing.T, c *cluster.Cluster, b *browser) {
