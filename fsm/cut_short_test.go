@@ -349,6 +349,12 @@ func TestAFailureByDesignEndsAsWithRequeueAndARepeatedCrashIsHeld(t *testing.T) 
 			s.exit(s.srun("gate"), 1)
 			s.exitScript(1)
 		}},
+		"a gate after unknown saves": {change: savesNothing, want: "FAILED 3", play: func(s *scriptRun, isFirst bool) {
+			if isFirst {
+				s.endAt(40, 0)
+			}
+			silently(s)
+		}},
 		"a gate after the total":            {play: afterSave(20, silently), want: "FAILED 2"},
 		"an assertion after it":             {play: afterSave(20, raising("EXCEPTION")), want: "FAILED 2"},
 		"an upload in an outage":            {play: afterSave(20, raising("SERVICE")), want: "OUTAGE"},

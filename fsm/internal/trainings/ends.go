@@ -148,12 +148,19 @@ func HasFinished(v *state.View, a *apiv1.Attempt) bool {
 	case last != nil: // Unless the script has failed by itself, the training may have exited with 0 at a notice.
 		return last.hasCompleted() && last.FirstError == nil && trained.Failure == apiv1.FailureClass_FAILURE_CLASS_USER_CODE
 	}
-	return trained.FirstError == nil && (seemsWhole(trained.TrainingEnd) || endsAtSave(v, trained))
+	return trained.FirstError == nil && (seemsWhole(trained.TrainingEnd) || hasNothingLeft(v, trained, a))
 }
 
-// endsAtSave reports whether an attempt's script has failed after a training without a total had saved its last logged step.
-func endsAtSave(v *state.View, a *apiv1.Attempt) bool {
-	end, last := a.TrainingEnd, findNewestSave(v, a)
-	isSaved := last.GetVerdict() == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE && last.Step >= end.GetLoggedStep()
-	return a.Failure == apiv1.FailureClass_FAILURE_CLASS_USER_CODE && end.GetLoggedStep() > 0 && end.TotalSteps == 0 && isSaved
+// hasNothingLeft is for a training without a total, after which its script has failed. It reports whether the last logged
+// step is saved. If no save is known, only a later attempt that repeats no step shows that.
+func hasNothingLeft(v *state.View, trained, latest *apiv1.Attempt) bool {
+	end := trained.TrainingEnd
+	if trained.Failure != apiv1.FailureClass_FAILURE_CLASS_USER_CODE || end.GetLoggedStep() == 0 || end.TotalSteps > 0 {
+		return false
+	}
+	last := findNewestSave(v, trained)
+	if last == nil {
+		return latest.Number > trained.Number && len(v.Job(trained.JobId).Spec.Checkpoint.GetDirectories()) == 0
+	}
+	return last.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE && last.Step >= end.LoggedStep
 }
