@@ -176,7 +176,7 @@ test-models: ## the days in virtual time, the replay and the Spin model (part of
 
 .PHONY: test-planted
 test-planted: ## plant bugs with an overlay, and see the tests of the guarantees catch them (part of test-integration)
-	$(TEST) -tags integration -count 1 -timeout 45m -v -run 'TaggedTests|SettingAside' ./e2e/chaos/planted
+	$(TEST) -tags integration -count 1 -timeout 45m -v -run 'TaggedTests|SettingAside|UnsafeDefaults' ./e2e/chaos/planted
 
 .PHONY: test-hosts test-systemd
 test-hosts: ## run the debs in QEMU guests with systemd, cgroup v2, NFS, LDAP and arm64; STAGES=a,b selects (needs root and Debian)

@@ -7,4 +7,6 @@
 //
 // switches_test.go has the bugs for unit tests and the simulation. `make test-planted` compiles them all at once, and runs the tests
 // with the build tag "planted", each of which switches a bug on.
+//
+// safety_test.go has a bug for each rule of the safe defaults, and names the unit test that `make test-planted` must see fail.
 package planted

@@ -103,7 +103,8 @@ func (b bug) build(t *testing.T, overlayFile string) string {
 }
 
 func TestEveryReplacementAppliesAndParses(t *testing.T) {
-	for table, files := range map[string]changedFiles{"bugs_test.go": plantAll(t), "switches_test.go": plantSwitches(t)} {
+	tables := map[string]changedFiles{"bugs_test.go": plantAll(t), "switches_test.go": plantSwitches(t), "safety_test.go": plantSafetyBugs(t)}
+	for table, files := range tables {
 		for file, text := range files {
 			if _, err := parser.ParseFile(token.NewFileSet(), file, text, 0); err != nil {
 				t.Errorf("%v: update its bugs in %s", err, table)

@@ -1,0 +1,58 @@
+package planted
+
+import (
+	"fmt"
+	"path"
+	"strings"
+	"testing"
+)
+
+// safetyBug breaks one of the rules that make the defaults safe. The unit test of that rule must fail.
+type safetyBug struct {
+	replacement
+	pkg, test string
+}
+
+var safetyBugs = map[string]safetyBug{
+	"a notice is overlooked": {
+		replacement{"fsm/internal/trainings/interruption.go", "return ByNotice", "if BUG { return NoCue }; OLD"},
+		"fsm", "TestATrainingThatObeysANoticeIsRequeuedAndOneThatStopsEarlyCompletes",
+	},
+	"a diverged save is inherited": {
+		replacement{"fsm/internal/ledger/inherit.go", "HasDiverged(e) && !acceptsNaN", "OLD && !BUG"},
+		"fsm", "TestAContinuedRunDoesNotStartFromADivergedSave",
+	},
+	"another job's save is taken": {
+		replacement{"checkpoint/rivals.go", "case !c.GetRivalDeclares():\n\t\t\texcluded[i] = true", "OLD && !BUG"},
+		"fsm", "TestAJobGetsOnlyItsOwnSavesBesideAnotherJob",
+	},
+	"outputs are cut": {
+		replacement{"fsm/internal/outputs/outputs.go", "all, s.InputsWithheld = nil, true", "if BUG { all = all[:fitting] } else { OLD }"},
+		"fsm", "TestARerunThatExceedsTheLimitHoldsACollectorOnce",
+	},
+	"operators read environments": {
+		replacement{"fsm/environments.go", "return access.IsOwner(p, job) &&", "return (access.IsOwner(p, job) || BUG && IsOperator(v, p)) &&"},
+		"rpc/server", "TestASecretReachesOnlyItsOwnerAndLivesAsLongAsItsJobNeedsIt",
+	},
+	"every rollback has the cost of the newest save": {
+		replacement{"ops/jobreport/restart.go", "checkpoint.Point(target)", "map[bool]*apiv1.ResumePoint{false: OLD, true: checkpoint.Point(ledger[len(ledger)-1])}[BUG]"},
+		"ops/jobreport", "TestEachRollbackCostsTheWorkOfThePresentBranchSinceItsSave",
+	},
+	"an older log counts": {
+		replacement{"node/internal/trainlog/scanner.go", "mayBeQuoted := s.IsInDoubt()", "OLD && !BUG"},
+		"node/internal/joblog", "TestAnOlderLogDoesNotSpeakForTheTrainingThatFollows",
+	},
+}
+
+// plantSafetyBugs plants them all. The environment variable PLANTED switches one on.
+func plantSafetyBugs(t *testing.T) changedFiles {
+	t.Helper()
+	files := changedFiles{}
+	for name, b := range safetyBugs {
+		b.new = strings.ReplaceAll(b.new, "BUG", fmt.Sprintf("(%s == %q)", selector, name))
+		files.apply(t, b.replacement, "safety_test.go")
+		dir := path.Dir(b.file)
+		files[path.Join(dir, "planted_selector.go")] = fmt.Sprintf(`package %s; import "os"; var %s = os.Getenv("PLANTED")`, path.Base(dir), selector)
+	}
+	return files
+}
