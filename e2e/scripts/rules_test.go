@@ -61,10 +61,10 @@ func findViolations(o outcome, e expectation) []string {
 	return violations
 }
 
-// findMisreading judges the output of an evaluation that has completed. A save such as last.pt may come without a step.
+// findMisreading judges the output of an evaluation that has completed.
 func findMisreading(output string) []string {
 	var read, told int
-	if n, _ := fmt.Sscanf(output, "read %d told %d", &read, &told); n == 0 || told != 0 && told != read {
+	if n, _ := fmt.Sscanf(output, "read %d told %d", &read, &told); n < 2 || told != read {
 		return []string{fmt.Sprintf("an evaluation has completed with %q", output)}
 	}
 	return nil

@@ -99,8 +99,8 @@ func (s *script) gate() string {
 	return ""
 }
 
-// evaluation returns the script of --evaluate. It opens its save only after the training has made further ones.
+// evaluation returns the script of --evaluate.
 func (s *script) evaluation(name string) string {
-	return fmt.Sprintf("#!/bin/bash\n#SBATCH --job-name=%s --output=evaluation-%%j --mem=100M\nsleep 2\ntrain %s --evaluate\n",
+	return fmt.Sprintf("#!/bin/bash\n#SBATCH --job-name=%s --output=evaluation-%%j --mem=100M\ntrain %s --evaluate\n",
 		name, strings.Join(s.flags, " "))
 }

@@ -102,7 +102,7 @@ func TestTheJudgeFindsEveryTraceOfAnObserver(t *testing.T) {
 }
 
 func TestTheJudgeFindsAnEvaluationOfOtherWeights(t *testing.T) {
-	for output, isWrong := range map[string]bool{"read 20 told 20\n": false, "read 20 told \n": false, "read 30 told 20\n": true, "": true} {
+	for output, isWrong := range map[string]bool{"read 20 told 20\n": false, "read 20 told \n": true, "read 30 told 20\n": true, "": true} {
 		if got := findMisreading(output); len(got) > 0 != isWrong {
 			t.Errorf("%q: the judge says %q", output, got)
 		}

@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"time"
 )
 
@@ -41,11 +43,16 @@ func saveLocally(s state) {
 	_ = exec.Command("muster", "checkpoint", "commit", "--local", dir, "--step", fmt.Sprint(s.step**perStep)).Run()
 }
 
-// evaluate prints the step that it was told, and the step that it has read.
+// evaluate prints the step that it has read once the training has made further saves, and the step that it was told. A save such as
+// last.pt comes without a step; then what it held at the start counts as told.
 func evaluate() {
-	s, isWhole := load(os.Getenv("MUSTER_EVALUATE_PATH"))
+	path := os.Getenv("MUSTER_EVALUATE_PATH")
+	first, _ := load(path)
+	time.Sleep(2 * time.Second)
+	s, isWhole := load(path)
 	if !isWhole {
 		crash("FileNotFoundError: no checkpoint")
 	}
-	fmt.Println("read", s.step**perStep, "told", os.Getenv("MUSTER_EVALUATE_STEP"))
+	told, _ := strconv.Atoi(os.Getenv("MUSTER_EVALUATE_STEP"))
+	fmt.Println("read", s.step**perStep, "told", cmp.Or(told, first.step**perStep))
 }
