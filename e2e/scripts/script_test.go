@@ -132,7 +132,6 @@ func (s *script) chooseSweep() {
 		s.flags = append(s.flags, "--diverging", bad)
 	case "oversized trial":
 		s.flags = append(s.flags, "--oversized", bad)
-		s.declare("responses: {failed-step: warn}")
 	}
 	if s.sometimes(2, "trials may fail") || kind == "oversized trial" {
 		call += ` || echo "trial $trial failed"`
@@ -183,7 +182,6 @@ func (s *script) chooseContinuation() {
 }
 
 func (s *script) chooseSaves() {
-	const elsewhere = "saves: {elsewhere: true}"
 	layout := s.pick("trainer", "trainer", "trainer", "numbered", "numbered", "numbered", "overwritten")
 	s.flags = append(s.flags, "--layout", layout)
 	if s.sometimes(2, "saves on SIGTERM") {
@@ -194,11 +192,10 @@ func (s *script) chooseSaves() {
 	}
 	switch {
 	case layout == "overwritten":
-		s.declare(elsewhere)
+		s.declare("saves: {elsewhere: true}")
 		return
 	case s.sometimes(6, "uploader"):
 		s.flags = append(s.flags, "--upload")
-		s.declare(elsewhere)
 		return
 	}
 	if kind := s.pick("", "", "link pointer", "text pointer"); kind != "" {
