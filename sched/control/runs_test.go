@@ -248,7 +248,7 @@ func TestTheCapMovesWithTheEndOfTheRunsReservation(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onSite(t, 2, func(s *site) {
 				moveEnd, end := s.startReserved(run, 11*time.Minute)
-				s.wantWholeLimit(1) // It has started on the promise of that.
+				s.wantCap(1, apiv1.TimeCap_CAUSE_OWN_RESERVATION, end)
 				s.endAttempt(apiv1.FailureClass_FAILURE_CLASS_HARDWARE)
 				s.wantCap(2, apiv1.TimeCap_CAUSE_OWN_RESERVATION, end)
 				for _, moved := range []time.Time{end.Add(5 * day), end.Add(time.Hour)} {
