@@ -34,6 +34,7 @@ func TestOnlyAPlainJobWithItsOutputElsewhereRunsWithoutItsDirectory(t *testing.T
 		})
 		if test.failure == "" {
 			f.eventually("the step is prepared", func() bool { return f.state(job, environ.BatchStep) == prepared })
+			f.endAndReap(job)
 			continue
 		}
 		f.eventually("the prepare failed", func() bool { return f.failed(job) != nil })
