@@ -123,6 +123,9 @@ func RemedyFor(job *apiv1.Job, class apiv1.FailureClass) string {
 	if job.GetSpec().GetRequeue() {
 		remedy, _, _ = strings.Cut(remedy, "; with --requeue")
 	}
+	if job.GetSpec().GetRecovery().GetAutoResume() {
+		remedy, _, _ = strings.Cut(remedy, ", or use --auto-resume")
+	}
 	return remedy
 }
 

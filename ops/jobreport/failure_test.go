@@ -21,6 +21,13 @@ func TestNoRemedyRepeatsWhatTheUserDid(t *testing.T) {
 	}
 }
 
+func TestAJobWithAutoResumeIsNotToldToUseIt(t *testing.T) {
+	job := &apiv1.Job{Spec: &apiv1.JobSpec{Recovery: &apiv1.RecoveryPolicy{AutoResume: new(true)}}}
+	if got := RemedyFor(job, apiv1.FailureClass_FAILURE_CLASS_USER_CODE); got != "see its last output" {
+		t.Errorf("the remedy is %q", got)
+	}
+}
+
 func TestLostStepsAreCountedOnlyBetweenKnownSteps(t *testing.T) {
 	for _, c := range []struct{ saved, firstGlobal, want uint64 }{{10, 1, 6}, {0, 1, 0}, {10, 0, 0}, {2, 1, 0}} {
 		attempt := &apiv1.Attempt{
