@@ -214,6 +214,23 @@ func TestAnUncaughtErrorOfTheLastTrainingIsACrash(t *testing.T) {
 			s.raiseIn(step, "BUG", 0)
 			s.exitAfterError("BUG", 0)
 		}, "PENDING"},
+		"at the start of an srun behind tee": {func(s *scriptRun) {
+			e := s.raised("EXCEPTION")
+			e.EndsOutput = true
+			s.tell(&logv1.StepEnded{StepId: s.srun("train").Id, Exits: exits(0, 1, 1, 0), FirstError: e})
+			s.exitScript(0)
+		}, "PENDING"},
+		"after its first line": {func(s *scriptRun) {
+			step := s.srun("train")
+			s.tell(&apiv1.TrainingEnd{Step: 1, TotalSteps: 80, LoggedStep: 1, StepId: step.Id})
+			s.raiseIn(step, "EXCEPTION", 1)
+			s.exitScript(0)
+		}, "PENDING"},
+		"of a probe that another srun follows": {func(s *scriptRun) {
+			s.raiseIn(s.srun("probe"), "EXCEPTION", 1)
+			s.exit(s.srun("convert"), 0)
+			s.exitScript(0)
+		}, "COMPLETED"},
 		"of a plot after the srun": {func(s *scriptRun) { s.train("train", 0, "/out", 20); s.exitAfterError("BUG", 0) }, "COMPLETED"},
 		"of an upload that may fail": {func(s *scriptRun) {
 			s.save("/out", 20)

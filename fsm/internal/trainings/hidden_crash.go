@@ -35,7 +35,10 @@ func findUncaughtError(v *state.View, a *apiv1.Attempt) *apiv1.Step {
 		isCopiedByScript := isSameError(s.FirstError, script.GetFirstError())
 		isLastWithError := s.FirstError != nil && s == steps[len(steps)-1]
 		mayBeTraining := s.hasTrained || !HasTrained(a)
+		hasLoggedLast := a.TrainingEnd != nil && a.TrainingEnd.StepId == s.Id
 		switch {
+		case isLastWithError && HasFailed(s.Step) && (hasLoggedLast || FindLastTrained(v, a) == nil): // It has crashed at its start.
+			return s.Step
 		case s.hasCompleted() && mayBeTraining && (isCopiedByScript || isLastWithError && !s.hasTrained):
 			return s.Step
 		case isCopiedByScript: // It is that of a side step, or of one whose exit code is known.
