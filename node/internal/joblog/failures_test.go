@@ -199,3 +199,52 @@ func TestOnlyAnUncaughtErrorAfterTheLastStepsIsShown(t *testing.T) {
 		}
 	}
 }
+
+func TestTheNextTrainingDoesNotHideTheNaNWithWhichOneHasEnded(t *testing.T) {
+	const plain, mean = "iter %d: loss %s", "iter %d: avg_loss %s"
+	for name, c := range map[string]struct {
+		format            string
+		nanLines          int
+		nextLoss          string
+		isJudged, isWrong bool
+	}{
+		"a sound trial follows":    {plain, 3, "2.5", true, true},
+		"a stage inherits one NaN": {plain, 1, "nan", true, true},
+		"an overflow":              {plain, 2, "2.5", true, false},
+		"a mean":                   {mean, 4, "2.5", true, false},
+		"at the level before":      {plain, 3, "nan", false, false},
+	} {
+		for _, hasSrun := range []bool{true, false} {
+			t.Run(fmt.Sprint(name, ", srun ", hasSrun), func(t *testing.T) {
+				j := newJob(t)
+				j.cfg.TellsEveryEnd = func() bool { return c.isJudged }
+				script := j.begin(environ.BatchStep, "script")
+				var got []string
+				run := func(step uint32, loss string, nanLines int) {
+					outputs := []*os.File{script}
+					if hasSrun {
+						outputs = append(outputs, j.begin(step, fmt.Sprint("spool", step)))
+					}
+					for _, out := range outputs {
+						printSteps(out, c.format, 1, 40-nanLines, loss)
+						printSteps(out, c.format, 41-nanLines, 40, "nan")
+					}
+					if hasSrun {
+						delete(j.steps, step)
+						j.ended = append(j.ended, step)
+					}
+					got = append(got, j.collect(question{catchesUp: true}, "failed")...)
+				}
+				run(0, "2.5", c.nanLines)
+				run(1, c.nextLoss, 0)
+				var want []string
+				if c.isWrong {
+					want = append(want, fmt.Sprint("failed after ", 40-c.nanLines))
+				}
+				if !slices.Equal(got, want) {
+					t.Errorf("it has reported %q, want %q", got, want)
+				}
+			})
+		}
+	}
+}

@@ -59,7 +59,8 @@ type Config struct {
 	Failed     func(context.Context, *apiv1.BadOutput)
 	// Ended is called before EndStep or EndScript returns, if the step has trained and there is a total to tell or to revoke.
 	Ended func(context.Context, *apiv1.TrainingEnd)
-	// TellsEveryEnd says whether Ended is also for a training without a total, and gets the fields of feature level 13. It may be nil.
+	// TellsEveryEnd says whether Ended is also for a training without a total, and gets the fields of feature level 13.
+	// Failed is then also for a training that ends with a few NaN. It may be nil.
 	TellsEveryEnd func() bool
 	// Warn is called at most once for each kind.
 	Warn func(context.Context, *apiv1.AttemptWarning)
@@ -265,8 +266,9 @@ func (f *Follower) runRound(ctx context.Context, q question) {
 		f.files.takeFindings(f.search.run(ctx, f.reader.user, f.cfg.Processes))
 	}
 	sources := append([]*file{f.files.heartbeats}, f.files.all...)
+	judgesEnds := f.cfg.TellsEveryEnd != nil && f.cfg.TellsEveryEnd()
 	for _, source := range sources {
-		source.scanner.NaNLines = nanLines
+		source.scanner.NaNLines, source.scanner.JudgesEnds = nanLines, judgesEnds
 	}
 	for _, beat := range beats {
 		f.files.heartbeats.scanner.Hear(beat)

@@ -215,7 +215,7 @@ func (w *Watcher) startFollower(ctx context.Context, name string, latest func() 
 				w.report(ctx, order, &logv1.TaskReport{Event: &logv1.TaskReport_TrainingEnd{TrainingEnd: end}})
 			}
 		},
-		TellsEveryEnd: func() bool { return latest().GetFeatureLevel() >= finishedRunsLevel },
+		TellsEveryEnd: func() bool { return latest().GetFeatureLevel() >= finishedRunsLevel && policy.Applies(job.GetSpec()) },
 		Warn: func(ctx context.Context, warning *apiv1.AttemptWarning) {
 			if readsEverywhere(order) {
 				w.report(ctx, order, &logv1.TaskReport{Event: &logv1.TaskReport_Warning{Warning: warning}})

@@ -36,6 +36,9 @@ var symptoms = [...]struct {
 // nanMeansToFail applies to bars and to lines for whole epochs. Both often show a mean, a bar over some 20 steps.
 const nanMeansToFail = 25
 
+// finalNaNLinesToFail is more than the one or two losses that an overflow costs a sound training.
+const finalNaNLinesToFail = 3
+
 // nanTermsToWarn applies to a program that prints only the terms of its loss. One of them may lack samples for a while.
 const nanTermsToWarn = 10
 
@@ -126,6 +129,11 @@ func (d *divergence) isSure(e entry, isWithinEpoch bool, nanLines int) bool {
 		return d.lines >= cmp.Or(nanLines, needed) && d.isFiniteBeside[e.kind] && !e.isSkipped && !e.isMean && !mayBeEpochMean
 	}
 	return false
+}
+
+// isSureIfLast reports whether the lines up to e, which has a global step, prove a divergence if the training ends with them.
+func (d *divergence) isSureIfLast(e entry) bool {
+	return d.symptom == nanLoss && !e.isBar && d.isSure(e, false, finalNaNLinesToFail)
 }
 
 // describeSuspicion returns the warning that the lines up to e deserve; it is empty if they deserve none.

@@ -1,6 +1,7 @@
 package trainlog
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/muster-hpc/muster/proto/frameworks"
@@ -96,8 +97,19 @@ func (s *Scanner) EndPassage() {
 	if isFirstBurst { // Its NaN must not add to those with which some programs start.
 		s.divergence, s.bestLossKind, s.unproven = divergence{}, noLoss, nil
 	}
+	if s.JudgesEnds {
+		s.judgeEnd()
+	}
 	hasOddBeginning := p.hasOddBeginning || isFirstBurst
 	*p = passage{hasAnyEnded: p.hasAnyEnded || p.burstSteps > 0, hasAnyLasted: p.hasAnyLasted, hasOddBeginning: hasOddBeginning}
+}
+
+// judgeEnd keeps the next training from hiding the NaN with which a passage has ended.
+func (s *Scanner) judgeEnd() {
+	if s.unproven != nil && s.unproven.lines >= finalNaNLinesToFail && !s.IsInDoubt() {
+		s.summary.Failure, s.unproven = cmp.Or(s.summary.Failure, &s.unproven.Failure), nil
+	}
+	s.divergence.last = position{} // A stage that inherits the NaN adds to its lines, although it counts anew.
 }
 
 // followPassage takes in a line of the training, which was printed at the given time or later.

@@ -60,6 +60,8 @@ type Good struct {
 type Scanner struct {
 	// NaNLines is PolicyLimits.nan_lines. It may be changed between lines.
 	NaNLines int
+	// JudgesEnds makes a divergence of a few NaN with which a training ends. It may be changed between lines.
+	JudgesEnds bool
 	// BurstTime is the longest that it takes to print an older log. If it is zero, no line is doubted (passage.go).
 	BurstTime time.Duration
 
@@ -426,6 +428,7 @@ func (s *Scanner) judgeLoss(e entry, series *series, printed time.Time) {
 	isSure := d.isSure(e, series.isWithinEpoch(), s.NaNLines)
 	// A program may skip a bad batch, so a training gets until its next line.
 	mayHeal := d.symptom == nanLoss && d.lines == 1 && s.NaNLines == 0
+	isSureIfLast := s.JudgesEnds && s.NaNLines == 0 && series.globalStep() > 0 && d.isSureIfLast(e)
 	mayBeQuoted := s.IsInDoubt() && !s.hasSuspicionGrown()
 	failure := Failure{Message: symptoms[d.symptom].message, Good: s.good, at: e.position}
 	switch {
@@ -434,7 +437,7 @@ func (s *Scanner) judgeLoss(e entry, series *series, printed time.Time) {
 		s.unproven = nil
 		s.summary.Failure = cmp.Or(s.summary.Failure, new(failure))
 		s.summary.Failure.IsContradicted, s.summary.Failure.IsOver = false, false
-	case isSure:
+	case isSure || isSureIfLast:
 		s.suspect(failure)
 		fallthrough
 	default:
