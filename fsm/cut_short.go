@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/permit"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
@@ -27,7 +29,7 @@ func checkSuccess(tx txn.Tx, a *apiv1.Attempt, end ending) (*apiv1.Attempt, endi
 	if tx.View().Level() < level.FinishedRuns || !isSuccess() || !policy.Applies(job.Spec) {
 		return a, end
 	}
-	checks := []successCheck{failForFinalNaN, continueInterrupted, failForHiddenCrash, failForTornSave}
+	checks := []successCheck{failForFinalNaN, continueInterrupted, failForHiddenCrash, failForTornSave, failForCloseCall}
 	if groupSizeOf(job) > 0 { // One group that completes is enough, whatever the others have printed or left.
 		checks = []successCheck{continueInterrupted}
 	}
@@ -108,6 +110,22 @@ func failForFinalNaN(tx txn.Tx, a *apiv1.Attempt, end ending) (*apiv1.Attempt, e
 		a = state.CopyAttempt(a)
 		a.BadOutput, a.Revision = bad, tx.Revision
 		tx.State.PutAttempt(a)
+	}
+	return a, end
+}
+
+// failForCloseCall rejects a save that was spared after a NaN, if the restart has had nothing left to train. A save from
+// before the NaN would have made it repeat those steps.
+func failForCloseCall(tx txn.Tx, a *apiv1.Attempt, end ending) (*apiv1.Attempt, ending) {
+	const evidence = "its program has found nothing left to train after a divergence, so its last save has diverged"
+	job := tx.State.Job(a.JobId)
+	for _, c := range ledger.ListCloseCalls(tx.View(), job) {
+		if !trainings.HasStoodStillAt(tx.View(), a, c) {
+			continue
+		}
+		if a, end = failIfPermitted(tx, a, end, policy.NaNLoss, evidence); end.class == classUserCode {
+			ledger.Reject(tx, job, checkpoint.Point(c), "the training had diverged when it ended with this save")
+		}
 	}
 	return a, end
 }

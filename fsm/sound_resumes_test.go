@@ -3,6 +3,9 @@ package fsm
 import (
 	"strings"
 	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -397,5 +400,90 @@ func TestAProgramThatStartsOverIsHeldOnlyIfItsSaveCannotBeCopied(t *testing.T) {
 				t.Errorf("the ledger has forgotten the copy: %s", text(entry))
 			}
 		})
+	}
+}
+
+func TestASaveIsNotSparedIfTheLastGoodLossWasReadBeforeIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		level     uint32
+		readStep  uint64
+		isSkipped bool
+	}{
+		"it was read":              {level.Max, 36, true},
+		"an earlier loss was read": {level.Max, 30, false},
+		"at the level before":      {level.SoundResumes - 1, 36, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startScript(t, c.level)
+			s.save("/out", 81920) // It counts samples.
+			good := timestamppb.New(s.m.s.Ledger(s.job)[0].ModifyTime.AsTime().Add(-time.Second))
+			s.tell(&logv1.Progressed{Step: c.readStep, HasTrained: true, FiniteLoss: &apiv1.FiniteLoss{Step: c.readStep, Time: good}})
+			s.tell(&apiv1.BadOutput{GoodStep: 36, GoodTime: good, Message: "NaN"})
+			if s.exitScript(1); s.m.s.Ledger(s.job)[0].Skipped != c.isSkipped {
+				t.Errorf("the save is %s", text(s.m.s.Ledger(s.job)[0]))
+			}
+		})
+	}
+}
+
+func TestARestartWithNothingLeftToTrainDoesNotCompleteFromASparedSave(t *testing.T) {
+	trainOn := func(s *scriptRun) {
+		s.tell(&logv1.Progressed{Step: 40, HasTrained: true, FiniteLoss: &apiv1.FiniteLoss{Step: 40, Time: s.stamp()}})
+	}
+	for name, c := range map[string]struct {
+		hasSrun    bool
+		then       func(*scriptRun)
+		isRejected bool
+	}{
+		"it exits at once":          {false, func(*scriptRun) {}, true},
+		"it trains on":              {false, trainOn, false},
+		"its srun exits at once":    {true, func(s *scriptRun) { s.train("train --lr 1", 0, "/out") }, true},
+		"only another trial trains": {true, func(s *scriptRun) { s.train("train --lr 1", 0, "/out"); s.train("train --lr 2", 0, "/out/2", 10) }, true},
+		"its srun saves again":      {true, func(s *scriptRun) { s.train("train --lr 1", 0, "/out", 90000) }, false},
+		"its srun trains on":        {true, func(s *scriptRun) { step := s.srun("train --lr 1"); trainOn(s); s.exit(step, 0) }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startScript(t, level.Max)
+			var step *apiv1.Step
+			if c.hasSrun {
+				step = s.srun("train --lr 1")
+			}
+			s.save("/out", 81920) // It counts samples.
+			s.tell(&apiv1.BadOutput{GoodStep: 36, GoodTime: s.m.s.Ledger(s.job)[0].ModifyTime, Message: "NaN"})
+			if c.hasSrun {
+				s.exit(step, 1)
+			}
+			s.failAndBegin()
+			c.then(s)
+			s.exitScript(0)
+			if s.m.s.Ledger(s.job)[0].Skipped != c.isRejected || (s.status(s.job).State == jobCompleted) == c.isRejected {
+				t.Errorf("the job is %s, with %s", text(s.status(s.job)), text(s.m.s.Ledger(s.job)[0]))
+			}
+		})
+	}
+}
+
+func TestADroppedTrialThatStillPrintsOnlyNaNIsDroppedAgainAfterAnotherHasDiverged(t *testing.T) {
+	for _, hasHealed := range []bool{false, true} {
+		s := startText(t, sweepText)
+		first := s.srun("train --name low")
+		s.divergeAfter(6)
+		s.exit(first, 1)
+		s.failAndBegin()
+		dropped := s.srun("train --name low")
+		printOnlyNaN(s, 11)
+		s.exit(dropped, 1)
+		other := s.srun("train --name mid")
+		s.divergeAfter(24)
+		s.exit(other, 1)
+		s.failAndBegin()
+		trial := s.srun("train --name low")
+		if hasHealed {
+			s.tell(&logv1.Progressed{Step: 11, HasTrained: true, LossMicros: new(int64(2e6))})
+		}
+		printOnlyNaN(s, 11)
+		if s.expectHold(""); (s.m.s.Step(s.job, 3, trial.Id).Divergence == nil) != hasHealed {
+			t.Errorf("after a finite loss: %v; the attempt is %s", hasHealed, text(s.attempt()))
+		}
 	}
 }

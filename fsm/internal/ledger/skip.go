@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"path"
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
@@ -116,7 +117,33 @@ func mayPrecedeGoodLine(v *state.View, a *apiv1.Attempt, c *apiv1.Checkpoint) bo
 	const readingPauseS = 3
 	saved := checkpoint.Point(c)
 	isClose := a.BadOutput.GoodTime != nil && saved.SaveTime.GetSeconds() <= a.BadOutput.GoodTime.Seconds+readingPauseS
+	if v.Level() >= level.SoundResumes && hasReadGoodLineBefore(a, saved) {
+		return false
+	}
 	return v.Level() >= level.EarlierTrainings && isClose && !hasComparableStep(v, a.BadOutput, saved) && !HasDiverged(c)
+}
+
+// hasReadGoodLineBefore goes by the report of the last finite loss, which is dated after its reading.
+func hasReadGoodLineBefore(a *apiv1.Attempt, saved *apiv1.ResumePoint) bool {
+	loss, bad := a.FiniteLoss, a.BadOutput
+	isOfGoodLine := loss != nil && loss.Step == bad.GoodStep && !records.Later(bad.GoodTime, loss.Time)
+	return isOfGoodLine && records.Later(saved.SaveTime, loss.Time)
+}
+
+// ListCloseCalls returns the saves that may have been spared after a NaN only because they were too close to it to tell, and
+// that no later attempt has followed with another save.
+func ListCloseCalls(v *state.View, job *apiv1.Job) []*apiv1.Checkpoint {
+	entries := v.Ledger(job.Id)
+	return slices.DeleteFunc(checkpoint.Candidates(entries, job.Spec.Checkpoint), func(c *apiv1.Checkpoint) bool {
+		writer := v.Attempt(job.Id, c.Fence.GetAttempt())
+		if bad := writer.GetBadOutput(); bad == nil || bad.IsFailureLine || checkpoint.IsSound(c) {
+			return true
+		}
+		follows := func(later *apiv1.Checkpoint) bool {
+			return later.Fence.GetAttempt() > writer.Number && path.Dir(later.Path) == path.Dir(c.Path)
+		}
+		return !MayBeSpoiled(v, writer, checkpoint.Point(c)) || !mayPrecedeGoodLine(v, writer, c) || slices.ContainsFunc(entries, follows)
+	})
 }
 
 // hasComparableStep is false for a number far beyond the log's, which counts something else, such as tokens or an environment's steps.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -42,11 +43,17 @@ func JudgeLoadedSave(v *state.View, a *apiv1.Attempt, steps []uint64, isRejected
 // because some programs print NaN until they have a first loss.
 func JudgeLastingDivergence(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
 	showsOnlyNaN := a.FiniteLoss == nil && hasWarning(a, apiv1.AttemptWarning_KIND_LIKELY_DIVERGED)
-	hasChosenItself := hasResumedLater(a) || a.Resume == nil && a.LocalResume == nil
-	if !showsOnlyNaN || !hasChosenItself || !isLoadWatched(v, a, a.FirstTrainingStep) {
+	if !showsOnlyNaN || !isLoadWatched(v, a, a.FirstTrainingStep) {
 		return nil
 	}
 	if hasDroppedTrial(v, a) { // That trial is dealt with, and the warning is not about the next one.
+		return nil
+	}
+	hasBegunWithNaN := a.Progress != nil && !slices.ContainsFunc(a.Samples, hasLoss)
+	if v.Level() >= level.SoundResumes && hasBegunWithNaN && trainings.RetriesDroppedTrial(v, a) { // A later trial may have diverged since.
+		return &apiv1.BadOutput{Message: "its program has printed only NaN since it was killed for diverging"}
+	}
+	if hasChosenItself := hasResumedLater(a) || a.Resume == nil && a.LocalResume == nil; !hasChosenItself {
 		return nil
 	}
 	good := findGoodStepOfDivergence(v, a)

@@ -61,6 +61,32 @@ func (s *step) repeats(v *state.View, before *apiv1.Attempt, now *apiv1.BadOutpu
 	})
 }
 
+// RetriesDroppedTrial reports whether an attempt's latest step repeats one that was killed for diverging in the last attempt that trained.
+func RetriesDroppedTrial(v *state.View, a *apiv1.Attempt) bool {
+	before, last := FindLastTrained(v, v.Attempt(a.JobId, a.Number-1)), v.LastStep(a.JobId, a.Number)
+	if before == nil || last == nil || last.Id == state.BatchStep {
+		return false
+	}
+	retry := newStep(v, a, last)
+	return slices.ContainsFunc(stepsOf(v, before), func(s *step) bool { return s.Divergence != nil && s.likenessTo(retry) >= sameCommand })
+}
+
+// HasStoodStillAt reports whether an attempt has not gone on with the training that has written a save and diverged in an earlier one.
+func HasStoodStillAt(v *state.View, a *apiv1.Attempt, c *apiv1.Checkpoint) bool {
+	diverged := v.Attempt(a.JobId, c.Fence.GetAttempt())
+	if diverged.Number == a.Number || SavedBeforeBadOutput(v, diverged)[c.Path] {
+		return false
+	}
+	if writer := findWriter(stepsOf(v, diverged), c); writer != nil {
+		steps := stepsOf(v, a)
+		best := writer.bestLikeness(steps)
+		return !slices.ContainsFunc(steps, func(s *step) bool { return s.likenessTo(writer) >= best && (s.hasTrained || s.Divergence != nil) })
+	}
+	// An older log that the script prints may count as progress, but not as a finite loss.
+	mayHaveTrained := diverged.FiniteLoss == nil && a.Progress != nil
+	return a.FiniteLoss == nil && !a.HasSaved && !mayHaveTrained
+}
+
 // samePlaceShare lets a divergence come a twentieth later than before.
 const samePlaceShare = 20
 
