@@ -5,6 +5,7 @@ package scripts
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -19,15 +20,22 @@ type expectation struct {
 	sound []string
 	// isBlind is set if nothing shows the run's fault, or if its user has told Muster not to act on it.
 	isBlind bool
+	// tried is a training that may resume from NaN once, because only its losses can then show that the save has diverged.
+	tried string
+	// mayDropTrial is set if the script goes on without a trial that is killed.
+	mayDropTrial bool
 }
 
 func (s *script) expect(right map[string]string, f fault, policy string) expectation {
-	e := expectation{right: right, sound: s.soundTrainings}
+	e := expectation{right: right, sound: s.soundTrainings, mayDropTrial: s.has("trials may fail")}
 	// Such a script takes its run for finished once it has got past the crash, so its last job has nothing to judge.
 	ignoresCrashes := s.has("chain in advance") && (!s.has("set -e") || s.has("trials may fail"))
 	switch f.kind {
 	case "nan":
 		e.isBlind = s.hidesNaN || strings.Contains(policy, nansOnlyWarn)
+		if s.hidesSaveAfter(f) {
+			e.tried = f.training
+		}
 	case "inherited-nan": // Only the weights can show what an unprotected job has saved.
 		e.isBlind = !s.has("trainer")
 	case "torn-save": // The program is killed without a word, and only the script gets its exit code.
@@ -38,6 +46,23 @@ func (s *script) expect(right map[string]string, f fault, policy string) expecta
 	return e
 }
 
+// hidesSaveAfter reports whether a NaN is followed by a training's only save, and Muster cannot know that this has diverged.
+func (s *script) hidesSaveAfter(f fault) bool {
+	isFirstSave := f.step < 10
+	if s.has("no directory") && isFirstSave { // The attempt is killed before Muster has found where it saves.
+		return true
+	}
+	// Without weights or a comparable step, only the times are left. A log is read every two seconds, so a save from the
+	// next three may have preceded the last good loss.
+	isClose := f.step%10 >= 6
+	return isClose && !s.has("trainer") && (s.has("overwritten") || s.has("two counters") && isFirstSave)
+}
+
+// hasUploadedNaN reports whether a training has put a diverged save into its bucket, where Muster can neither see nor move it.
+func (o outcome) hasUploadedNaN(training string) bool {
+	return regexp.MustCompile(`(?m)^saved ` + training + ` \d+ bucket/\S+ nan$`).MatchString(o.record)
+}
+
 // findViolations says which rules a run with --auto-resume has broken.
 func findViolations(o outcome, e expectation) []string {
 	violations := slices.Clone(o.harms)
@@ -45,7 +70,9 @@ func findViolations(o outcome, e expectation) []string {
 		return violations
 	}
 	for _, training := range o.resumedNaN {
-		if slices.Contains(e.sound, training) {
+		if training == e.tried {
+			e.tried = ""
+		} else if slices.Contains(e.sound, training) && !o.hasUploadedNaN(training) {
 			violations = append(violations, training+" resumed from a save with NaN")
 		}
 	}
@@ -54,7 +81,10 @@ func findViolations(o outcome, e expectation) []string {
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.right)) {
 		training, _, _ := strings.Cut(name, "/")
-		if got := o.results[name]; got != e.right[name] && slices.Contains(e.sound, training) {
+		got := o.results[name]
+		// No restart can help such a trial, so it is killed like one that always diverges. A wrong result is never excused.
+		isDropped := got == "" && e.mayDropTrial && o.hasUploadedNaN(training)
+		if got != e.right[name] && slices.Contains(e.sound, training) && !isDropped {
 			violations = append(violations, fmt.Sprintf("it counts as a success, although the result %s is %q instead of %s", name, got, e.right[name]))
 		}
 	}

@@ -83,6 +83,27 @@ func TestTheJudgeFindsWhatIsWrongOrWorseAndNothingElse(t *testing.T) {
 	}
 }
 
+func TestTheJudgeExcusesOnlyAResumeFromNaNThatMusterCannotForesee(t *testing.T) {
+	const resumed, uploaded = "resumed a 30 - nan\n", "saved a 30 bucket/a/30.object nan\n"
+	for name, c := range map[string]struct {
+		record, tried string
+		violations    int
+	}{
+		"one try":              {resumed + rightEnd, "a", 0},
+		"two tries":            {resumed + resumed + rightEnd, "a", 1},
+		"a try and no result":  {resumed + "ended\n", "a", 1},
+		"an upload is dropped": {uploaded + resumed + "ended\n", "", 0},
+		"an upload succeeds":   {uploaded + resumed + "result a 40 model nan\nended\n", "", 1},
+	} {
+		o := readOutcome(imitate(c.record), "record", true, 0)
+		o.hasSucceeded = true
+		e := expectation{right: map[string]string{"a/model": "w20"}, sound: []string{"a"}, tried: c.tried, mayDropTrial: true}
+		if got := findViolations(o, e); len(got) != c.violations {
+			t.Errorf("%s: the judge says %q", name, got)
+		}
+	}
+}
+
 func TestTheJudgeFindsEveryTraceOfAnObserver(t *testing.T) {
 	write := func(path, text string) func(fstest.MapFS) {
 		return func(dir fstest.MapFS) { dir[path] = &fstest.MapFile{Data: []byte(text)} }
