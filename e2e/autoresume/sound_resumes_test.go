@@ -134,6 +134,16 @@ func TestAFoundSaveWithNaNIsNotResumedFrom(t *testing.T) {
 	}
 }
 
+func TestFiniteWeightsClearTheNaNOfAnOlderLog(t *testing.T) {
+	s := startTrainerSite(t, 2)
+	const olderLog = "seq -f 'step %g/80 loss 2.1' 30 40; seq -f 'step %g/80 loss nan' 41 59"
+	id := s.submit(olderLog+"; ./train -silent -out=run -end=30", "--auto-resume")
+	s.awaitEnd(id, "COMPLETED")
+	if output := s.read("out." + id); strings.Contains(output, "attempt 2") {
+		s.t.Errorf("job %s wrote:\n%s", id, output)
+	}
+}
+
 func (s *site) checkNoNaNWasLoaded(id string) {
 	s.t.Helper()
 	if output := s.read("out." + id); strings.Contains(output, "which is nan") {

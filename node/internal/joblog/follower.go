@@ -119,6 +119,8 @@ type question struct {
 	read chan struct{}
 	// catchesUp asks for all that the files hold. isLast says that nothing writes them any more.
 	catchesUp, isLast bool
+	// hasSucceeded says that the script has exited with 0.
+	hasSucceeded bool
 	// begins is the step whose tasks start after the round; it may be nil.
 	begins *uint32
 }
@@ -184,11 +186,11 @@ func (f *Follower) EndStep(ctx context.Context, step uint32) {
 }
 
 // EndScript is EndStep for the batch script.
-func (f *Follower) EndScript(ctx context.Context) {
+func (f *Follower) EndScript(ctx context.Context, hasFailed bool) {
 	f.mu.Lock()
 	f.ended = append(f.ended, environ.BatchStep)
 	f.mu.Unlock()
-	f.ReadToEnd(ctx)
+	f.ask(ctx, question{catchesUp: true, isLast: true, hasSucceeded: !hasFailed})
 }
 
 // ReadToEnd catches up when nothing writes any more, so that a last line counts without its line break.
@@ -279,6 +281,9 @@ func (f *Follower) runRound(ctx context.Context, q question) {
 	}
 	if ctx.Err() != nil {
 		return
+	}
+	if q.hasSucceeded {
+		deferNaNOfBursts(f.files.all)
 	}
 	f.reporter.reportRound(ctx, sources, f.reader.hasOutput, q.isLast)
 	f.reporter.noteTrainingSteps(f.files.all, running, len(beats) > 0)

@@ -25,6 +25,19 @@ func dismissOlderLogs(all []reading, files []*file) {
 	}
 }
 
+// deferNaNOfBursts is for a script that has succeeded. The controllers judge its training's end after its last saves, whose
+// finite weights show that a NaN was an older log's.
+func deferNaNOfBursts(files []*file) {
+	if isEndUntold := slices.ContainsFunc(files, func(f *file) bool { return f.failures > 0 || f.sharing.isOn() }); isEndUntold {
+		return
+	}
+	for _, f := range files {
+		if f.isScripts() {
+			f.scanner.DeferNaN()
+		}
+	}
+}
+
 // reportFirstSteps tells with which steps the attempt's first training has begun.
 func (r *reporter) reportFirstSteps(files []*file) {
 	if r.first == nil {

@@ -1,6 +1,7 @@
 package joblog
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/node/environ"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 const traceback = "Traceback (most recent call last):\n  File \"t.py\", line 4, in <module>\nValueError: bad shape\n"
@@ -122,6 +124,25 @@ func TestANaNInTheFirstBurstFailsIfItGoesOnOrItsProgramEnds(t *testing.T) {
 		train(script, 1+step, "nan")
 		diverge(script, 20+2*step)
 		j.expectFailure(want)
+	}
+}
+
+func TestTheNaNOfABurstThatASuccessfulScriptHasOutlivedIsLeftToItsSaves(t *testing.T) {
+	for hasSucceeded, want := range map[bool]string{true: "ended with 20 NaN", false: "failed after 40"} {
+		j, script := newRestart(t)
+		j.cfg.TellsEveryEnd = func() bool { return true }
+		j.reporter.cfg.TellsEveryEnd = j.cfg.TellsEveryEnd
+		j.reporter.cfg.Ended = func(_ context.Context, end *apiv1.TrainingEnd) {
+			if end.NanLines > 0 {
+				j.events = append(j.events, fmt.Sprint("ended with ", end.NanLines, " NaN"))
+			}
+		}
+		printSteps(script, "step %d/80 loss %s", 30, 40, "1.2")
+		printSteps(script, "step %d/80 loss %s", 41, 60, "nan")
+		j.expectFailure("")
+		j.ended = append(j.ended, environ.BatchStep)
+		j.expectOnly(question{catchesUp: true, isLast: true, hasSucceeded: hasSucceeded}, want)
+		j.expectOnly(question{catchesUp: true, isLast: true}, "")
 	}
 }
 

@@ -253,7 +253,7 @@ func (w *Watcher) readStepOutput(ctx context.Context, step hook.Step) {
 	}
 	follower.AddStep(w.listFiles(step.Record))
 	if step.IsScript() {
-		follower.EndScript(ctx)
+		follower.EndScript(ctx, step.HasFailed)
 	} else {
 		follower.EndStep(ctx, step.ID)
 	}

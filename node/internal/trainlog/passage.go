@@ -85,6 +85,15 @@ func (s *Scanner) UnhealedNaN() *Failure {
 	return &s.unproven.Failure
 }
 
+// DeferNaN leaves the NaN of a burst to Extent, if its program has run on after it. That may have been a training that
+// prints nothing.
+func (s *Scanner) DeferNaN() {
+	hasRunOn := s.IsInDoubt() && s.readAt.Sub(s.passage.foundAt) > s.BurstTime
+	if d := &s.divergence; s.JudgesEnds && hasRunOn && d.symptom == nanLoss && d.hasFiniteLoss && d.lines >= finalNaNLinesToFail {
+		s.unproven = nil
+	}
+}
+
 // endsInOlderLog is for a program that has ended. A burst is its own only if it has done nothing else.
 func (s *Scanner) endsInOlderLog() bool {
 	return s.IsInDoubt() && (s.passage.hasAnyLasted || s.readAt.Sub(s.passage.foundAt) > maxEndDelay)
