@@ -511,6 +511,7 @@ func (m *Machine) concludeAttempt(a *apiv1.Attempt) {
 	}
 	a = m.concludeFirstError(m.warnOfFailedLastStep(m.diagnoseSelfRequeue(a)))
 	m.skipAfterLateNaN(a)
+	skipStaleStages(m.tx(), a)
 	m.recordUnfencedNodes(a, nil)
 	next := state.CopyAttempt(a)
 	next.State, next.Revision = attemptEnded, m.rev

@@ -80,6 +80,9 @@ func (m *Machine) enterCheckpoint(a *apiv1.Attempt, writer *apiv1.Fence, e *apiv
 		return
 	}
 	if wrote := m.s.Attempt(a.JobId, writer.Attempt); wrote != nil {
+		if wrote.State == attemptEnded { // Its node was lost before it could report this save.
+			skipStaleStages(m.tx(), wrote)
+		}
 		m.reconsiderRecovery(wrote)
 		m.gotFurther(m.s.Attempt(a.JobId, writer.Attempt))
 		m.noteSave(m.s.Attempt(a.JobId, writer.Attempt), e)

@@ -224,6 +224,7 @@ func (m *Machine) concludeDiagnosis(a *apiv1.Attempt) {
 		more = []*apiv1.Evidence{diagnosis.OfBadOutput(a)}
 	}
 	ledger.SkipAfterBadOutput(m.tx(), a, trainings.SavedBeforeBadOutput(&m.s.View, a))
+	skipStaleStages(m.tx(), a) // They are no progress.
 	for _, node := range a.Unaccounted {
 		if isUnheard(&m.s.View, a, node) {
 			more = append(more, diagnosis.OfUnheard(m.s.Node(node)))

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/resumes"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -53,6 +54,13 @@ func (m *Machine) warnOfFailedLastStep(a *apiv1.Attempt) *apiv1.Attempt {
 	}
 	return m.warn(a, apiv1.AttemptWarning_KIND_FAILED_STEP, fmt.Sprintf("the script exited with 0, but its last step, "+
 		"%d.%d, failed; if that should fail the job, pass on the exit code of its srun", a.JobId, last.Id))
+}
+
+// skipStaleStages is for an attempt that is ending or has ended.
+func skipStaleStages(tx txn.Tx, a *apiv1.Attempt) {
+	if a.FinalState != jobCompleted {
+		ledger.SkipStale(tx, tx.State.Job(a.JobId), slices.Concat(trainings.ListStaleStages(tx.View(), a)...))
+	}
 }
 
 // noteTraining records training with the steps that run, and compares its first steps with the resume point.

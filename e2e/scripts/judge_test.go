@@ -49,8 +49,9 @@ func readOutcome(dir fs.FS, recordName string, isOver bool, kept int) outcome {
 	o := outcome{record: string(record), results: map[string]string{}, traces: readTraces(dir)}
 	sound := map[string]entry{} // The files that the program has left in place, by their paths.
 	hasDiverged := map[string]bool{}
-	highest := map[string]int{} // The highest step of which a training has had a sound save.
-	var rollback entry          // The rollback that the next start must follow.
+	highest := map[string]int{}  // The highest step of which a training has had a sound save.
+	isStale := map[string]bool{} // The trainings that have begun on an unfinished base. Their saves are not sound.
+	var rollback entry           // The rollback that the next start must follow.
 	for line := range strings.Lines(o.record) {
 		var e entry
 		_, _ = fmt.Sscan(line, &e.event, &e.training, &e.step, &e.path, &e.content) // The script's lines have only the event.
@@ -62,7 +63,7 @@ func readOutcome(dir fs.FS, recordName string, isOver bool, kept int) outcome {
 		case "result":
 			o.results[e.training+"/"+e.path] = e.content
 		case "saved", "pointed":
-			if e.content != nan {
+			if e.content != nan && !isStale[e.training] {
 				sound[e.path] = e
 				highest[e.training] = max(highest[e.training], e.step)
 			}
@@ -80,6 +81,9 @@ func readOutcome(dir fs.FS, recordName string, isOver bool, kept int) outcome {
 		case "overlapped":
 			o.harms = append(o.harms, e.training+" ran twice at once")
 		case "resumed":
+			if e.step == 0 {
+				isStale[e.training] = e.training == "sft" && o.results["pre/model"] == ""
+			}
 			if e.content == nan && e.step > 0 {
 				o.resumedNaN = append(o.resumedNaN, e.training)
 			}

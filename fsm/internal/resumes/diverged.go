@@ -19,8 +19,11 @@ func DescribeUnmovableSave(v *state.View, a *apiv1.Attempt) string {
 	job := v.Job(a.JobId)
 	lastRun, _, wasReleased := sinceLastRun(v, a)
 	hasRuleToGoOn := policy.Applies(job.Spec) && !policy.Acts(job.Spec, policy.LoadedBadSave)
-	if v.Level() < level.SoundResumes || hasRuleToGoOn || wasReleased || len(job.Spec.Checkpoint.GetDirectories()) > 0 {
+	if v.Level() < level.SoundResumes || hasRuleToGoOn || wasReleased {
 		return ""
+	}
+	if reason := describeStaleStage(v, lastRun); reason != "" || len(job.Spec.Checkpoint.GetDirectories()) > 0 {
+		return reason
 	}
 	ledger := v.Ledger(job.Id)
 	// A sweep must get to its other trials. It starts, and the srun that loads the save is ended.

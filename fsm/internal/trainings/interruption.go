@@ -1,6 +1,7 @@
 package trainings
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -40,7 +41,9 @@ const (
 
 // FindObeyedCue is for an attempt whose script has exited with 0.
 func FindObeyedCue(v *state.View, a *apiv1.Attempt) Cue {
-	switch {
+	switch earlier := findInterrupted(v, a, stepsOf(v, a)); {
+	case earlier != nil:
+		return earlier.cue
 	case isWhole(a.TrainingEnd):
 		return NoCue
 	case hasObeyedNotice(v, a):
@@ -51,6 +54,22 @@ func FindObeyedCue(v *state.View, a *apiv1.Attempt) Cue {
 		return ByUserSignal
 	}
 	return NoCue
+}
+
+// listCues returns what an attempt has been given that a training may have obeyed.
+func listCues(v *state.View, a *apiv1.Attempt) (cues []givenCue) {
+	if a.Notice != nil && a.NoticeSight != apiv1.NoticeSight_NOTICE_SIGHT_UNSEEN {
+		cues = append(cues, givenCue{ByNotice, records.Nanos(a.Notice.Time), a.NoticeSight == apiv1.NoticeSight_NOTICE_SIGHT_SEEN})
+	}
+	if sent, isSent := findLimitSignal(v, a); isSent {
+		cues = append(cues, givenCue{cue: ByLimitSignal, at: sent})
+	}
+	for _, s := range a.Signals {
+		if canBeObeyed(s) {
+			cues = append(cues, givenCue{cue: ByUserSignal, at: records.Nanos(s.Time)})
+		}
+	}
+	return cues
 }
 
 func hasObeyedNotice(v *state.View, a *apiv1.Attempt) bool {
@@ -75,19 +94,30 @@ func hasObeyedNotice(v *state.View, a *apiv1.Attempt) bool {
 }
 
 func hasObeyedLimitSignal(v *state.View, a *apiv1.Attempt) bool {
+	sent, isSent := findLimitSignal(v, a)
+	return isSent && wasTrainingAt(v, a, sent)
+}
+
+// findLimitSignal returns the earliest time at which the job's --signal may have been sent.
+func findLimitSignal(v *state.View, a *apiv1.Attempt) (sent int64, isSent bool) {
 	own := v.Job(a.JobId).Spec.WarnSignal
 	if own == nil || a.TimeLimitS == 0 {
-		return false
+		return 0, false
 	}
+	end := cmp.Or(a.EndTime, v.Now())
 	due := time.Duration(a.TimeLimitS-min(own.LeadS, a.TimeLimitS)) * time.Second
-	ago := int64(suspension.Ran(a, v.StateTime()) - due)
-	return ago >= 0 && wasTrainingAt(v, a, records.Nanos(v.Now())-ago-signalLagNs)
+	ago := int64(suspension.Ran(a, end.AsTime()) - due)
+	return records.Nanos(end) - ago - signalLagNs, ago >= 0
+}
+
+func canBeObeyed(s *apiv1.SignalOrder) bool {
+	const sigkill, sigcont, sigstop = 9, 18, 19
+	return s.Time != nil && !slices.Contains([]uint32{0, sigkill, sigcont, sigstop}, s.Signal)
 }
 
 func hasObeyedUserSignal(v *state.View, a *apiv1.Attempt, s *apiv1.SignalOrder) bool {
-	const sigkill, sigcont, sigstop = 9, 18, 19
 	sent := records.Nanos(s.Time)
-	if s.Time == nil || slices.Contains([]uint32{0, sigkill, sigcont, sigstop}, s.Signal) || records.Nanos(v.Now()) > sent+answerNs {
+	if !canBeObeyed(s) || records.Nanos(v.Now()) > sent+answerNs {
 		return false
 	}
 	if s.Step != nil && *s.Step != state.BatchStep {

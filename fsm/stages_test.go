@@ -1,0 +1,122 @@
+package fsm
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/muster-hpc/muster/fsm/level"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+const firstStage, secondStage = "t.py --name pre", "t.py --name sft --base pre"
+
+func (s *scriptRun) listSkipped() (paths []string) {
+	for _, c := range s.m.s.Ledger(s.job) {
+		if c.Skipped {
+			paths = append(paths, strings.TrimPrefix(c.Path, "/out/"))
+		}
+	}
+	return paths
+}
+
+// beginAfterMoves starts an attempt whose node has set the skipped saves aside.
+func (s *scriptRun) beginAfterMoves() {
+	s.ms += 100_000
+	number, p := s.status(s.job).Attempt+1, s.placement(0xff, 0, 1)
+	s.must(member, &logv1.Place{JobId: s.job, Attempt: number, PlacementNumber: 1, Placement: p, Partition: "main"})
+	s.fence = s.m.s.Attempt(s.job, number).Fence
+	for _, c := range s.m.s.Ledger(s.job) {
+		if c.Skipped {
+			moved := &apiv1.Checkpoint{Path: c.Path, ManifestHash: c.ManifestHash, AsidePath: "/out/.aside" + c.Path}
+			s.tell(&logv1.CheckpointSeen{Moved: true, Checkpoint: moved})
+		}
+	}
+	s.must(member, &logv1.StartAttempt{JobId: s.job, Fence: s.fence, Prepared: prepared(p)})
+}
+
+// obeyThen has the first stage save and exit at a notice, or finish just then, and a second stage reach its total.
+func obeyThen(last uint64, sight apiv1.NoticeSight, usesSrun bool) func(*scriptRun) {
+	return func(s *scriptRun) {
+		run := func(line string, train func()) {
+			if usesSrun {
+				defer s.exit(s.srun(line), 0)
+			}
+			train()
+		}
+		run(firstStage, func() { s.save("/out/pre", 10); s.drainWithin(600); s.save("/out/pre", last) })
+		run(secondStage, func() { s.save("/out/sft", 5, 10) })
+		s.endAt(10, 10)
+		s.exitHaving(sight)
+	}
+}
+
+func TestAStageThatBeganAfterAnUnfinishedTrainingBeginsAnew(t *testing.T) {
+	crashThen := func(first string, code uint32, later ...string) func(*scriptRun) {
+		return func(s *scriptRun) {
+			s.train(first, 1, "/out/pre", 10, 20)
+			for i, line := range later {
+				s.train(line, 0, []string{"/out/sft", "/out/third"}[i], 5, 10)
+			}
+			s.exitScript(code)
+		}
+	}
+	stale := []string{"sft/step-5", "sft/step-10"}
+	for name, c := range map[string]struct {
+		play    func(*scriptRun)
+		outcome string
+		skipped []string
+	}{
+		"after a crash":                {crashThen(firstStage, 0, secondStage), "PENDING", stale},
+		"the script fails in the end":  {crashThen(firstStage, 1, secondStage), "PENDING", stale},
+		"after a notice":               {obeyThen(16, seen, true), "PENDING", stale},
+		"after a notice, without srun": {obeyThen(16, seen, false), "PENDING", stale},
+		"after a notice in containers": {obeyThen(16, unknownSight, true), "PENDING", stale},
+		"the notice was not looked at": {obeyThen(16, unseen, false), "COMPLETED", nil},
+		"a regular end in a container": {obeyThen(20, unknownSight, true), "COMPLETED", nil},
+		"trials of a sweep":            {crashThen("t.py --name low", 0, "t.py --name mid", "t.py --name high"), "PENDING", nil},
+		"a copy": {func(s *scriptRun) {
+			s.train(firstStage, 1, "/out/pre", 10, 20)
+			s.train("cp -r pre backup", 0, "/out/backup", 10, 20)
+			s.exitScript(0)
+		}, "PENDING", nil},
+		"the stage had begun on a finished model": {func(s *scriptRun) {
+			s.train(firstStage, 0, "/out/pre", 10, 20)
+			s.train(secondStage, 1, "/out/sft", 5)
+			s.failAndBegin()
+			s.exit(s.srun(firstStage), 1)
+			s.train(secondStage, 0, "/out/sft", 10)
+			s.exitScript(1)
+		}, "PENDING", nil},
+		"the notice comes in the second stage": {func(s *scriptRun) {
+			s.train(firstStage, 0, "/out/pre", 10, 16)
+			s.drainWithin(600)
+			s.train(secondStage, 0, "/out/sft", 3)
+			s.exitHaving(seen)
+		}, "PENDING", nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startScript(t, level.FinishedRuns)
+			if c.play(s); s.outcome() != c.outcome || !slices.Equal(s.listSkipped(), c.skipped) {
+				t.Errorf("the job is %s and skips %v, want %s and %v", s.outcome(), s.listSkipped(), c.outcome, c.skipped)
+			}
+		})
+	}
+}
+
+func TestAJobIsHeldIfItsProgramMayFindAStaleStage(t *testing.T) {
+	crashThen := func(begin func(*scriptRun), saves ...uint64) func(*scriptRun) {
+		return func(s *scriptRun) {
+			s.train(firstStage, 1, "/out/pre", 10, 20)
+			s.train(secondStage, 0, "/out/sft", saves...)
+			s.exitScript(0)
+			begin(s)
+		}
+	}
+	expectOutcomes(t, map[string]scriptCase{
+		"its saves are set aside":     {crashThen((*scriptRun).beginAfterMoves, 5, 10), "RUNNING"},
+		"they could not be moved":     {crashThen(func(s *scriptRun) { s.begin() }, 5, 10), "HELD"},
+		"it may have uploaded others": {crashThen((*scriptRun).beginAfterMoves, 10), "HELD"},
+	})
+}
