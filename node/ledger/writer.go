@@ -2,9 +2,11 @@ package ledger
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/node/internal/savesearch"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -32,10 +34,26 @@ func (b *book) attest(ctx context.Context, a Attempt, found []checkpoint.Found) 
 		return nil
 	}
 	evidence := map[string]apiv1.WriteEvidence{}
-	for _, f := range found {
-		if b.known[f.Path].GetManifestHash() != f.Manifest {
-			evidence[f.Path] = b.search.watch.Attest(f, found, a.Directories)
-		}
+	fresh := slices.DeleteFunc(slices.Clone(found), func(f checkpoint.Found) bool { return b.known[f.Path].GetManifestHash() == f.Manifest })
+	found = slices.Concat(found, listVacant(ctx, a, b.search.watch, fresh))
+	for _, f := range fresh {
+		evidence[f.Path] = b.search.watch.Attest(f, found, a.Directories)
 	}
 	return evidence
+}
+
+// listVacant is Watch.ListVacant with the user's rights. It returns nothing if the file system does not answer in time.
+func listVacant(ctx context.Context, a Attempt, watch *savesearch.Watch, found []checkpoint.Found) []checkpoint.Found {
+	if len(found) == 0 {
+		return nil
+	}
+	who, err := a.User()
+	if err != nil {
+		return nil
+	}
+	var vacant []checkpoint.Found
+	if who.Within(ctx, func() error { vacant = watch.ListVacant(found, a.Directories); return nil }) != nil {
+		return nil
+	}
+	return vacant
 }
