@@ -65,7 +65,7 @@ func caseOf(v *View, a *apiv1.Attempt, found *apiv1.Diagnosis) diagnosis.Case {
 		OwesNodes:             staysAway(v, a, found.Symptom),
 		IsSuspendedByOperator: a.Suspension.GetByOperator(),
 	}
-	if c.Older != nil && trainings.ResumesOtherTraining(v, a) {
+	if c.Older != nil && (trainings.ResumesOtherTraining(v, a) || trainings.HasTornNextStage(v, a)) {
 		c.Older = nil
 	}
 	c.HasLoadedBadSave = resumes.HasLoadedBadSave(v, a)

@@ -120,3 +120,20 @@ func TestAJobIsHeldIfItsProgramMayFindAStaleStage(t *testing.T) {
 		"it may have uploaded others": {crashThen((*scriptRun).beginAfterMoves, 10), "HELD"},
 	})
 }
+
+func TestAFinishedStageIsNotRolledBackForATornSaveOfTheNext(t *testing.T) {
+	for saves, goesBack := range map[string]bool{"!sft/step-5": false, "!sft/step-5:NONE": true, "other/step-5 !other/step-10:NONE": true} {
+		s := startScript(t, level.Max)
+		s.startNeighbor(alice)
+		s.scanWithEvidence("pre/step-10:SEEN pre/step-20:SEEN " + saves)
+		s.failAndBegin()
+		hasGoneBack := false
+		s.repeat(func(s *scriptRun, _ bool) {
+			s.exitAfterError("EXCEPTION", 1)
+			hasGoneBack = hasGoneBack || len(s.listSkipped()) > 0
+		})
+		if hasGoneBack != goesBack {
+			t.Errorf("beside %s the job goes back: %v", saves, hasGoneBack)
+		}
+	}
+}

@@ -57,3 +57,14 @@ func addEarlierDirectories(paths map[string]bool, ledger, saved []*apiv1.Checkpo
 		}
 	}
 }
+
+// HasTornNextStage reports whether the only saves of a training that began after an attempt's resume point are torn, and still in
+// sight. They explain a failure better than that point does, and going back would merely undo a finished stage.
+func HasTornNextStage(v *state.View, a *apiv1.Attempt) bool {
+	return v.Level() >= level.SoundResumes && slices.ContainsFunc(v.Ledger(a.JobId), func(c *apiv1.Checkpoint) bool {
+		isTorn := c.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL && !c.Pruned && c.AsidePath == ""
+		mayBeOwn := c.Origin != apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_FOREIGN && c.Fence.GetAttempt() < a.Number
+		isFirstOfStage := c.Step > 0 && c.Step != a.Resume.GetStep() && !hasBegunBefore(v, c, savedAt(c)-1)
+		return isTorn && mayBeOwn && savedAt(c) > records.Nanos(a.Resume.GetSaveTime()) && isFirstOfStage
+	})
+}
