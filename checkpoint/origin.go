@@ -59,7 +59,7 @@ func Attribute(c *apiv1.Checkpoint, self Writer, others []Writer) Attribution {
 			origin = self.originBeside(other, c.GetPath(), saved)
 		}
 		if i >= 0 {
-			if !IsSiblingsView(other.Ledger[i], other.Job, self.Job) {
+			if !IsSiblingsView(other.Ledger[i], other.Job, self.Job) && !IsBystandersView(other.Ledger[i], other.Job, c) {
 				enteredBy = cmp.Or(enteredBy, other.Job.GetId())
 			}
 			isAuthor := originOf(other.Ledger[i]) == originOwn && !self.ranAt(saved, 0)

@@ -45,6 +45,14 @@ func MayBeRivals(c *apiv1.Checkpoint) bool {
 	return HasRival(c) && c.GetOrigin() == originUncertain && c.GetExcluded()
 }
 
+// IsBystandersView reports whether an entry of one job only records that it saw a save which another job was seen to write, and has
+// as own. Such an entry does not keep the writer from moving or removing the save.
+func IsBystandersView(c *apiv1.Checkpoint, viewer *apiv1.Job, own *apiv1.Checkpoint) bool {
+	mayResumeFromIt := viewer.GetSpec().GetCheckpoint().GetAcceptOlder() || IsCommitted(c) || c.GetWriteEvidence() >= wroteEnough
+	isElsewhere := c.GetWriteEvidence() == wroteNothing || locate([]*apiv1.Checkpoint{c})[0].directory() != DeclaredAbove(viewer, c.GetPath())
+	return own.GetWriteEvidence() == wasSeen && HasRival(c) && isElsewhere && !mayResumeFromIt
+}
+
 // claim is the job's claim to one series.
 type claim struct {
 	directory string

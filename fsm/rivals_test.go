@@ -205,3 +205,28 @@ func TestASecondSubmissionContinuesItsOwnRunBesideAnotherJob(t *testing.T) {
 		}
 	}
 }
+
+func TestANeighborThatOnlySeesASaveDoesNotShareIt(t *testing.T) {
+	for evidence, isShared := range map[string]bool{"NONE": false, "": false, "ENOUGH": true, "SEEN": true} {
+		for _, seesItFirst := range []bool{false, true} {
+			s := startScript(t, level.Max)
+			s.startNeighbor(alice, "/out")
+			s.ms += 60_000
+			saved, neighbor := s.stamp(), s.job+1
+			seen := func(evidence string) *logv1.CheckpointSeen {
+				c := s.savedNow("", 10)
+				c.Path, c.ModifyTime, c.ManifestHash = "/out/a/step-10", saved, hashOf(nil)
+				c.WriteEvidence = apiv1.WriteEvidence(apiv1.WriteEvidence_value["WRITE_EVIDENCE_"+evidence])
+				return &logv1.CheckpointSeen{Checkpoint: c}
+			}
+			if !seesItFirst {
+				s.tell(seen("SEEN"))
+			}
+			s.report(2, neighbor, s.m.s.Attempt(neighbor, 1).Fence, seen(evidence))
+			s.tell(seen("SEEN"))
+			if c := s.check().Ledger(s.job)[0]; c.Shared != isShared || !isShared && (c.OtherJobId != 0 || s.listOwn() == "") {
+				t.Errorf("with the neighbor's evidence %q, the entry is:\n%s", evidence, text(c))
+			}
+		}
+	}
+}

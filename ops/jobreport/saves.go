@@ -42,13 +42,18 @@ func SaveState(e *apiv1.Checkpoint, resume bool) string {
 // originText says which other job has to do with a checkpoint; "" if none has.
 func originText(e *apiv1.Checkpoint) string {
 	isForeign := e.Origin == apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_FOREIGN
+	isGuess := e.OtherJobId != 0 && e.OtherJobId == e.RivalJobId && !e.RivalDeclares // It is only the first of the jobs that ran then.
 	switch {
 	case isForeign && e.OtherJobId == 0:
 		return "older than the job"
+	case isForeign && isGuess:
+		return "of another job"
 	case isForeign:
 		return fmt.Sprintf("of job %d", e.OtherJobId)
 	case e.Shared:
 		return fmt.Sprintf("shared with job %d", e.OtherJobId)
+	case e.Excluded && isGuess:
+		return "possibly of another job"
 	case e.Excluded && e.OtherJobId != 0:
 		return fmt.Sprintf("possibly of job %d", e.OtherJobId)
 	}

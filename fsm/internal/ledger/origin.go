@@ -108,11 +108,15 @@ func attribute(tx txn.Tx, e *apiv1.Checkpoint, committed bool) {
 	others := otherWriters(v, job, []string{e.Path})
 	self := writerOfJob(v, job)
 	isNamed := e.Origin == originOwn // by the agent
+	at := recovery.Find(self.Ledger, e.Path)
+	if at >= 0 && checkpoint.SameSave(self.Ledger[at], e) {
+		e.WriteEvidence = cmp.Or(e.WriteEvidence, self.Ledger[at].WriteEvidence)
+	}
 	setOrigin(e, checkpoint.Attribute(e, self, others), committed)
 	if v.Level() >= level.OwnSaves && !isNamed {
 		noteRival(v, e, self, others)
 	}
-	if at := recovery.Find(self.Ledger, e.Path); at >= 0 {
+	if at >= 0 {
 		inheritOrigin(e, self.Ledger[at], isNamed)
 		inheritRival(e, self.Ledger[at], isNamed)
 	}
@@ -192,6 +196,9 @@ func markShared(tx txn.Tx, other checkpoint.Writer, job *apiv1.Job, e *apiv1.Che
 	for i, c := range other.Ledger {
 		losesClaim := e.Origin == originCommitted && !checkpoint.IsCommitted(c) && c.Origin != originForeign
 		if !checkpoint.SameSave(c, e) || (c.Shared && !losesClaim) || checkpoint.IsSiblingsView(e, job, other.Job) {
+			continue
+		}
+		if checkpoint.IsBystandersView(e, job, c) {
 			continue
 		}
 		changed = true

@@ -82,11 +82,10 @@ func isSameCommand(a, b *apiv1.JobSpec) bool {
 
 // inheritRival keeps what was known of an earlier entry of the same path. The last save before a crash often has no evidence of its own.
 func inheritRival(e, before *apiv1.Checkpoint, isNamed bool) {
-	isSameSave := checkpoint.SameSave(before, e)
-	if isSameSave && e.Origin != originCommitted && !isNamed {
+	if checkpoint.SameSave(before, e) && e.Origin != originCommitted && !isNamed {
 		e.RivalJobId, e.RivalDeclares = before.RivalJobId, before.RivalDeclares
 	}
-	if isSameSave || e.RivalJobId != 0 && before.Origin == originOwn {
+	if e.RivalJobId != 0 && before.Origin == originOwn {
 		e.WriteEvidence = cmp.Or(e.WriteEvidence, before.WriteEvidence)
 	}
 }
