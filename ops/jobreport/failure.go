@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // Failed reports whether an attempt ended by a failure. One that a user cancelled or requeued did not.
@@ -123,7 +124,7 @@ func RemedyFor(job *apiv1.Job, class apiv1.FailureClass) string {
 	if job.GetSpec().GetRequeue() {
 		remedy, _, _ = strings.Cut(remedy, "; with --requeue")
 	}
-	if job.GetSpec().GetRecovery().GetAutoResume() {
+	if policy.Acts(job.GetSpec(), policy.Crash) {
 		remedy, _, _ = strings.Cut(remedy, ", or use --auto-resume")
 	}
 	return remedy
