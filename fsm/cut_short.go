@@ -188,7 +188,9 @@ func describeIntent(v *View, a *apiv1.Attempt, c *diagnosis.Case) {
 	wasStopped := v.LastStep(a.JobId, a.Number).GetEndOrderTime() != nil // srun --wait ends a server so.
 	wasKilled := result.signal != 0 || result.code >= firstCodeOfSignal && !wasStopped
 	isRepeatedVerdict := result == resultOfScript(v, before) && !wasKilled
-	c.FailsAfterTraining = isRepeatedVerdict && trainings.HasFinished(v, before) && trainings.HasFinished(v, a)
+	// The steps of an older log that the script prints count as progress, but leave no end of a training.
+	hasOnlyQuoted := a.TrainingEnd == nil && !a.HasSaved && trainings.Failed(v, a) == nil
+	c.FailsAfterTraining = isRepeatedVerdict && trainings.HasFinished(v, before) && (hasOnlyQuoted || trainings.HasFinished(v, a))
 }
 
 func resultOfScript(v *View, a *apiv1.Attempt) (e exit) {

@@ -366,6 +366,14 @@ func TestAFailureByDesignEndsAsWithRequeueAndARepeatedCrashIsHeld(t *testing.T) 
 			s.exit(s.srun("gate"), 1)
 			s.exitScript(1)
 		}},
+		"a gate after an older log": {want: "FAILED 2", play: func(s *scriptRun, isFirst bool) {
+			s.logSteps(39)
+			if isFirst {
+				s.save("/out", 20)
+				s.endAt(20, 20)
+			}
+			silently(s)
+		}},
 		"a gate after unknown saves": {change: savesNothing, want: "FAILED 3", play: func(s *scriptRun, isFirst bool) {
 			if isFirst {
 				s.endAt(40, 0)
