@@ -138,6 +138,16 @@ func TestAStepThatLacksAPartIsNotResumedFrom(t *testing.T) {
 	}
 }
 
+func TestASaveThatWasEnteredLateIsNoRegression(t *testing.T) {
+	ledger := entriesOf("24@24 8@8 16@16")
+	for i, saved := range []int64{24, 8, 30} {
+		ledger[i].ModifyTime, ledger[i].Regressed = second(saved), i > 0
+	}
+	if got := Regressed(ledger); !slices.Equal(got, []bool{false, false, true}) {
+		t.Errorf("regressed: %v", got)
+	}
+}
+
 func TestTheSecondPartOfAStepIsNoRegression(t *testing.T) {
 	ledger := entriesOf("2/model@2 2/optim@2 1/model@1")
 	ledger[1].Regressed, ledger[2].Regressed = true, true

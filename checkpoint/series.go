@@ -275,13 +275,16 @@ func Series(entries []*apiv1.Checkpoint) []string {
 }
 
 // Regressed returns, for each entry of a ledger, whether the job went back to an older step with it. The entry's own flag is also set for
-// the second part of a step, and for a series that is behind another.
+// the second part of a step, for a series that is behind another, and for a save that was entered after a later one.
 func Regressed(ledger []*apiv1.Checkpoint) []bool {
 	regressed := make([]bool, len(ledger))
-	highest := map[string]uint64{}
-	for i, p := range locate(ledger) {
-		regressed[i] = ledger[i].GetRegressed() && p.step < highest[p.series]
-		highest[p.series] = max(highest[p.series], p.step)
+	positions := locate(ledger)
+	for i, p := range positions {
+		for j, other := range positions[:i] {
+			isBehind := p.series == other.series && p.step < other.step
+			wasSavedFirst := saveTime(ledger[i]).AsTime().Before(saveTime(ledger[j]).AsTime())
+			regressed[i] = regressed[i] || ledger[i].GetRegressed() && isBehind && !wasSavedFirst
+		}
 	}
 	return regressed
 }

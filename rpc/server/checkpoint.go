@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"connectrpc.com/connect/v2"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
@@ -46,6 +47,12 @@ func (s checkpointService) ListCheckpoints(ctx context.Context, request *apiv1.L
 			"%s may not see the checkpoints of job %d: it belongs to %s", rpc.Caller(principal), job.Id, job.Owner.GetUser()))
 	}
 	ledger := fsm.AttributedLedger(view, job)
+	for i, isRegressed := range checkpoint.Regressed(ledger) {
+		if ledger[i].Regressed != isRegressed {
+			ledger[i] = proto.CloneOf(ledger[i])
+			ledger[i].Regressed = isRegressed
+		}
+	}
 	response := &apiv1.ListCheckpointsResponse{Checkpoints: ledger, Info: s.core.ReadInfo(view)}
 	stored := view.Ledger(job.Id) // origins that are not stored do not change what Apply chooses
 	if best := checkpoint.Candidates(stored, job.Spec.GetCheckpoint()); len(best) > 0 {

@@ -54,16 +54,15 @@ func listCheckpoints(ctx context.Context, a *cli.App, api *client.Client, job ui
 		return a.PrintJSON(answer)
 	}
 	if len(answer.Checkpoints) == 0 && answer.Local == nil {
-		fmt.Fprintf(a.ErrOut, "muster: job %d has no recorded checkpoints; files count only below --checkpoint-dir, if saved since submission and "+
-			"named like ckpt_step100.pt or last.pt, or as a --policy file describes them; "+
+		fmt.Fprintf(a.ErrOut, "muster: job %d has no recorded checkpoints; a file counts if it was saved since submission, and is "+
+			"named like ckpt_step100.pt or last.pt or as a --policy file describes; "+
+			"it must be below --checkpoint-dir, or where --auto-resume has seen the job save; "+
 			"`muster checkpoint verify DIRECTORY/` gives each file's verdict\n", job)
 		return nil
 	}
 	t := cli.Table{Header: []string{"STEP", "STATE", "SIZE", "SAVED", "TOOK", "ATTEMPT", "FORMAT", "PATH"}, Right: map[int]bool{0: true, 2: true, 4: true, 5: true}}
 	resumesLocally := answer.Local != nil && answer.LocalSkipMessage == ""
-	for i, regressed := range checkpoint.Regressed(answer.Checkpoints) {
-		e := answer.Checkpoints[i]
-		e.Regressed = regressed
+	for _, e := range answer.Checkpoints {
 		for _, earlier := range earlierSaves(e) {
 			t.Add(checkpointRow(earlier, false)...)
 		}
