@@ -80,8 +80,12 @@ func (a *Agent) describeEnd(s *step, state *supervisorv1.StepState) hook.Step {
 		hasPolicy := policy.Applies(order.GetJob().GetSpec())
 		return hasPolicy && order.GetFeatureLevel() >= hook.TrainingStepsLevel && !at.ended && !at.reaping
 	}
+	var written uint64
+	for _, task := range state.GetTasks() {
+		written += task.GetUsage().GetWrittenBytes()
+	}
 	return hook.Step{
-		Attempt: at.describe(order, a.control.settings), ID: s.id, Record: s.record,
+		Attempt: at.describe(order, a.control.settings), ID: s.id, Record: s.record, WrittenBytes: written,
 		HasFailed: slices.ContainsFunc(state.GetTasks(), hasFailed), IsJudged: sync.OnceValue(isJudged),
 	}
 }

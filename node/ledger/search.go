@@ -2,15 +2,16 @@ package ledger
 
 import (
 	"context"
-	"maps"
 	"path"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/store"
 	"github.com/muster-hpc/muster/node/internal/savesearch"
 	"github.com/muster-hpc/muster/node/rights"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -26,19 +27,25 @@ const (
 	costFactor                           = 100
 	leastSamplePause, longestSamplePause = time.Second / 2, 2 * time.Second
 	longestSearchPause                   = 10 * time.Minute
+	// firstSamplePause is for a searched attempt that has just started. Its program must be seen even if it fails within a second.
+	firstSamplePause = 100 * time.Millisecond
 	// foundTimeout is how long a restart waits for each answer from a found directory, which the job may not need.
 	foundTimeout = 5 * time.Second
-	maxChosen    = 8
+	// laterStageTimeout bounds the last search of an attempt that has found directories already.
+	laterStageTimeout = time.Second
+	maxChosen         = 8
 )
 
 // search is the state of the search for one attempt's directories.
 type search struct {
-	// watch is nil until the attempt has started.
+	// watch is nil until the attempt has started. It is set under Keeper.mu.
 	watch *savesearch.Watch
 	// sampling is full while a sample is taken.
 	sampling chan struct{}
 	chosen   []string
 	next     time.Time
+	// hasStepEnded is set until a search has followed the end of the last step.
+	hasStepEnded atomic.Bool
 }
 
 func (a Attempt) isSearched() bool {
@@ -65,14 +72,32 @@ func (b *book) startWatch(ctx context.Context, a Attempt) {
 		return
 	}
 	nodes, _ := notation.Count(a.Order.GetNodeList()) // The controllers have written the list.
+	b.k.mu.Lock()
 	b.search.watch, b.search.sampling = savesearch.NewWatch(nodes), make(chan struct{}, 1)
+	b.k.mu.Unlock()
 	b.k.wg.Go(func() {
+		started := time.Now()
 		for ctx.Err() == nil {
 			began := time.Now()
 			_ = b.search.sample(ctx, a) // It fails only when ctx has ended.
-			wake.Sleep(ctx, min(max(costFactor*time.Since(began), leastSamplePause), longestSamplePause))
+			pause := min(max(costFactor*time.Since(began), leastSamplePause), longestSamplePause)
+			if a.isSearched() {
+				pause = min(pause, max(time.Since(started)/2, firstSamplePause))
+			}
+			wake.Sleep(ctx, pause)
 		}
 	})
+}
+
+// NoteStepEnd takes in the bytes that a step of an attempt has written on this node. No sample shows a save just before an exit.
+// It does not block.
+func (k *Keeper) NoteStepEnd(name string, step uint32, writtenBytes uint64) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if b := k.books[name]; b != nil && b.search.watch != nil {
+		b.search.watch.EndStep(clustertime.Now(), step, writtenBytes)
+		b.search.hasStepEnded.Store(true)
+	}
 }
 
 // sample has the watch read the attempt's processes, unless ctx ends first.
@@ -85,7 +110,7 @@ func (s *search) sample(ctx context.Context, a Attempt) error {
 	// Only the agent itself may look into a user namespace. A sample that blocks is left behind.
 	return rights.User{}.Within(ctx, func() error {
 		defer func() { <-s.sampling }()
-		s.watch.Sample(a.Order.GetJob().GetOwner().GetUid(), slices.Concat(slices.Collect(maps.Values(a.Processes()))...))
+		s.watch.Sample(a.Order.GetJob().GetOwner().GetUid(), a.Processes())
 		return nil
 	})
 }
@@ -94,7 +119,13 @@ func (s *search) sample(ctx context.Context, a Attempt) error {
 func (s *search) directories(ctx context.Context, a Attempt, r store.Request) (dirs []string, err error) {
 	isDue := time.Now().After(s.next)
 	if !r.Writing { // This is the last chance, but a restart waits for it.
-		isDue, r.Limit = len(s.chosen) == 0, foundTimeout
+		isDue, r.Limit = s.hasStepEnded.Swap(false) || len(s.chosen) == 0, foundTimeout
+		if len(s.chosen) > 0 { // Only a later stage can have saved elsewhere, and most of the time is for the known directories.
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, laterStageTimeout)
+			defer cancel()
+			r.Limit = laterStageTimeout
+		}
 	}
 	if s.watch != nil && isDue {
 		err = s.run(ctx, a, r)
@@ -107,7 +138,7 @@ func (s *search) directories(ctx context.Context, a Attempt, r store.Request) (d
 func (s *search) run(ctx context.Context, a Attempt, r store.Request) error {
 	began := time.Now()
 	r.Writing = false
-	found, err := store.Search(ctx, r, s.watch.Places())
+	found, err := store.Search(ctx, r, s.watch.Places(a.spec().GetWorkDir()))
 	if chosen := s.watch.Choose(found); len(chosen) > 0 {
 		s.chosen = chosen[:min(len(chosen), maxChosen)]
 	}

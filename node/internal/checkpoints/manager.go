@@ -51,7 +51,9 @@ func (m *Manager) Hook() hook.Hook {
 	if m.cfg.Ledger == nil {
 		return hook.Hook{}
 	}
-	return hook.Hook{Ordered: m.tend, BeforeStepReport: m.scanAfterScript, AfterCleanup: m.scanLast, Forgotten: m.forget}
+	return hook.Hook{
+		Ordered: m.tend, StepEnded: m.noteStepEnd, BeforeStepReport: m.scanAfterScript, AfterCleanup: m.scanLast, Forgotten: m.forget,
+	}
 }
 
 // Close waits for the scans and copies. The contexts of all events must have ended.

@@ -40,6 +40,10 @@ func (m *Manager) tend(ctx context.Context, at hook.Attempt) {
 	}
 }
 
+func (m *Manager) noteStepEnd(step hook.Step) {
+	m.cfg.Ledger.NoteStepEnd(step.Attempt.Name, step.ID, step.WrittenBytes)
+}
+
 // scanAfterScript puts what a script has saved into the journal, ahead of the script's end.
 func (m *Manager) scanAfterScript(ctx context.Context, step hook.Step) {
 	if step.IsScript() && !step.HasFailed && step.IsJudged() {

@@ -65,6 +65,8 @@ type Step struct {
 	Record  *nodev1.StepRecord
 	// HasFailed is set if a task on this node ended with an error or by a signal.
 	HasFailed bool
+	// WrittenBytes counts the write calls of its tasks on this node; 0 if unknown.
+	WrittenBytes uint64
 	// IsJudged reports whether the controllers will judge this end by what the attempt has trained and saved.
 	// All hooks get the same answer. It takes Agent.mu.
 	IsJudged func() bool

@@ -54,17 +54,18 @@ func (w *Watch) Weigh(f checkpoint.Found, hasEnded bool) Evidence {
 	}
 	share := f.Bytes / (unevenness * w.nodes)
 	from := f.First.Add(-clockSlack - time.Duration(share/slowestBytesPerSecond)*time.Second)
-	around := w.sum(from, f.Last.Add(clockSlack))
+	to := f.Last.Add(clockSlack)
+	isEnough := w.sumPrograms(from, to) > share
 	switch {
 	case f.Last.Before(w.began):
 		return Unwatched
-	case around.byPrograms > share && w.isOutput(f.Path):
+	case isEnough && w.isOutput(f.Path):
 		return Certain
-	case around.byPrograms > share:
+	case isEnough:
 		return Simultaneous
-	case around.byTools > share:
+	case w.sum(from, to).byTools > share:
 		return Copied
-	case hasEnded && f.Last.After(w.programSeen.Add(-clockSlack)): // A process takes its last count with it.
+	case hasEnded && f.Last.After(w.programSeen.Add(-clockSlack)): // The count of a lost supervisor is missing.
 		return Unwatched
 	}
 	return Foreign

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"unicode"
@@ -29,6 +30,8 @@ var (
 	// These match the names of options and variables.
 	inputName  = regexp.MustCompile(`(?i)pretrained|name.or.path|teacher|base.model|(^|[^a-z])init|dataset|cache`)
 	outputName = regexp.MustCompile(`(?i)(^|[^a-z])(out|save|ckpt|checkpoint|(run|exp|work|root|log).?dir)`)
+	// automaticName matches the variables that a shell or srun sets.
+	automaticName = regexp.MustCompile(`^(_|(OLD)?PWD|(SLURM|MUSTER|PMIX)_.*)$`)
 
 	// tool matches programs that move files, and train nothing. A shell is credited with what its children wrote.
 	tool = regexp.MustCompile(`^(.{0,2}sh|busybox|s?cp|mv|rsync|tar|unzip|curl|wget|rclone|git.*|tee|sleep|muster.*)$`)
@@ -39,6 +42,7 @@ var (
 
 // process is what was read of a process at one moment. Its paths are the node's.
 type process struct {
+	step   uint32
 	isTool bool
 	// written counts the bytes of all its write calls.
 	written uint64
@@ -46,7 +50,8 @@ type process struct {
 	isUncounted bool
 	writing     []string
 	names       map[string]role
-	// identity changes with the program and its directory. names and mounts are read again only then.
+	hints       []string
+	// identity changes with the program and its directory. names, hints and mounts are read again only then.
 	identity string
 	mounts   []mount
 }
@@ -56,14 +61,23 @@ func readText(path string) string {
 	return string(data)
 }
 
+// readVariables returns nil for a process that has exited.
+func readVariables(pid int) []string {
+	if text := readText(fmt.Sprintf("/proc/%d/environ", pid)); text != "" {
+		return strings.Split(text, "\x00")
+	}
+	return nil
+}
+
 // belongsTo is false for what a job starts through sudo, and for another user's process that has got the id.
 func belongsTo(uid uint32, pid int) bool {
 	var stat syscall.Stat_t
 	return syscall.Stat(fmt.Sprintf("/proc/%d/fd", pid), &stat) == nil && (stat.Uid == uid || os.Geteuid() != 0)
 }
 
-// readProcess returns false if the process is gone. p is what was read of it before, if anything.
-func readProcess(pid int, p process, host []mount) (process, bool) {
+// readProcess returns false if the process is gone. p is what was read of it before, if anything. inherited are the variables
+// that the job has not set itself.
+func readProcess(pid int, p process, host []mount, inherited []string) (process, bool) {
 	proc := fmt.Sprintf("/proc/%d/", pid)
 	program, _ := os.Readlink(proc + "exe")
 	cwd, err := os.Readlink(proc + "cwd")
@@ -73,10 +87,16 @@ func readProcess(pid int, p process, host []mount) (process, bool) {
 	if identity := program + "\x00" + cwd; identity != p.identity {
 		p.identity, p.isTool = identity, tool.MatchString(filepath.Base(program))
 		p.mounts, p.names = parseMounts(readText(proc+"mountinfo")), map[string]role{}
-		args, variables := strings.Split(readText(proc+"cmdline"), "\x00"), strings.Split(readText(proc+"environ"), "\x00")
+		args, variables := strings.Split(readText(proc+"cmdline"), "\x00"), readVariables(pid)
 		for path, r := range findNames(cwd, args[1:], variables) {
 			if path = toHost(path, p.mounts, host); path != "" && !systemPath.MatchString(path) {
 				p.names[path] = r
+			}
+		}
+		p.hints = nil
+		for _, path := range findHints(cwd, variables, inherited) {
+			if path = toHost(path, p.mounts, host); path != "" && !systemPath.MatchString(path) {
+				p.hints = append(p.hints, path)
 			}
 		}
 	}
@@ -131,6 +151,22 @@ func findNames(cwd string, args, variables []string) map[string]role {
 		}
 	}
 	return names
+}
+
+// findHints returns the paths in the variables that are not inherited.
+func findHints(cwd string, variables, inherited []string) (paths []string) {
+	for _, variable := range variables {
+		name, value, _ := strings.Cut(variable, "=")
+		isOnePath := strings.Contains(value, "/") && !strings.ContainsAny(value, ":\n")
+		if !isOnePath || automaticName.MatchString(name) || slices.Contains(inherited, variable) {
+			continue
+		}
+		if !filepath.IsAbs(value) {
+			value = filepath.Join(cwd, value)
+		}
+		paths = append(paths, filepath.Clean(value))
+	}
+	return paths
 }
 
 func listWrittenFiles(descriptors string) (paths []string) {

@@ -43,7 +43,7 @@ func save(t *testing.T, path string, at time.Time) {
 
 func choose(t *testing.T, w *Watch, since time.Time) string {
 	request := store.Request{UID: uint32(os.Getuid()), GID: uint32(os.Getgid()), Since: since}
-	found, err := store.Search(t.Context(), request, w.Places())
+	found, err := store.Search(t.Context(), request, w.Places("/"))
 	must(t, err)
 	return strings.Join(w.Choose(found), " ")
 }
@@ -90,6 +90,73 @@ func TestOnlyTheJobsOwnSavesAreChosen(t *testing.T) {
 	}
 }
 
+func TestWhatAProgramWritesBeforeItsExitCounts(t *testing.T) {
+	const earlier, size = 1 << 20, 8000
+	for name, c := range map[string]struct {
+		// The program has written earlier bytes long ago, and last bytes since its last sample.
+		last                           uint64
+		isTool, hasParent, isSaveOlder bool
+		want                           string
+	}{
+		"at the step's end":                 {last: size, want: "/out"},
+		"in the middle of a script":         {last: size, hasParent: true, want: "/out"},
+		"another's save at the step's end":  {last: 100},
+		"another's save in the middle":      {last: 100, hasParent: true},
+		"another's save before the samples": {last: size, isSaveOlder: true},
+		"a copy at the step's end":          {last: size, isTool: true},
+		"a copy in the middle":              {last: size, isTool: true, hasParent: true},
+	} {
+		root, w, began := t.TempDir(), NewWatch(1), time.Now().Add(-time.Hour)
+		at := func(seconds time.Duration) time.Time { return began.Add(seconds * time.Second) }
+		w.began, w.spans[0] = began, span{from: began, to: began}
+		program := process{isTool: c.isTool, written: earlier, names: findNames(root, nil, nil)}
+		for _, now := range []time.Time{at(1), at(60)} {
+			w.record(now, map[int]process{1: {isTool: true}, 2: program}, false)
+		}
+		saved := at(61)
+		if c.isSaveOlder {
+			saved = at(30)
+		}
+		save(t, root+"/out/ckpt.pt", saved)
+		if c.hasParent {
+			w.record(at(62), map[int]process{1: {isTool: true, written: earlier + c.last}}, false)
+		}
+		w.EndStep(at(63), 0, earlier+c.last)
+		if got := strings.TrimPrefix(choose(t, w, began), root); got != c.want {
+			t.Errorf("%s: chose %q instead of %q", name, got, c.want)
+		}
+	}
+}
+
+func TestAProgramThatNoSampleHasShownIsFoundByItsBytes(t *testing.T) {
+	for name, c := range map[string]struct {
+		ran     time.Duration
+		written uint64
+		want    int
+	}{
+		"a short training": {time.Second, 8000, 1},
+		"another's save":   {time.Second, 100, 0},
+		"a quick copy":     {50 * time.Millisecond, 8000, 0},
+	} {
+		root, w := t.TempDir(), NewWatch(1)
+		save(t, root+"/out/ckpt.pt", w.began.Add(c.ran))
+		w.EndStep(w.began.Add(c.ran), 0, c.written)
+		found, err := store.Search(t.Context(), store.Request{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}, w.Places(root))
+		must(t, err)
+		if got := w.Choose(found); len(got) != c.want {
+			t.Errorf("%s: chose %q", name, got)
+		}
+	}
+}
+
+func TestOnlyThePathsThatAJobSetsAreHints(t *testing.T) {
+	inherited := []string{"ARCHIVE=/tape/ann", "WHERE=/old"}
+	variables := strings.Fields("ARCHIVE=/tape/ann WHERE=../x PATH=/a:/b URL=s3://b/k LR=0.1 OLDPWD=/y SLURM_SUBMIT_DIR=/z")
+	if got := strings.Join(findHints("/home/w", variables, inherited), " "); got != "/home/x" {
+		t.Errorf("the hints are %q", got)
+	}
+}
+
 func TestAFileThatIsOpenForWritingIsFoundAnywhere(t *testing.T) {
 	root, w, began := t.TempDir(), NewWatch(1), time.Now()
 	for dir, mode := range map[string]int{"written": os.O_WRONLY, "read": os.O_RDONLY} {
@@ -99,7 +166,7 @@ func TestAFileThatIsOpenForWritingIsFoundAnywhere(t *testing.T) {
 		must(t, err)
 		defer file.Close()
 	}
-	w.Sample(uint32(os.Getuid()), []int{os.Getpid()})
+	w.Sample(uint32(os.Getuid()), map[uint32][]int{0: {os.Getpid()}})
 	if got := choose(t, w, began); got != root+"/written" || w.spans[1].byPrograms == 0 {
 		t.Errorf("chose %q after %+v", got, w.spans)
 	}

@@ -83,7 +83,7 @@ func warm() error {
 		return err
 	}
 	task := &supervisorv1.TaskPlan{Args: []string{"true"}, Env: []string{"A=b"}}
-	state := &supervisorv1.StepState{Phase: supervisorv1.Phase_PHASE_PREPARED, Tasks: []*supervisorv1.TaskState{{Rank: 1, Exit: &apiv1.TaskExit{}, Usage: measured(nil, &unix.Rusage{})}}}
+	state := &supervisorv1.StepState{Phase: supervisorv1.Phase_PHASE_PREPARED, Tasks: []*supervisorv1.TaskState{{Rank: 1, Exit: &apiv1.TaskExit{}, Usage: measured(nil, &consumption{})}}}
 	start := &supervisorv1.Request{Verb: &supervisorv1.Request_Start{Start: &supervisorv1.Start{Env: []string{"A=b"}}}}
 	var buffer bytes.Buffer
 	if err := errors.Join(

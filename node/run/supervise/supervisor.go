@@ -431,7 +431,7 @@ func (s *supervisor) reap() {
 }
 
 // ended takes the end of a task's first process. A stage that could not execute its task has told why before.
-func (s *supervisor) ended(i int, exit *apiv1.TaskExit, used *unix.Rusage) {
+func (s *supervisor) ended(i int, exit *apiv1.TaskExit, used *consumption) {
 	t := s.tasks[i]
 	s.changed = true
 	s.fault("exited")

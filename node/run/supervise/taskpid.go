@@ -59,7 +59,7 @@ func (t *task) start(plan *supervisorv1.StepPlan, program string, attr *syscall.
 	}
 	t.pid, t.untold = pid, untold
 	if status != nil {
-		t.reaped, t.usage = true, measured(nil, &used)
+		t.reaped, t.usage = true, measured(nil, &consumption{Rusage: used})
 		t.end(exitOf(*status))
 	}
 	return nil

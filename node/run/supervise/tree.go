@@ -3,6 +3,7 @@ package supervise
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strconv"
@@ -117,15 +118,32 @@ func (t tree) stuck() []cgroup.Process {
 	return all
 }
 
+// consumption is what a process has used, together with those that it waited for.
+type consumption struct {
+	unix.Rusage
+	writtenBytes uint64
+}
+
+// readWrittenBytes returns the bytes of the write calls of the supervisor and of all processes that it has reaped; 0 if unknown.
+func readWrittenBytes() (written uint64) {
+	counters, _ := os.ReadFile("/proc/self/io")
+	_, _ = fmt.Sscanf(string(counters), "rchar: %d\nwchar: %d", new(uint64), &written)
+	return written
+}
+
 // reap collects one process that ended, and what it and those that it waited for used. pid is 0 if none has; empty is true if there are no
 // processes at all.
-func reap() (pid int, status unix.WaitStatus, used *unix.Rusage, empty bool, err error) {
-	used = new(unix.Rusage)
+func reap() (pid int, status unix.WaitStatus, used *consumption, empty bool, err error) {
+	used = new(consumption)
+	before := readWrittenBytes() // Rusage has only blocks, which some file systems do not count.
 	for {
-		pid, err = unix.Wait4(-1, &status, unix.WNOHANG|unix.WALL, used)
+		pid, err = unix.Wait4(-1, &status, unix.WNOHANG|unix.WALL, &used.Rusage)
 		switch {
 		case err == nil && pid != 0 && status.Stopped(): // a thread that the supervisor has paused
 		case err == nil:
+			if pid != 0 && before > 0 {
+				used.writtenBytes = max(readWrittenBytes(), before) - before
+			}
 			return pid, status, used, false, nil
 		case errors.Is(err, unix.ECHILD):
 			return 0, 0, nil, true, nil
@@ -137,13 +155,13 @@ func reap() (pid int, status unix.WaitStatus, used *unix.Rusage, empty bool, err
 
 // measured completes what a task's group counted, nil if it has none, with what the kernel tells of its first process and those that were
 // waited for.
-func measured(u *supervisorv1.TaskUsage, used *unix.Rusage) *supervisorv1.TaskUsage {
+func measured(u *supervisorv1.TaskUsage, used *consumption) *supervisorv1.TaskUsage {
 	if used == nil {
 		return u
 	}
 	if u == nil {
 		u = &supervisorv1.TaskUsage{UserNs: uint64(used.Utime.Nano()), SystemNs: uint64(used.Stime.Nano())}
 	}
-	u.MaxRssBytes = uint64(used.Maxrss) * 1024
+	u.MaxRssBytes, u.WrittenBytes = uint64(used.Maxrss)*1024, used.writtenBytes
 	return u
 }

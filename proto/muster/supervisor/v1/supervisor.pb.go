@@ -1512,7 +1512,9 @@ type TaskUsage struct {
 	// Processes of it that were killed for memory.
 	MemoryKills uint64 `protobuf:"varint,4,opt,name=memory_kills,json=memoryKills,proto3" json:"memory_kills,omitempty"`
 	// Highest resident memory of one of its processes in bytes, of those that were waited for; 0 if it was not told.
-	MaxRssBytes   uint64 `protobuf:"varint,5,opt,name=max_rss_bytes,json=maxRssBytes,proto3" json:"max_rss_bytes,omitempty"`
+	MaxRssBytes uint64 `protobuf:"varint,5,opt,name=max_rss_bytes,json=maxRssBytes,proto3" json:"max_rss_bytes,omitempty"`
+	// Bytes of the write calls of its first process and of those that were waited for; 0 if the kernel does not tell.
+	WrittenBytes  uint64 `protobuf:"varint,6,opt,name=written_bytes,json=writtenBytes,proto3" json:"written_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1578,6 +1580,13 @@ func (x *TaskUsage) GetMemoryKills() uint64 {
 func (x *TaskUsage) GetMaxRssBytes() uint64 {
 	if x != nil {
 		return x.MaxRssBytes
+	}
+	return 0
+}
+
+func (x *TaskUsage) GetWrittenBytes() uint64 {
+	if x != nil {
+		return x.WrittenBytes
 	}
 	return 0
 }
@@ -3574,14 +3583,15 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\rstdout_offset\x18\x06 \x01(\x04H\x00R\fstdoutOffset\x88\x01\x01\x12(\n" +
 	"\rstderr_offset\x18\a \x01(\x04H\x01R\fstderrOffset\x88\x01\x01B\x10\n" +
 	"\x0e_stdout_offsetB\x10\n" +
-	"\x0e_stderr_offset\"\xa7\x01\n" +
+	"\x0e_stderr_offset\"\xcc\x01\n" +
 	"\tTaskUsage\x12\x17\n" +
 	"\auser_ns\x18\x01 \x01(\x04R\x06userNs\x12\x1b\n" +
 	"\tsystem_ns\x18\x02 \x01(\x04R\bsystemNs\x12\x1d\n" +
 	"\n" +
 	"peak_bytes\x18\x03 \x01(\x04R\tpeakBytes\x12!\n" +
 	"\fmemory_kills\x18\x04 \x01(\x04R\vmemoryKills\x12\"\n" +
-	"\rmax_rss_bytes\x18\x05 \x01(\x04R\vmaxRssBytes\"\x86\x01\n" +
+	"\rmax_rss_bytes\x18\x05 \x01(\x04R\vmaxRssBytes\x12#\n" +
+	"\rwritten_bytes\x18\x06 \x01(\x04R\fwrittenBytes\"\x86\x01\n" +
 	"\fStuckProcess\x12\x10\n" +
 	"\x03pid\x18\x01 \x01(\rR\x03pid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
