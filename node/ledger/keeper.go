@@ -255,12 +255,12 @@ func (k *Keeper) Last(ctx context.Context, a Attempt) bool {
 	if !a.Started {
 		return ctx.Err() == nil
 	}
-	timeout := lastTimeout
-	if a.isSearched() {
-		timeout = foundTimeout
-	}
-	limited, cancel := context.WithTimeout(ctx, timeout)
+	limited, cancel := context.WithTimeout(ctx, lastTimeout)
 	defer cancel()
+	if a.isSearched() { // The job may not need a file system that has stopped answering. A slow one must still show its NaN.
+		limited, cancel = store.WithPatience(limited, foundTimeout)
+		defer cancel()
+	}
 	if err := b.look(ctx, limited, a, true); err != nil && ctx.Err() == nil {
 		k.cfg.Log.Warn("the final scan of a job's checkpoints failed: its latest save may be missing from its ledger", "job", a.job(), "err", err)
 	}
