@@ -49,8 +49,13 @@ func MayBeRivals(c *apiv1.Checkpoint) bool {
 // as own. Such an entry does not keep the writer from moving or removing the save.
 func IsBystandersView(c *apiv1.Checkpoint, viewer *apiv1.Job, own *apiv1.Checkpoint) bool {
 	mayResumeFromIt := viewer.GetSpec().GetCheckpoint().GetAcceptOlder() || IsCommitted(c) || c.GetWriteEvidence() >= wroteEnough
-	isElsewhere := c.GetWriteEvidence() == wroteNothing || locate([]*apiv1.Checkpoint{c})[0].directory() != DeclaredAbove(viewer, c.GetPath())
-	return own.GetWriteEvidence() == wasSeen && HasRival(c) && isElsewhere && !mayResumeFromIt
+	if own.GetWriteEvidence() != wasSeen || mayResumeFromIt {
+		return false
+	}
+	if isDirect := locate([]*apiv1.Checkpoint{c})[0].directory() == DeclaredAbove(viewer, c.GetPath()); isDirect {
+		return HasRival(c) && c.GetWriteEvidence() == wroteNothing
+	}
+	return HasRival(c) || c.GetOrigin() == originForeign
 }
 
 // claim is the job's claim to one series.

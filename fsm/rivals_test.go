@@ -208,14 +208,14 @@ func TestASecondSubmissionContinuesItsOwnRunBesideAnotherJob(t *testing.T) {
 
 func TestANeighborThatOnlySeesASaveDoesNotShareIt(t *testing.T) {
 	for evidence, isShared := range map[string]bool{"NONE": false, "": false, "ENOUGH": true, "SEEN": true} {
-		for _, seesItFirst := range []bool{false, true} {
+		for directory, seesItFirst := range map[string]bool{"a": false, "b": true, "job-1": true} {
 			s := startScript(t, level.Max)
 			s.startNeighbor(alice, "/out")
 			s.ms += 60_000
 			saved, neighbor := s.stamp(), s.job+1
 			seen := func(evidence string) *logv1.CheckpointSeen {
 				c := s.savedNow("", 10)
-				c.Path, c.ModifyTime, c.ManifestHash = "/out/a/step-10", saved, hashOf(nil)
+				c.Path, c.ModifyTime, c.ManifestHash = "/out/"+directory+"/step-10", saved, hashOf(nil)
 				c.WriteEvidence = apiv1.WriteEvidence(apiv1.WriteEvidence_value["WRITE_EVIDENCE_"+evidence])
 				return &logv1.CheckpointSeen{Checkpoint: c}
 			}
