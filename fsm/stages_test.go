@@ -76,6 +76,15 @@ func TestAStageThatBeganAfterAnUnfinishedTrainingBeginsAnew(t *testing.T) {
 		"the notice was not looked at": {obeyThen(16, unseen, false), "COMPLETED", nil},
 		"a regular end in a container": {obeyThen(20, unknownSight, true), "COMPLETED", nil},
 		"trials of a sweep":            {crashThen("t.py --name low", 0, "t.py --name mid", "t.py --name high"), "PENDING", nil},
+		"after a notice, without a last save": {func(s *scriptRun) {
+			first := s.srun(firstStage)
+			s.save("/out/pre", 10)
+			s.drainWithin(600)
+			s.exit(first, 0)
+			second := s.train(secondStage, 0, "/out/sft", 5, 10)
+			s.tell(&apiv1.TrainingEnd{Step: 10, TotalSteps: 10, LoggedStep: 10, StepId: second.Id})
+			s.exitHaving(seen)
+		}, "PENDING", stale},
 		"a copy": {func(s *scriptRun) {
 			s.train(firstStage, 1, "/out/pre", 10, 20)
 			s.train("cp -r pre backup", 0, "/out/backup", 10, 20)

@@ -104,8 +104,8 @@ func (u *unfinished) isTrialBeside(v *state.View, a *apiv1.Attempt, later *step)
 	return u.step.differsAsTrial(later) && readScript(v, a.JobId).hasSweep() || u.step.isTrialOfSweep(v, a)
 }
 
-// findInterrupted returns a training that has saved and ended at a cue, and that another has followed; nil if there is none. An
-// attempt keeps only its last training's total, so the saves must show this.
+// findInterrupted returns a training that has ended at a cue, and that another has followed; nil if there is none. An
+// attempt keeps only its last training's total, so saves and times must show this.
 func findInterrupted(v *state.View, a *apiv1.Attempt, steps []*step) *unfinished {
 	cues := listCues(v, a)
 	if len(cues) == 0 {
@@ -117,15 +117,24 @@ func findInterrupted(v *state.View, a *apiv1.Attempt, steps []*step) *unfinished
 			last := findLatest(series)
 			u := &unfinished{step: findWriter(steps, last), last: last, until: savedAt(last), cue: given.cue}
 			isNext := func(later []*apiv1.Checkpoint) bool { return u.precedes(later, steps) }
-			hasLoggedSince := u.step != nil && slices.ContainsFunc(steps, func(s *step) bool {
-				return s.Id == a.TrainingEnd.GetStepId() && s.Id > u.step.Id && s.from >= u.until
-			})
-			if given.hasEnded(series) && (hasLoggedSince || slices.ContainsFunc(all, isNext)) {
+			if given.hasEnded(series) && (u.step != nil && u.step.isFollowedByLog(a, steps) || slices.ContainsFunc(all, isNext)) {
 				return u
+			}
+		}
+		for _, s := range steps {
+			if given.hasEndedStep(s) && s.isFollowedByLog(a, steps) {
+				return &unfinished{step: s, last: findLatest(s.saves), until: s.until, cue: given.cue}
 			}
 		}
 	}
 	return nil
+}
+
+// isFollowedByLog reports whether the last training in an attempt's log is a step that began after this one.
+func (s *step) isFollowedByLog(a *apiv1.Attempt, steps []*step) bool {
+	return slices.ContainsFunc(steps, func(later *step) bool {
+		return later.Id == a.TrainingEnd.GetStepId() && later.Id > s.Id && later.from >= s.until-readLagNs
+	})
 }
 
 // givenCue is a cue with its time in nanoseconds.
@@ -140,6 +149,13 @@ func (g givenCue) hasEnded(series []*apiv1.Checkpoint) bool {
 	since := slices.DeleteFunc(slices.Clone(series), func(c *apiv1.Checkpoint) bool { return savedAt(c) < g.at-g.at%1e9 })
 	isPrompt := len(since) > 0 && len(since) < savesToGoOn && savedAt(findLatest(since)) <= g.at+answerNs
 	return isPrompt && (g.isSeen || !endsOnSchedule(series))
+}
+
+// hasEndedStep is for a training that leaves at a notice without a save, or with one that is not found.
+func (g givenCue) hasEndedStep(s *step) bool {
+	hasSavedSince := slices.ContainsFunc(s.saves, func(c *apiv1.Checkpoint) bool { return savedAt(c) >= g.at })
+	isPrompt := s.from <= g.at && g.at <= s.until && s.until <= g.at+answerNs
+	return g.isSeen && s.hasTrained && s.hasCompleted() && isPrompt && !hasSavedSince
 }
 
 // endsOnSchedule reports whether a series' last save is a periodic one, as at the regular end of most trainings.
