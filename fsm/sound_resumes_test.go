@@ -463,6 +463,20 @@ func TestARestartWithNothingLeftToTrainDoesNotCompleteFromASparedSave(t *testing
 	}
 }
 
+func TestASparedSaveIsRejectedBeforeTheNextTrialHidesItsNaN(t *testing.T) {
+	for firstLoss, isKilled := range map[*int64]bool{new(int64(2e6)): true, nil: false} { // Some programs print NaN at every start.
+		s := startText(t, sweepText)
+		s.tell(&logv1.Progressed{Step: 1, HasTrained: true, LossMicros: firstLoss})
+		s.tell(&logv1.Progressed{Step: 17, HasTrained: true, LossMicros: new(int64(2e6))})
+		s.save("/out", 40960) // It counts samples.
+		s.tell(&apiv1.BadOutput{GoodStep: 17, GoodTime: s.m.s.Ledger(s.job)[0].ModifyTime, Message: "NaN"})
+		s.failAndBegin()
+		if printOnlyNaN(s, 21); s.isKilled() != isKilled || s.m.s.Ledger(s.job)[0].Skipped != isKilled {
+			t.Errorf("the attempt is %s", text(s.attempt()))
+		}
+	}
+}
+
 func TestADroppedTrialThatStillPrintsOnlyNaNIsDroppedAgainAfterAnotherHasDiverged(t *testing.T) {
 	for _, hasHealed := range []bool{false, true} {
 		s := startText(t, sweepText)

@@ -100,7 +100,7 @@ func (m *Machine) endLastingDivergence(a *apiv1.Attempt) {
 	}
 	bad := resumes.JudgeLastingDivergence(&m.s.View, a)
 	if bad == nil {
-		if bad = resumes.JudgeOnlyNaN(&m.s.View, a); bad != nil && a.HasSaved {
+		if bad = resumes.JudgeOnlyNaN(&m.s.View, a); bad != nil && (a.HasSaved || resumes.HasBegunWithNaNSinceDivergence(&m.s.View, a)) {
 			m.endForBadOutput(m.blameLoadedSave(a, bad), policy.NaNLoss, bad)
 		}
 		return

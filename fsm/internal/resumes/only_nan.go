@@ -13,7 +13,7 @@ import (
 // This file finds a save that has diverged unnoticed: it could not be sampled, and an earlier job or too few lines had its NaN.
 
 // JudgeOnlyNaN returns the failure of an attempt that has gone on from a save, and has printed only NaN; otherwise nil. Some
-// programs print NaN until they have a first loss, so ask only once the attempt has saved or ended.
+// programs print NaN until they have a first loss, so ask only once the attempt has saved or ended, or if this one is known not to.
 func JudgeOnlyNaN(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
 	hasShownLoss := a.FiniteLoss != nil || slices.ContainsFunc(a.Samples, hasLoss)
 	if v.Level() < level.SoundResumes || hasShownLoss || !hasWarning(a, apiv1.AttemptWarning_KIND_LIKELY_DIVERGED) {

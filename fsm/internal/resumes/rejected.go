@@ -58,7 +58,7 @@ func JudgeLastingDivergence(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
 	}
 	good := findGoodStepOfDivergence(v, a)
 	if good == 0 || a.FirstTrainingStep <= good+1 { // The step after the good one follows on a sound save.
-		if v.Level() >= level.SoundResumes && hasBegunWithNaNSinceDivergence(v, a) {
+		if v.Level() >= level.SoundResumes && HasBegunWithNaNSinceDivergence(v, a) {
 			return &apiv1.BadOutput{Message: "its program has printed only NaN since it was restarted for a divergence"}
 		}
 		return nil
@@ -76,9 +76,9 @@ func hasDroppedTrial(v *state.View, a *apiv1.Attempt) bool {
 	return false
 }
 
-// hasBegunWithNaNSinceDivergence needs no steps. The attempt that diverged must have begun with a finite loss, which shows that
+// HasBegunWithNaNSinceDivergence needs no steps. The attempt that diverged must have begun with a finite loss, which shows that
 // this program does not print NaN at every start.
-func hasBegunWithNaNSinceDivergence(v *state.View, a *apiv1.Attempt) bool {
+func HasBegunWithNaNSinceDivergence(v *state.View, a *apiv1.Attempt) bool {
 	if a.Progress == nil { // A warning may come before the report of the finite losses that preceded its line.
 		return false
 	}
