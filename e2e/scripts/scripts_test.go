@@ -19,7 +19,7 @@ import (
 const sideBySide = 12
 
 // quickSeeds have no waits. Between them they have stages, drains, neighbours, evaluations, successors, and ignored and inherited saves.
-var quickSeeds = []uint64{4, 7, 23, 26, 32, 82}
+var quickSeeds = []uint64{4, 23, 26, 32, 48, 82}
 
 func chooseSeeds(t *testing.T) []uint64 {
 	selection := os.Getenv("MUSTER_SEEDS")
