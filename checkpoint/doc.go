@@ -6,8 +6,8 @@
 // every controller: what fsm calls (Candidates, Advanced, Attribute, Excluded, Point) is integer arithmetic and ordered by committed facts. An entry
 // of which nobody can tell whether it is complete never comes before one that is complete, and is never counted as progress.
 //
-// Apply stores what Attribute, OriginsAmongRivals and Excluded return, and they depend on how paths are divided into series (series.go, element.go, pattern.go, name.go):
-// a change of their results needs a feature level.
+// Apply stores what Attribute, OriginsAmongRivals and Excluded return, and they depend on how paths are divided into
+// series (series.go, element.go, pattern.go, name.go): a change of their results needs a feature level.
 //
 // Called by fsm, rpc/server, the agent and the commands. It never looks at files, and it decides nothing for a job: fsm and the agent do.
 //

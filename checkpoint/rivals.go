@@ -10,8 +10,9 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// A rival is another job of the user that ran when a checkpoint was saved, and may have saved it. Most rivals save elsewhere, so a rival
-// alone raises no doubt: the evidence from the job's own processes decides, series by series. No entry has a rival below feature level 13.
+// A rival is another job of the user that ran when a checkpoint was saved, and may have saved it. Most rivals save
+// elsewhere, so a rival alone raises no doubt: the evidence from the job's own processes decides, series by series.
+// No entry has a rival below feature level 13.
 
 const (
 	noEvidence   = apiv1.WriteEvidence_WRITE_EVIDENCE_UNSPECIFIED
@@ -30,8 +31,8 @@ func MayHaveSaved(a *apiv1.Attempt, c *apiv1.Checkpoint) bool {
 	return Writer{Attempts: []*apiv1.Attempt{a}}.ranAt(saveTime(c).AsTime(), lateSave)
 }
 
-// LiesInDirectoryOf reports whether a path leads from a job's declared directory through one that is named after that job, and not after
-// the other one too.
+// LiesInDirectoryOf reports whether a path leads from a job's declared directory through one that is named after that
+// job, and not after the other one too.
 func LiesInDirectoryOf(job, other *apiv1.Job, p string) bool {
 	names := strings.Split(strings.TrimPrefix(path.Dir(p), DeclaredAbove(job, p)), "/")
 	return slices.ContainsFunc(names, func(name string) bool { return isNamedAfter(name, job) && !isNamedAfter(name, other) })
@@ -45,8 +46,8 @@ func MayBeRivals(c *apiv1.Checkpoint) bool {
 	return HasRival(c) && c.GetOrigin() == originUncertain && c.GetExcluded()
 }
 
-// IsBystandersView reports whether an entry of one job only records that it saw a save which another job was seen to write, and has
-// as own. Such an entry does not keep the writer from moving or removing the save.
+// IsBystandersView reports whether an entry of one job only records that it saw a save which another job was seen to
+// write, and has as own. Such an entry does not keep the writer from moving or removing the save.
 func IsBystandersView(c *apiv1.Checkpoint, viewer *apiv1.Job, own *apiv1.Checkpoint) bool {
 	mayResumeFromIt := viewer.GetSpec().GetCheckpoint().GetAcceptOlder() || IsCommitted(c) || c.GetWriteEvidence() >= wroteEnough
 	if own.GetWriteEvidence() != wasSeen || mayResumeFromIt {
@@ -91,8 +92,8 @@ func (c *claim) strength() int {
 	return int(c.weakest)
 }
 
-// yieldsTo reports whether another series may be the job's instead of this one. The parts of one state lie in one directory, and equal
-// evidence counts against them only if the job has written too little for both.
+// yieldsTo reports whether another series may be the job's instead of this one. The parts of one state lie in one
+// directory, and equal evidence counts against them only if the job has written too little for both.
 func (c *claim) yieldsTo(other *claim) bool {
 	own, theirs := c.strength(), other.strength()
 	switch {
