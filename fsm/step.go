@@ -156,6 +156,7 @@ func (m *Machine) runStep(step *apiv1.Step, prepared []*apiv1.PreparedNode) {
 		m.noteGroupStart(m.s.Attempt(step.JobId, step.Attempt), next)
 	}
 	m.s.PutStep(next)
+	m.followSuspension(next)
 }
 
 // endStep ends a step for a reason that the leader found.
@@ -232,6 +233,7 @@ func (m *Machine) leaveStep(step *apiv1.Step, node uint32) {
 		result = failIfTasksWereKilled(next, result)
 	}
 	next.State, next.EndTime = result.state, m.endOf(next)
+	next.Suspension = lifted(next.Suspension, next.EndTime)
 	next.EndSentence = cmp.Or(next.EndSentence, result.sentence)
 	m.s.PutStep(next)
 	m.touchPlacement(next.Placement)

@@ -166,7 +166,25 @@ func (m *Machine) suspend(a *apiv1.Attempt, jobs []uint32, byOperator bool) {
 	next.Suspension, next.Revision = s, m.rev
 	m.s.PutAttempt(next)
 	m.changeJob(m.s.Job(a.JobId), func(status *apiv1.JobStatus) { status.Suspension, status.Sentence = s, sentence })
+	for _, step := range slices.Collect(m.s.LiveSteps(a.JobId, a.Number)) {
+		m.followSuspension(step)
+	}
 	m.touchAttempt(next)
+}
+
+// followSuspension stops or restarts a step's clock with that of its attempt.
+func (m *Machine) followSuspension(step *apiv1.Step) {
+	hasOwnClock := m.s.Level() >= level.TrueFigures && step.Id != BatchStep && step.StartTime != nil
+	isSuspended := suspension.Holds(m.s.Attempt(step.JobId, step.Attempt).GetSuspension())
+	if !hasOwnClock || suspension.Holds(step.Suspension) == isSuspended {
+		return
+	}
+	next := state.CopyStep(step)
+	next.Suspension, next.Revision = lifted(step.Suspension, m.now()), m.rev
+	if isSuspended {
+		next.Suspension = &apiv1.Suspension{Since: m.now(), BeforeMs: step.Suspension.GetBeforeMs()}
+	}
+	m.s.PutStep(next)
 }
 
 // lifted returns a suspension that is over at a time. For whom it was stays known: an attempt that ends does so beside them.

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
@@ -173,4 +174,37 @@ func (r *rig) suspensions() {
 	r.vacate(by)
 	r.must(root, byOperator(job, false))
 	r.must(member, r.borrowing(r.urgent(), 0x18, node, job))
+}
+
+func TestAStepIsSuspendedOnlyWhileItRuns(t *testing.T) {
+	for at, want := range map[uint32][]uint64{level.TrueFigures: {110, 100, 50, 0}, level.TrueFigures - 1: {0, 0, 0, 0}} {
+		r := rigOfFourNodes(t, at)
+		job, placement := r.submit(alice, batchSpec()), r.placement(1, 0, 1)
+		fence := r.start(job, placement)
+		start := func(step uint32) {
+			r.must(member, &logv1.StartStep{JobId: job, StepId: step, Fence: fence, Prepared: prepared(placement)})
+		}
+		for range want {
+			spec := &apiv1.StepSpec{Args: []string{"id"}, WorkDir: "/", Resources: &apiv1.ResourceRequest{Overlap: true}}
+			r.must(alice, &logv1.CreateStep{JobId: job, Spec: spec})
+		}
+		start(0)
+		r.must(root, byOperator(job, true))
+		r.ms += 10_000
+		r.must(root, byOperator(job, false))
+		start(1)
+		start(2)
+		r.must(root, byOperator(job, true))
+		r.ms += 50_000
+		r.report(1, job, fence, &logv1.StepEnded{StepId: 2, Exits: exits(0, 1, 0, 9)})
+		r.ms += 50_000
+		r.must(root, byOperator(job, false))
+		start(3)
+		for id, seconds := range want {
+			if s := r.m.s.Step(job, 1, uint32(id)).Suspension; suspension.Holds(s) || s.GetBeforeMs()/1000 != seconds {
+				t.Errorf("level %d, step %d: %v, want %d s", at, id, s, seconds)
+			}
+		}
+		r.check()
+	}
 }

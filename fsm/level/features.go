@@ -415,6 +415,6 @@ const (
 	KeptBounds = 13
 	// SlurmDetails follows Slurm in limits on submissions, names of accounts, and preemption within a QOS.
 	SlurmDetails = 13
-	// TrueFigures keeps small losses, and the largest rise of the loss.
+	// TrueFigures keeps small losses, the largest rise of the loss, and the time for which a step was suspended.
 	TrueFigures = 13
 )

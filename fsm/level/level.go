@@ -686,6 +686,7 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.LossRange.highest_femtos":   TrueFigures,
 	"muster.api.v1.LossRange.rise":             TrueFigures,
 	"muster.log.v1.Progressed.loss_femtos":     TrueFigures,
+	"muster.api.v1.Step.suspension":            TrueFigures,
 
 	"muster.api.v1.JobStatus.inputs_withheld":     WholeResults,
 	"muster.api.v1.Attempt.evaluated_replaced":    WholeResults,

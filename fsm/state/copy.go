@@ -292,6 +292,7 @@ func CopyStep(from *apiv1.Step) *apiv1.Step {
 		FirstError:      from.FirstError,
 		Divergence:      from.Divergence,
 		EndOrderTime:    from.EndOrderTime,
+		Suspension:      from.Suspension,
 	}
 }
 

@@ -11615,7 +11615,10 @@ type Step struct {
 	// Set if its training has diverged where it had in the attempt before, so that the script was left to go on (feature level 12).
 	Divergence *BadOutput `protobuf:"bytes,500,opt,name=divergence,proto3" json:"divergence,omitempty"`
 	// When it was told to end; unset if it was not (feature level 13).
-	EndOrderTime  *timestamppb.Timestamp `protobuf:"bytes,501,opt,name=end_order_time,json=endOrderTime,proto3" json:"end_order_time,omitempty"`
+	EndOrderTime *timestamppb.Timestamp `protobuf:"bytes,501,opt,name=end_order_time,json=endOrderTime,proto3" json:"end_order_time,omitempty"`
+	// The part of Attempt.suspension during which it ran, with only the times. Unset for the batch script, which has all of it (feature
+	// level 13).
+	Suspension    *Suspension `protobuf:"bytes,502,opt,name=suspension,proto3" json:"suspension,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11885,6 +11888,13 @@ func (x *Step) GetDivergence() *BadOutput {
 func (x *Step) GetEndOrderTime() *timestamppb.Timestamp {
 	if x != nil {
 		return x.EndOrderTime
+	}
+	return nil
+}
+
+func (x *Step) GetSuspension() *Suspension {
+	if x != nil {
+		return x.Suspension
 	}
 	return nil
 }
@@ -16038,7 +16048,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\fmax_rss_node\x18\x06 \x01(\rR\n" +
 	"maxRssNode\x12 \n" +
 	"\ftotal_rss_kb\x18\a \x01(\x04R\n" +
-	"totalRssKb\"\xc8\f\n" +
+	"totalRssKb\"\x84\r\n" +
 	"\x04Step\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x18\n" +
@@ -16086,7 +16096,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"divergence\x18\xf4\x03 \x01(\v2\x18.muster.api.v1.BadOutputR\n" +
 	"divergence\x12A\n" +
-	"\x0eend_order_time\x18\xf5\x03 \x01(\v2\x1a.google.protobuf.TimestampR\fendOrderTime\"\xd1\x01\n" +
+	"\x0eend_order_time\x18\xf5\x03 \x01(\v2\x1a.google.protobuf.TimestampR\fendOrderTime\x12:\n" +
+	"\n" +
+	"suspension\x18\xf6\x03 \x01(\v2\x19.muster.api.v1.SuspensionR\n" +
+	"suspension\"\xd1\x01\n" +
 	"\x11CreateStepRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x15\n" +
@@ -17025,85 +17038,86 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	40,  // 242: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
 	139, // 243: muster.api.v1.Step.divergence:type_name -> muster.api.v1.BadOutput
 	152, // 244: muster.api.v1.Step.end_order_time:type_name -> google.protobuf.Timestamp
-	106, // 245: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	109, // 246: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	101, // 247: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	157, // 248: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	167, // 249: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	109, // 250: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	101, // 251: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	168, // 252: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	157, // 253: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	167, // 254: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	168, // 255: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	152, // 256: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	152, // 257: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	152, // 258: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	152, // 259: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	3,   // 260: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
-	123, // 261: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
-	152, // 262: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
-	3,   // 263: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
-	4,   // 264: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
-	22,  // 265: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
-	126, // 266: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
-	23,  // 267: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
-	150, // 268: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
-	151, // 269: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
-	151, // 270: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
-	24,  // 271: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
-	152, // 272: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
-	152, // 273: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
-	128, // 274: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
-	152, // 275: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
-	25,  // 276: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
-	152, // 277: muster.api.v1.Interruptions.first_time:type_name -> google.protobuf.Timestamp
-	152, // 278: muster.api.v1.Interruptions.last_time:type_name -> google.protobuf.Timestamp
-	152, // 279: muster.api.v1.Interruptions.announce_time:type_name -> google.protobuf.Timestamp
-	152, // 280: muster.api.v1.Interruptions.recover_time:type_name -> google.protobuf.Timestamp
-	26,  // 281: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
-	152, // 282: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
-	27,  // 283: muster.api.v1.TimeCap.cause:type_name -> muster.api.v1.TimeCap.Cause
-	152, // 284: muster.api.v1.EndWarning.end_time:type_name -> google.protobuf.Timestamp
-	152, // 285: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
-	136, // 286: muster.api.v1.ProgressSample.loss_range:type_name -> muster.api.v1.LossRange
-	137, // 287: muster.api.v1.LossRange.rise:type_name -> muster.api.v1.LossRise
-	28,  // 288: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
-	152, // 289: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
-	152, // 290: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
-	152, // 291: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
-	143, // 292: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
-	144, // 293: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
-	142, // 294: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
-	152, // 295: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
-	145, // 296: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
-	125, // 297: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
-	24,  // 298: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
-	81,  // 299: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	85,  // 300: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	89,  // 301: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	99,  // 302: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	102, // 303: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	104, // 304: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	110, // 305: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	112, // 306: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	114, // 307: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	116, // 308: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	83,  // 309: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	86,  // 310: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	98,  // 311: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	100, // 312: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	103, // 313: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	105, // 314: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	111, // 315: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	113, // 316: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	115, // 317: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	117, // 318: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	309, // [309:319] is the sub-list for method output_type
-	299, // [299:309] is the sub-list for method input_type
-	299, // [299:299] is the sub-list for extension type_name
-	299, // [299:299] is the sub-list for extension extendee
-	0,   // [0:299] is the sub-list for field type_name
+	118, // 245: muster.api.v1.Step.suspension:type_name -> muster.api.v1.Suspension
+	106, // 246: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	109, // 247: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	101, // 248: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	157, // 249: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	167, // 250: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	109, // 251: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	101, // 252: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	168, // 253: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	157, // 254: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	167, // 255: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	168, // 256: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	152, // 257: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	152, // 258: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	152, // 259: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	152, // 260: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	3,   // 261: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
+	123, // 262: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
+	152, // 263: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	3,   // 264: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
+	4,   // 265: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
+	22,  // 266: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
+	126, // 267: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
+	23,  // 268: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
+	150, // 269: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
+	151, // 270: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
+	151, // 271: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
+	24,  // 272: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
+	152, // 273: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
+	152, // 274: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
+	128, // 275: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
+	152, // 276: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
+	25,  // 277: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
+	152, // 278: muster.api.v1.Interruptions.first_time:type_name -> google.protobuf.Timestamp
+	152, // 279: muster.api.v1.Interruptions.last_time:type_name -> google.protobuf.Timestamp
+	152, // 280: muster.api.v1.Interruptions.announce_time:type_name -> google.protobuf.Timestamp
+	152, // 281: muster.api.v1.Interruptions.recover_time:type_name -> google.protobuf.Timestamp
+	26,  // 282: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
+	152, // 283: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	27,  // 284: muster.api.v1.TimeCap.cause:type_name -> muster.api.v1.TimeCap.Cause
+	152, // 285: muster.api.v1.EndWarning.end_time:type_name -> google.protobuf.Timestamp
+	152, // 286: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
+	136, // 287: muster.api.v1.ProgressSample.loss_range:type_name -> muster.api.v1.LossRange
+	137, // 288: muster.api.v1.LossRange.rise:type_name -> muster.api.v1.LossRise
+	28,  // 289: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
+	152, // 290: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
+	152, // 291: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
+	152, // 292: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
+	143, // 293: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
+	144, // 294: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
+	142, // 295: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
+	152, // 296: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
+	145, // 297: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
+	125, // 298: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
+	24,  // 299: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
+	81,  // 300: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	85,  // 301: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	89,  // 302: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	99,  // 303: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	102, // 304: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	104, // 305: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	110, // 306: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	112, // 307: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	114, // 308: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	116, // 309: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	83,  // 310: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	86,  // 311: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	98,  // 312: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	100, // 313: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	103, // 314: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	105, // 315: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	111, // 316: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	113, // 317: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	115, // 318: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	117, // 319: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	310, // [310:320] is the sub-list for method output_type
+	300, // [300:310] is the sub-list for method input_type
+	300, // [300:300] is the sub-list for extension type_name
+	300, // [300:300] is the sub-list for extension extendee
+	0,   // [0:300] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
