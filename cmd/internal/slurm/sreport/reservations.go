@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/format"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/reserved"
 )
 
 // reservationRow is one resource of a reservation.
@@ -54,9 +55,7 @@ func writeReservations(out io.Writer, q *query, cluster string, rows []reservati
 		{Name: "TRES Name", Width: 14, Value: func(r reservationRow) string { return resourceNames[r.resource] }},
 		timeColumn("Allocated", func(r reservationRow) float64 { return r.seconds(r.Used) }),
 		timeColumn("Lent", func(r reservationRow) float64 { return r.seconds(r.Lent) }),
-		timeColumn("Idle", func(r reservationRow) float64 {
-			return max(r.seconds(r.Reserved)-r.seconds(r.Used)-r.seconds(r.Lent), 0)
-		}),
+		timeColumn("Idle", func(r reservationRow) float64 { return r.seconds(reserved.Idle(r.ReservationUsage)) }),
 	}, cmp.Or(respellFields(q.fields), "Cluster,Name,Start,End,TRES Name,Allocated,Idle,Lent"), q.options)
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/job/spreadsheet"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/reserved"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -26,14 +27,10 @@ func reportReservations(ctx context.Context, a *cli.App, api *client.Client, per
 	}
 	var rows [][]string
 	for _, u := range answer.Usage {
-		unit, seconds := "GPU", (*apiv1.DeviceTime).GetGpuS
-		if u.Reserved.GetGpuS() == 0 {
-			unit, seconds = "CPU", (*apiv1.DeviceTime).GetCpuS
-		}
-		reserved, used, lent := seconds(u.Reserved), seconds(u.Used), seconds(u.Lent)
-		row := []string{u.Name, u.StartTime.AsTime().In(zone).Format(timeLayout), u.EndTime.AsTime().In(zone).Format(timeLayout), unit + "-hours"}
-		for _, s := range []uint64{reserved, used, lent, reserved - min(reserved, used+lent)} {
-			row = append(row, fmt.Sprintf(hoursLayout, float64(s)/3600))
+		hours := reserved.HoursOf(u)
+		row := []string{u.Name, u.StartTime.AsTime().In(zone).Format(timeLayout), u.EndTime.AsTime().In(zone).Format(timeLayout), hours.Unit}
+		for _, part := range []float64{hours.Reserved, hours.Used, hours.Lent, hours.Idle} {
+			row = append(row, fmt.Sprintf(hoursLayout, part))
 		}
 		rows = append(rows, row)
 	}
