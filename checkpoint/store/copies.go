@@ -34,9 +34,16 @@ func Discard(ctx context.Context, r Request, c *apiv1.Checkpoint) error {
 
 func (o *order) keep(a *answer) (err error) {
 	a.Copy, err = aside.Keep(o.asideJob(a), o.Path, o.Ledger[0], time.Now().Add(o.CopyLimit))
-	_, isOfPath := errors.AsType[*fs.PathError](err)
-	if _, isOfLink := errors.AsType[*os.LinkError](err); isOfPath || isOfLink {
-		return errors.Unwrap(err)
+	return withoutPaths(err)
+}
+
+// withoutPaths returns the cause of a file system's error, which may be one of several joined ones.
+func withoutPaths(err error) error {
+	if ofPath, ok := errors.AsType[*fs.PathError](err); ok {
+		return ofPath.Err
+	}
+	if ofLink, ok := errors.AsType[*os.LinkError](err); ok {
+		return ofLink.Err
 	}
 	return err
 }

@@ -1,0 +1,20 @@
+package store
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"syscall"
+	"testing"
+)
+
+// Without an error, a copy that exceeds a quota would count as needless, and the job could overwrite its only save.
+func TestAFailedCopyKeepsItsCauseAndNamesNoPath(t *testing.T) {
+	write := &fs.PathError{Op: "write", Path: "/secret/last.pt", Err: syscall.EDQUOT}
+	link := &os.LinkError{Op: "link", Old: "/secret/a", New: "/secret/b", Err: syscall.EDQUOT}
+	for _, err := range []error{write, link, errors.Join(write, nil), errors.Join(errors.Join(write), link), syscall.EDQUOT} {
+		if got := withoutPaths(err); got != syscall.EDQUOT {
+			t.Errorf("%q has become %v", err, got)
+		}
+	}
+}
