@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"time"
 
@@ -52,7 +51,13 @@ func Keep(job Job, dir string, c *apiv1.Checkpoint, deadline time.Time) (hidden 
 			continue
 		}
 		hidden = filepath.Join(place, name)
-		err = installCopy(hidden, duplicate, func() bool { return stampOf(c.Path) == stamp })
+		err = installFrom(place, hidden, func(temporary string) error {
+			err := duplicate(temporary)
+			if stampOf(c.Path) != stamp {
+				return errChanged
+			}
+			return err
+		})
 		if err == nil {
 			return hidden, nil
 		}
@@ -62,20 +67,6 @@ func Keep(job Job, dir string, c *apiv1.Checkpoint, deadline time.Time) (hidden 
 		return "", nil
 	}
 	return "", err
-}
-
-func installCopy(hidden string, duplicate func(to string) error, isUnchanged func() bool) error {
-	temporary := filepath.Join(filepath.Dir(hidden), unfinished)
-	_ = os.RemoveAll(temporary) // An interrupted call may have left it.
-	defer os.RemoveAll(temporary)
-	err := duplicate(temporary)
-	if !isUnchanged() {
-		return errChanged
-	}
-	if err != nil {
-		return err
-	}
-	return rename(temporary, hidden)
 }
 
 func checkSpace(dir string, bytes uint64) error {
@@ -90,16 +81,7 @@ func checkSpace(dir string, bytes uint64) error {
 }
 
 func linkTree(from, to string) error {
-	return filepath.Walk(from, func(path string, info fs.FileInfo, err error) error {
-		linked := to + strings.TrimPrefix(path, from)
-		switch {
-		case err != nil:
-			return err
-		case info.IsDir():
-			return os.Mkdir(linked, info.Mode().Perm()|0o700)
-		}
-		return os.Link(path, linked)
-	})
+	return mirrorTree(from, to, func(path, linked string, _ fs.FileInfo) error { return os.Link(path, linked) })
 }
 
 // Discard removes what Keep has made for a job.

@@ -86,16 +86,24 @@ func stampOf(path string) string {
 	return fmt.Sprint(size, latest)
 }
 
-// copyTree copies a file or directory. The files keep their times, so that the copy does not count as a new save.
-func copyTree(from, to string, deadline time.Time) error {
+// mirrorTree makes the directories of a tree again at another path, and calls place for every other entry. from may be a file.
+func mirrorTree(from, to string, place func(path, mirrored string, info fs.FileInfo) error) error {
 	return filepath.Walk(from, func(path string, info fs.FileInfo, err error) error {
-		copied := to + strings.TrimPrefix(path, from)
+		mirrored := to + strings.TrimPrefix(path, from)
 		switch {
 		case err != nil:
 			return err
 		case info.IsDir():
-			return os.Mkdir(copied, info.Mode().Perm()|0o700)
-		case !info.Mode().IsRegular():
+			return os.Mkdir(mirrored, info.Mode().Perm()|0o700)
+		}
+		return place(path, mirrored, info)
+	})
+}
+
+// copyTree copies a file or directory. The files keep their times, so that the copy does not count as a new save.
+func copyTree(from, to string, deadline time.Time) error {
+	return mirrorTree(from, to, func(path, copied string, info fs.FileInfo) error {
+		if !info.Mode().IsRegular() {
 			if link, ok := readPointer(path); ok {
 				return link.writeTo(copied)
 			}

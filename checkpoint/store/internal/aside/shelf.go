@@ -116,7 +116,12 @@ func (h shelf) install(path string, write func(temporary string) error) error {
 	if err := h.create(h.inside()); err != nil {
 		return err
 	}
-	temporary := filepath.Join(h.inside(), unfinished)
+	return installFrom(h.inside(), path, write)
+}
+
+// installFrom is install with a hidden directory that exists.
+func installFrom(place, path string, write func(temporary string) error) error {
+	temporary := filepath.Join(place, unfinished)
 	_ = os.RemoveAll(temporary) // An interrupted call may have left it.
 	defer os.RemoveAll(temporary)
 	if err := write(temporary); err != nil {
