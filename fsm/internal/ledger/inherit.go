@@ -47,6 +47,7 @@ func Inherit(tx txn.Tx, job *apiv1.Job) {
 		e.JobId, e.Fence, e.Revision = job.Id, &apiv1.Fence{Incarnation: tx.State.Incarnation()}, tx.Revision
 		e.Origin, e.OtherJobId, e.Shared, e.Pinned = originOwn, id, true, false
 		e.VerifiedNumber, e.Evaluation, e.RivalJobId = 0, nil, 0
+		e.KeptCopy = nil // It stays the earlier job's, and no other may remove it.
 		if checkpoint.IsCommitted(c) {
 			e.Origin = originCommitted
 		}
