@@ -16,16 +16,13 @@ func StepTime(s *apiv1.Step, attempts []*apiv1.Attempt, now time.Time, format fu
 	if s.StartTime == nil {
 		return ""
 	}
-	if s.EndTime != nil {
-		now = s.EndTime.AsTime()
-	}
-	var stopped *apiv1.Suspension
+	var attempt *apiv1.Attempt
 	for _, a := range attempts {
-		if a.Number == s.Attempt && suspension.IsKnownOf(s, a.StartTime.AsTime()) {
-			stopped = a.Suspension
+		if a.Number == s.Attempt {
+			attempt = a
 		}
 	}
-	return format(max(0, suspension.Elapsed(s.StartTime.AsTime(), now, stopped)))
+	return format(suspension.Elapsed(suspension.OfStep(s, attempt), now))
 }
 
 // StepEnd sums up the exits of a step that are not 0.

@@ -32,6 +32,21 @@ func ResumeAfter(attempts []*apiv1.Attempt, i int, upcoming *apiv1.ResumePoint) 
 	return upcoming
 }
 
+// ResumedFrom names the step from which an attempt went on; empty for the beginning. formatStep writes a number.
+func ResumedFrom(attempt *apiv1.Attempt, formatStep func(uint64) string) string {
+	switch _, isAsNamed := checkpoint.Resumed(attempt); {
+	case !isAsNamed:
+		return "before step " + formatStep(attempt.FirstTrainingStep)
+	case attempt.LocalResume != nil:
+		return "local step " + formatStep(attempt.LocalResume.Step)
+	case attempt.Resume == nil:
+		return ""
+	case attempt.Resume.Step == 0:
+		return "an unknown step"
+	}
+	return "step " + formatStep(attempt.Resume.Step)
+}
+
 // Loss returns the training of an attempt that must be repeated when the job continues from resume. steps is 0 unless the job reports
 // its progress. It is a lower bound, because a program logs only some steps, and a dead node has not reported the last ones.
 func Loss(attempt *apiv1.Attempt, resume *apiv1.ResumePoint) (steps, seconds uint64) {

@@ -1,10 +1,8 @@
 package jobreport
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
-	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
@@ -44,8 +42,7 @@ func NodeChange(c *apiv1.NodeChange) string {
 	case c.RestartTime == nil:
 		return c.Message + "; replaced by " + c.Replacement
 	}
-	stopped := c.RestartTime.AsTime().Sub(cmp.Or(c.FaultTime, c.Time).AsTime())
-	return fmt.Sprintf("%s; replaced by %s, and its group restarted after %v", c.Message, c.Replacement, stopped.Round(time.Second))
+	return fmt.Sprintf("%s; replaced by %s, and its group restarted after %v", c.Message, c.Replacement, RestartedAfter(c.FaultTime, c.Time, c.RestartTime))
 }
 
 // Warnings returns what is wrong with an attempt, or was when it ended.

@@ -5,9 +5,10 @@
 package suspension
 
 import (
-	"google.golang.org/protobuf/types/known/timestamppb"
 	"math"
 	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -30,17 +31,41 @@ func Total(s *apiv1.Suspension, until time.Time) time.Duration {
 
 // Ran returns for how long an attempt that was started has run until a time: what counts against its time limit, and as use.
 func Ran(a *apiv1.Attempt, until time.Time) time.Duration {
-	return Elapsed(a.GetStartTime().AsTime(), until, a.GetSuspension())
+	return until.Sub(a.GetStartTime().AsTime()) - Total(a.GetSuspension(), until)
 }
 
-// Elapsed is Ran for callers that have only the times and the suspension.
-func Elapsed(start, until time.Time, s *apiv1.Suspension) time.Duration {
-	return until.Sub(start) - Total(s, until)
+// Run is an attempt, a job's status or a row of a search.
+type Run interface {
+	GetStartTime() *timestamppb.Timestamp
+	GetEndTime() *timestamppb.Timestamp
+	GetSuspension() *apiv1.Suspension
 }
 
-// IsKnownOf reports whether a step was stopped for as long as its attempt. That is known only of a step that began with the attempt.
-func IsKnownOf(step *apiv1.Step, attemptStart time.Time) bool {
-	return step.GetStartTime().AsTime().Equal(attemptStart)
+// Elapsed returns for how long something has run until its end, or until now; 0 if it has not started.
+func Elapsed(r Run, now time.Time) time.Duration {
+	if r.GetStartTime() == nil {
+		return 0
+	}
+	if end := r.GetEndTime(); end != nil {
+		now = end.AsTime()
+	}
+	return max(0, now.Sub(r.GetStartTime().AsTime())-Total(r.GetSuspension(), now))
+}
+
+// JobElapsed is Elapsed for a job's current or last attempt. A job that waits for a restart still has the start of the attempt before.
+func JobElapsed(job Run, state apiv1.JobState, now time.Time) (elapsed time.Duration, hasStarted bool) {
+	if job.GetStartTime() == nil || state == apiv1.JobState_JOB_STATE_PENDING || state == apiv1.JobState_JOB_STATE_CONFIGURING {
+		return 0, false
+	}
+	return Elapsed(job, now), true
+}
+
+// OfStep returns the times of a step. One that began with its attempt, such as the batch script, has the attempt's suspension.
+func OfStep(step *apiv1.Step, attempt Run) Run {
+	if !step.GetStartTime().AsTime().Equal(attempt.GetStartTime().AsTime()) {
+		return step
+	}
+	return &apiv1.Step{StartTime: step.GetStartTime(), EndTime: step.GetEndTime(), Suspension: attempt.GetSuspension()}
 }
 
 // LimitNotice returns the notice of an attempt's time limit, which holds from its time on. It is nil if the attempt gets none, or is

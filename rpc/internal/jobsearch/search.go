@@ -116,6 +116,9 @@ func (s *search) describe(e *entry) *queryv1.JobRow {
 		row.ElementsIncomplete = e.array < s.archived.limitedAt // no element has a lower id than its array
 	} else {
 		row.ArrayJobId, row.ArrayIndexes, row.Suspension = e.array, status.ArrayIndexes, suspensionOf(status)
+		if status.Completing && e.state != pending { // Its run time is over, although its nodes have not confirmed cleanup.
+			row.EndTime = status.EndTime
+		}
 	}
 	return row
 }

@@ -41,10 +41,7 @@ func runningStep(r *record.Row) Object {
 			index = Number(number)
 		}
 	}
-	start, ranS := record.At(step.GetStartTime()), int64(0)
-	if !start.IsZero() {
-		ranS = max(0, int64(r.View.Now.Sub(start).Seconds()))
-	}
+	start, ranS := record.At(step.GetStartTime()), r.StepUsed()
 	gpus := func(count uint32) string {
 		return strings.TrimPrefix(strings.Replace(record.GPUTres(count), "=", ":", 1), ",")
 	}

@@ -213,16 +213,13 @@ func (r *Row) SuspendedSince() (time.Time, int64) {
 
 // Used is for how long the current or last attempt has run, in seconds.
 func (r *Row) Used() int64 {
-	status := r.Job.GetStatus()
-	start := At(status.GetStartTime())
-	if start.IsZero() || r.Pending() || status.GetState() == apiv1.JobState_JOB_STATE_CONFIGURING {
-		return 0
-	}
-	end := r.View.Now
-	if value.Ended(status.GetState()) {
-		end = At(status.GetEndTime())
-	}
-	return max(0, int64(suspension.Elapsed(start, end, status.GetSuspension())/time.Second))
+	elapsed, _ := suspension.JobElapsed(r.Job.GetStatus(), r.Job.GetStatus().GetState(), r.View.Now)
+	return int64(elapsed / time.Second)
+}
+
+// StepUsed is for how long the row's step has run, in seconds.
+func (r *Row) StepUsed() int64 {
+	return int64(suspension.Elapsed(suspension.OfStep(r.Step, r.Job.GetStatus()), r.View.Now) / time.Second)
 }
 
 // TimeLimit writes the limit with the given form of durations.

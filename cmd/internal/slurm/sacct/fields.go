@@ -97,20 +97,30 @@ func (l *line) end() time.Time {
 
 // elapsed is for how long it has run, in seconds.
 func (l *line) elapsed() int64 {
-	start, end := l.start(), l.end()
-	if start.IsZero() {
+	switch {
+	case l.start().IsZero():
 		return 0
+	case !l.from.IsZero() || !l.to.IsZero():
+		return l.elapsedInWindow()
+	case l.Step != nil:
+		return l.StepUsed()
 	}
+	return l.Used()
+}
+
+// elapsedInWindow is for --truncate. It is not known whether a suspension lies in the window.
+func (l *line) elapsedInWindow() int64 {
+	end := l.end()
 	if end.IsZero() {
 		end = l.View.Now
 	}
-	return max(0, int64((end.Sub(start)-l.suspended())/time.Second))
+	return max(0, int64((end.Sub(l.start())-l.suspended())/time.Second))
 }
 
 // suspended is for how long it stood still.
 func (l *line) suspended() time.Duration {
-	if l.Step != nil && !suspension.IsKnownOf(l.Step, l.Start()) {
-		return 0
+	if l.Step != nil {
+		return suspension.Total(suspension.OfStep(l.Step, l.Job.GetStatus()).GetSuspension(), l.View.Now)
 	}
 	return l.Suspended()
 }

@@ -108,7 +108,7 @@ var stepLetters = map[byte]field{
 	'i': {Header: "STEPID", Value: stepID},
 	'j': {Header: "NAME", Value: func(r *row) string { return record.StepTitle(r.Step) }},
 	'l': {Header: "TIME_LIMIT", Value: stepLimit},
-	'M': {Header: "TIME", Value: func(r *row) string { return value.Elapsed(stepUsed(r)) }},
+	'M': {Header: "TIME", Value: func(r *row) string { return value.Elapsed(r.StepUsed()) }},
 	'N': {Header: "NODELIST", Value: (*row).NodeList},
 	'P': {Header: "PARTITION", Value: (*row).PartitionName},
 	'S': {Header: "START_TIME", Value: func(r *row) string { return r.View.Times.Stamp(record.At(r.Step.GetStartTime()), "N/A") }},
@@ -123,12 +123,4 @@ func stepLimit(r *row) string {
 		return value.Elapsed(int64(limit))
 	}
 	return "UNLIMITED"
-}
-
-func stepUsed(r *row) int64 {
-	start := record.At(r.Step.GetStartTime())
-	if start.IsZero() {
-		return 0
-	}
-	return max(0, int64(r.View.Now.Sub(start).Seconds()))
 }

@@ -47,7 +47,7 @@ var numeric = map[byte]func(*row) int64{
 	},
 	'M': func(r *row) int64 {
 		if r.Step != nil {
-			return stepUsed(r)
+			return r.StepUsed()
 		}
 		return r.Used()
 	},

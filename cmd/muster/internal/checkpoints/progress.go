@@ -18,6 +18,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
+	"github.com/muster-hpc/muster/ops/jobreport"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -160,7 +161,7 @@ func findNotice(ctx context.Context, a *cli.App, job uint32, file string, wait b
 				return nil, false, err
 			}
 			for _, at := range answer.Attempts {
-				if notice := describe.NoticeOf(at, time.Now()); notice != nil {
+				if notice := jobreport.NoticeOf(at, time.Now()); notice != nil {
 					return notice, false, nil
 				}
 			}

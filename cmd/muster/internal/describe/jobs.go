@@ -70,13 +70,11 @@ func StepName(s *apiv1.Step) string { return fmt.Sprintf("%d.%s", s.JobId, recor
 
 // RunTime writes for how long a job's last attempt has run, without the time for which it was suspended.
 func RunTime(st *apiv1.JobStatus, now time.Time) string {
-	if st.StartTime == nil || st.State == apiv1.JobState_JOB_STATE_PENDING {
+	elapsed, hasStarted := suspension.JobElapsed(st, st.State, now)
+	if !hasStarted {
 		return ""
 	}
-	if st.EndTime != nil && !st.EndTime.AsTime().Before(st.StartTime.AsTime()) {
-		now = st.EndTime.AsTime()
-	}
-	return Duration(suspension.Elapsed(st.StartTime.AsTime(), now, st.Suspension))
+	return Duration(elapsed)
 }
 
 // JobName is a job's id as people write it: "17", "17_3", "17_[5-999]".
@@ -84,7 +82,7 @@ func JobName(j *apiv1.Job) string { return jobreport.Name(j) }
 
 // NoticeTimeLeft is the time until the end that was announced, at least 0.
 func NoticeTimeLeft(n *apiv1.Notice, now time.Time) time.Duration {
-	return max(0, n.Time.AsTime().Add(time.Duration(n.LeadS)*time.Second).Sub(now))
+	return max(0, jobreport.NoticeEnd(n).Sub(now))
 }
 
 // Notice says when and why a job will be stopped.
@@ -94,16 +92,4 @@ func Notice(job uint32, n *apiv1.Notice, now time.Time) string {
 		text = fmt.Sprintf("Job %d is being stopped: it has committed its final checkpoint", job)
 	}
 	return text + ": " + value.Safe(n.Sentence)
-}
-
-// NoticeOf returns the notice that an attempt has now, or nil.
-func NoticeOf(at *apiv1.Attempt, now time.Time) *apiv1.Notice {
-	switch limit := suspension.LimitNotice(at); {
-	case at.EndTime != nil:
-	case at.Notice != nil && at.Notice.WithdrawTime == nil:
-		return at.Notice
-	case limit != nil && !now.Before(limit.Time.AsTime()):
-		return limit
-	}
-	return nil
 }

@@ -138,7 +138,7 @@ func printJob(ctx context.Context, a *cli.App, c *client.Client, text string, id
 		}
 		for _, at := range answer.Attempts {
 			row := []string{strconv.Itoa(int(at.Number)), strings.TrimPrefix(at.State.String(), "ATTEMPT_STATE_"), describe.Timestamp(at.StartTime),
-				describe.Timestamp(at.EndTime), resumedFrom(at), recovery.Action(at.Action), attemptEnd(at)}
+				describe.Timestamp(at.EndTime), jobreport.ResumedFrom(at, formatStep), recovery.Action(at.Action), attemptEnd(at)}
 			if hasSeveralScripts {
 				row = slices.Insert(row, 2, fmt.Sprintf("%.8s", cmp.Or(at.ScriptBlob, answer.Job.Spec.ScriptBlob)))
 			}
@@ -198,7 +198,7 @@ func writeNodeChanges(a *cli.App, attempts []*apiv1.Attempt) {
 
 // attemptFields adds what is to be known of the last attempt: its notice, and nodes that are kept for the job.
 func attemptFields(ctx context.Context, c *client.Client, f *cli.Fields, spec *apiv1.JobSpec, at *apiv1.Attempt, now time.Time) error {
-	if notice := describe.NoticeOf(at, now); notice != nil {
+	if notice := jobreport.NoticeOf(at, now); notice != nil {
 		f.Add("Notice", "%s", describe.Notice(at.JobId, notice, now))
 	}
 	f.Add("Progress", "%s", jobreport.Progress(at, now))
@@ -250,22 +250,7 @@ func advise(ctx context.Context, c *client.Client, job *apiv1.Job) []string {
 	return answer.Jobs[0].Advice
 }
 
-// resumedFrom is the step from which an attempt went on.
-func resumedFrom(at *apiv1.Attempt) string {
-	if _, isAsNamed := checkpoint.Resumed(at); !isAsNamed {
-		return fmt.Sprintf("before step %d", at.FirstTrainingStep)
-	}
-	if at.LocalResume != nil {
-		return fmt.Sprintf("local step %d", at.LocalResume.Step)
-	}
-	if at.Resume == nil {
-		return ""
-	}
-	if at.Resume.Step == 0 {
-		return "an unknown step"
-	}
-	return fmt.Sprintf("step %d", at.Resume.Step)
-}
+func formatStep(step uint64) string { return strconv.FormatUint(step, 10) }
 
 func attemptEnd(at *apiv1.Attempt) string {
 	class, message := jobreport.Outcome(at), at.EndSentence

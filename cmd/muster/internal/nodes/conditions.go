@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/nodestatus"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
@@ -65,14 +66,10 @@ func nodeReason(n *apiv1.Node) string {
 
 // gpuCounts writes accelerators in use, by type, and how many are out of use: "3/8 h100, 1 unusable".
 func gpuCounts(n *apiv1.Node) string {
-	total := 0
+	total := nodestatus.CountGPUs(n)
 	var types []string
 	for _, g := range n.Spec.Gpus {
-		if g.Type == "none" {
-			continue
-		}
-		total++
-		if !slices.Contains(types, g.Type) {
+		if nodestatus.IsPresent(g) && !slices.Contains(types, g.Type) {
 			types = append(types, g.Type)
 		}
 	}

@@ -53,7 +53,7 @@ A time is 12h (that long ago), 2026-03-01 or 2026-03-01T08:00 (local time), or R
 				}
 				fmt.Fprintf(a.Out, "From %s to %s: failures %d, interruptions of jobs %d, GPU-hours lost %s, automatic repairs %d\n",
 					describe.Timestamp(report.StartTime), describe.Timestamp(report.EndTime), report.Total.Failures, report.Total.Jobs,
-					gpuHours(report.Total.LostGpuS), report.Total.Repairs)
+					describe.GPUHours(report.Total.LostGpuS), report.Total.Repairs)
 				return nil
 			})
 		}),
@@ -84,8 +84,6 @@ func parseTimeOrAge(flag, text string) (*timestamppb.Timestamp, error) {
 	return at, nil
 }
 
-func gpuHours(seconds uint64) string { return fmt.Sprintf("%.1f", float64(seconds)/3600) }
-
 var incidentWords = map[apiv1.Incident_Kind]string{
 	apiv1.Incident_KIND_FAILURE: "failure", apiv1.Incident_KIND_REPAIRED: "repaired", apiv1.Incident_KIND_NEEDS_PERSON: "needs a person",
 	apiv1.Incident_KIND_REPAIRED_BY_PERSON: "repaired by hand",
@@ -102,7 +100,7 @@ func incidentTable(report *apiv1.ListFailuresResponse) cli.Table {
 		}
 		lost := ""
 		if len(jobs) > 0 {
-			lost = gpuHours(i.LostGpuS)
+			lost = describe.GPUHours(i.LostGpuS)
 		}
 		notation.Sort(i.Nodes)
 		t.Add(describe.Timestamp(i.Time), incidentWords[i.Kind], notation.Fold(i.Nodes), i.Cause, strings.Join(jobs, ","), lost, value.Safe(i.Message))
@@ -120,7 +118,7 @@ func sumTable(sums []*apiv1.FailureSum, name, related string) cli.Table {
 		if s.NeedsPerson {
 			about += " (needs a person)"
 		}
-		t.Add(s.Name, fmt.Sprint(s.Failures), fmt.Sprint(s.Jobs), gpuHours(s.LostGpuS), fmt.Sprint(s.Repairs), describe.Timestamp(s.LastTime), about)
+		t.Add(s.Name, fmt.Sprint(s.Failures), fmt.Sprint(s.Jobs), describe.GPUHours(s.LostGpuS), fmt.Sprint(s.Repairs), describe.Timestamp(s.LastTime), about)
 	}
 	return t
 }

@@ -162,6 +162,7 @@ type failure struct {
 	Hidden []string `json:"hidden,omitempty"`
 
 	outcome, actionTaken, lossCaveat string
+	detectedAfter                    time.Duration
 }
 
 // deadTask is the first task that ended with an error.
@@ -201,7 +202,7 @@ func (q *inquest) examine(i int) *failure {
 	f := &failure{
 		Attempt: at.Number, Class: recovery.Class(at.Failure), Sentence: at.EndSentence, Failed: instant(at.FaultTime), Ended: instant(at.EndTime),
 		Node: at.FaultNode, Task: q.firstTask(at), Action: recovery.Action(at.Action), actionTaken: jobreport.Decision(at),
-		Warnings: jobreport.Warnings(at), outcome: jobreport.Outcome(at), GroupFailures: q.groupFailures(at),
+		Warnings: jobreport.Warnings(at), outcome: jobreport.Outcome(at), GroupFailures: q.groupFailures(at), detectedAfter: jobreport.DetectedAfter(at),
 		Evidence: jobreport.Evidence(at.Diagnosis), BlamedNodes: slices.Clone(at.Diagnosis.GetBlamedNodes()), ActionReason: at.Diagnosis.GetActionMessage(),
 	}
 	f.Evidence = append(f.Evidence, jobreport.OtherFailedNodes(at)...)
@@ -363,9 +364,9 @@ func (f *failure) print(a *cli.App, q *inquest) {
 	}
 	if f.Ended != nil {
 		p.Add("  Ended", "%s", describe.DateTime(*f.Ended))
-		if f.Failed != nil && f.Ended.After(*f.Failed) {
-			p.Add("  Detected", "%.0f s after the failure", f.Ended.Sub(*f.Failed).Seconds())
-		}
+	}
+	if f.detectedAfter > 0 {
+		p.Add("  Detected", "%.0f s after the failure", f.detectedAfter.Seconds())
 	}
 	switch lost := describe.Duration(time.Duration(f.LostSeconds) * time.Second); {
 	case slices.Contains(f.Hidden, "lostSteps"):

@@ -1,6 +1,7 @@
 package jobdetail
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
+	"github.com/muster-hpc/muster/proto/suspension"
 )
 
 const (
@@ -93,17 +95,10 @@ func (v *view) latestFaultyNode() *apiv1.Node {
 // attemptRow shows the attempts with the indexes first to last by the last one, with the sums of their times.
 func (v *view) attemptRow(first, last int, faultyNode *apiv1.Node) g.Node {
 	attempt := v.Attempts[last]
-	number, resumed := fmt.Sprint(attempt.Number), ui.None
-	if _, isAsNamed := checkpoint.Resumed(attempt); !isAsNamed {
-		resumed = "before step " + ui.Number(attempt.FirstTrainingStep)
-	} else if attempt.LocalResume != nil {
-		resumed = "local step " + ui.Number(attempt.LocalResume.Step)
-	} else if attempt.Resume != nil {
-		resumed = describeSavedStep(attempt.Resume.Step)
-	}
+	number, resumed := fmt.Sprint(attempt.Number), cmp.Or(jobreport.ResumedFrom(attempt, ui.Number), ui.None)
 	var ran time.Duration
 	for _, each := range v.Attempts[first : last+1] {
-		ran += v.runTime(each)
+		ran += suspension.Elapsed(each, v.clock.Now)
 	}
 	numbers := g.Group{v.attemptLink(attempt)}
 	if first < last {
@@ -229,8 +224,8 @@ func (v *view) cause(attempt *apiv1.Attempt, faultyNode *apiv1.Node) g.Node {
 	if attempt.FaultNode != "" {
 		facts = append(facts, g.Text("Faulty node "), ui.NodeLink(attempt.FaultNode), g.Text(". "))
 	}
-	if attempt.FaultTime != nil && attempt.EndTime != nil {
-		facts = append(facts, g.Textf("Detected after %s. ", ui.Duration(attempt.EndTime.AsTime().Sub(attempt.FaultTime.AsTime()))))
+	if delay := jobreport.DetectedAfter(attempt); delay > 0 {
+		facts = append(facts, g.Textf("Detected after %s. ", ui.Duration(delay)))
 	}
 	if action := jobreport.Decision(attempt); action != "" {
 		if strings.HasPrefix(action, "restarted") && !v.hasRestartedAfter(attempt) {

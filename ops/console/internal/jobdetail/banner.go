@@ -19,7 +19,7 @@ import (
 // banner is what the person on call should know first: why the job does not train, its first error, and what helps.
 func (v *view) banner() g.Node {
 	status, last := v.Job.Status, v.lastAttempt()
-	switch notice := last.GetNotice(); {
+	switch notice := jobreport.NoticeOf(last, v.clock.Now); {
 	case status.State == apiv1.JobState_JOB_STATE_COMPLETED:
 		return nil
 	case v.hasEnded():
@@ -39,9 +39,8 @@ func (v *view) banner() g.Node {
 		message := fmt.Sprintf("The job has not restarted yet. Attempt %d ended %s ago: %s", last.Number,
 			ui.Duration(v.clock.Now.Sub(v.clock.OrNow(last.EndTime))), cmp.Or(last.EndSentence, failureName(last.Failure)))
 		return renderBanner(ui.Warning, sentence(message), v.firstError(last), v.waitingHelp())
-	case notice != nil && notice.WithdrawTime == nil && last.EndTime == nil:
-		end := notice.Time.AsTime().Add(secondsOf(uint64(notice.LeadS)))
-		message := fmt.Sprintf("This attempt will be stopped at %s: %s", v.clock.Format(end), notice.Sentence)
+	case notice != nil:
+		message := fmt.Sprintf("This attempt will be stopped at %s: %s", v.clock.Format(jobreport.NoticeEnd(notice)), notice.Sentence)
 		return renderBanner(ui.Warning, message, nil, nil)
 	}
 	return nil

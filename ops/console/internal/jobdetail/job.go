@@ -13,7 +13,6 @@ import (
 	"github.com/muster-hpc/muster/ops/console/internal/page"
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
 	"github.com/muster-hpc/muster/ops/jobreport"
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
 )
 
@@ -78,7 +77,7 @@ func (v *view) tiles() g.Node {
 	}
 	tiles := []ui.Tile{
 		{Label: "Attempt", Value: ui.Number(status.Attempt), Note: jobreport.Restarts(status)},
-		{Label: "Run time of this attempt", Value: ui.Duration(v.runTime(last)), Note: "time limit: " + formatLimit(status.TimeLimitS)},
+		{Label: "Run time of this attempt", Value: ui.Duration(suspension.Elapsed(last, v.clock.Now)), Note: "time limit: " + formatLimit(status.TimeLimitS)},
 	}
 	allocation := ui.Tile{Label: "Allocation", Value: ui.Count(status.NumCpus, "CPU"), Note: "on " + ui.Count(status.NumNodes, "node")}
 	if status.NumGpus > 0 {
@@ -89,9 +88,13 @@ func (v *view) tiles() g.Node {
 	}
 	tiles = append(tiles, allocation)
 	if v.goodput != nil {
+		lost := millisecondsOf(jobreport.Sum(v.goodput.Split, jobreport.Lost))
 		tiles = append(tiles,
 			ui.Tile{Label: "Goodput", Value: fmt.Sprintf("%.1f%%", float64(v.goodput.EttrPpm)/1e4), Note: "useful share of all time since the first placement"},
-			ui.Tile{Label: "Time lost", Value: ui.Duration(v.timeLost()), Note: ui.Count(v.goodput.HardwareFailures, "hardware failure")})
+			ui.Tile{Label: "Time lost", Value: ui.Duration(lost), Note: ui.Count(v.goodput.HardwareFailures, "hardware failure")})
+		if waited := v.waitedForRestarts(); waited >= time.Second {
+			tiles = append(tiles, ui.Tile{Label: "Time waited", Value: ui.Duration(waited), Note: "queued or idle since the first placement"})
+		}
 	}
 	if resume := v.ledger.GetResume(); resume != nil {
 		age := v.clock.Now.Sub(checkpoint.Point(resume).SaveTime.AsTime())
@@ -100,20 +103,11 @@ func (v *view) tiles() g.Node {
 	return ui.Tiles(tiles...)
 }
 
-// timeLost includes the waits for a restart, but not the job's first wait in the queue.
-func (v *view) timeLost() time.Duration {
-	lost := millisecondsOf(jobreport.Sum(v.goodput.Split, jobreport.Lost))
+// waitedForRestarts leaves out the job's first wait in the queue.
+func (v *view) waitedForRestarts() time.Duration {
 	if wasInterrupted := len(v.Attempts) > 1 || v.isPending(); !wasInterrupted {
-		return lost
-	}
-	firstWait := v.wholeRun().From.Sub(v.Job.Status.SubmitTime.AsTime())
-	return lost + max(0, millisecondsOf(jobreport.Sum(v.goodput.Split, jobreport.Waiting))-firstWait)
-}
-
-// runTime leaves out suspensions.
-func (v *view) runTime(attempt *apiv1.Attempt) time.Duration {
-	if attempt.StartTime == nil {
 		return 0
 	}
-	return suspension.Ran(attempt, v.clock.OrNow(attempt.EndTime))
+	firstWait := v.wholeRun().From.Sub(v.Job.Status.SubmitTime.AsTime())
+	return millisecondsOf(jobreport.Sum(v.goodput.Split, jobreport.Waiting)) - firstWait
 }

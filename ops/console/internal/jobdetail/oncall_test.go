@@ -105,11 +105,23 @@ func TestARunningJobIsNotBlamedForAnEarlierError(t *testing.T) {
 	}
 }
 
-func TestAWaitForTheRestartIsLostTimeAndNoRestart(t *testing.T) {
+func TestTheBannerHasTheNoticeOfATimeLimitOnceItIsDue(t *testing.T) {
+	for left, isDue := range map[time.Duration]bool{time.Minute: true, time.Hour: false} {
+		c := longRun()
+		last := c.job.Attempts[39]
+		last.StartTime, last.TimeLimitS, last.LimitNoticeS = timestamppb.New(time.Now().Add(left-2*time.Hour)), 7200, 300
+		if banner := partOf(c.console(t).Get("/jobs/12").Body, "banner"); strings.Contains(banner, "it reaches its time limit") != isDue {
+			t.Errorf("%v before the limit, the banner is %q", left, banner)
+		}
+	}
+}
+
+func TestAWaitForTheRestartIsNeitherLostTimeNorARestart(t *testing.T) {
 	c := crashLoop()
 	only := c.job.Attempts[69]
 	c.job.Attempts, c.job.Job.Status.SubmitTime = []*apiv1.Attempt{only}, timestamppb.New(only.PlaceTime.AsTime().Add(-time.Hour))
-	mustContain(t, c.console(t).Get("/jobs/12").Body, `Time lost</span><span class="tile-value">7m`, "To be restarted in place")
+	mustContain(t, c.console(t).Get("/jobs/12").Body, `Time lost</span><span class="tile-value">10s<`, `Time waited</span><span class="tile-value">7m`,
+		"To be restarted in place")
 }
 
 func TestOnlyEqualAttemptsShareARow(t *testing.T) {

@@ -139,8 +139,12 @@ func countCell(count uint32) g.Node {
 }
 
 func (l listing) elapsedCell(row *queryv1.JobRow) g.Node {
-	if row.StartTime == nil {
+	elapsed, hasStarted := suspension.JobElapsed(row, row.State, l.clock.Now)
+	if ui.IsArray(row) {
+		elapsed, hasStarted = suspension.Elapsed(row, l.clock.Now), row.StartTime != nil
+	}
+	if !hasStarted {
 		return ui.NumberCell(ui.None)
 	}
-	return ui.NumberCell(ui.Duration(suspension.Elapsed(row.StartTime.AsTime(), l.clock.OrNow(row.EndTime), row.Suspension)))
+	return ui.NumberCell(ui.Duration(elapsed))
 }

@@ -1,7 +1,6 @@
 package overview
 
 import (
-	"cmp"
 	"fmt"
 
 	g "maragu.dev/gomponents"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/console/internal/page"
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
+	"github.com/muster-hpc/muster/ops/jobreport"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 )
 
@@ -48,7 +48,7 @@ func (o *overview) renderRestarts() g.Node {
 func renderOutcome(restart *queryv1.JobRestart) g.Node {
 	switch {
 	case restart.RestartTime != nil:
-		return ui.Badge(ui.Good, "Restarted in "+ui.Duration(restart.RestartTime.AsTime().Sub(cmp.Or(restart.FaultTime, restart.EndTime).AsTime())))
+		return ui.Badge(ui.Good, "Restarted in "+ui.Duration(jobreport.RestartedAfter(restart.FaultTime, restart.EndTime, restart.RestartTime)))
 	case restart.Held:
 		return ui.Badge(ui.Bad, "Held")
 	}
