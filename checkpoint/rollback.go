@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 )
 
 // RollbackTargets returns the entries that a job can be rolled back to: those of its present branch, and then copies of all,
@@ -43,7 +44,9 @@ func LostWork(attempts []*apiv1.Attempt, from *apiv1.ResumePoint, until time.Tim
 		if hasSave && from.GetSaveTime().AsTime().After(since) {
 			since = from.SaveTime.AsTime()
 		}
-		lost += max(0, until.Sub(since))
+		// Only the sum of its suspensions is known. As in Goodput, they count against saved work first.
+		ran := suspension.Elapsed(a, until)
+		lost += max(0, min(until.Sub(since), ran))
 		if kept, _ = Resumed(a); hasSave || kept.GetSaveTime() == nil {
 			break
 		}

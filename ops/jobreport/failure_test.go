@@ -40,3 +40,14 @@ func TestLostStepsAreCountedOnlyBetweenKnownSteps(t *testing.T) {
 		}
 	}
 }
+
+// The attempt was suspended for 70 of its 100 s.
+func TestNoMoreWorkIsLostThanAnAttemptHasDone(t *testing.T) {
+	attempt := &apiv1.Attempt{Number: 1, StartTime: atMs(0), EndTime: atMs(100_000), Suspension: &apiv1.Suspension{BeforeMs: 70_000}}
+	if _, seconds := Loss(attempt, nil); seconds != 30 {
+		t.Errorf("without a save it loses %d s", seconds)
+	}
+	if _, seconds := Loss(attempt, &apiv1.ResumePoint{Attempt: 1, SaveTime: atMs(90_000)}); seconds != 10 {
+		t.Errorf("with a late save it loses %d s", seconds)
+	}
+}

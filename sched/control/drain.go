@@ -152,10 +152,13 @@ func (a *around) lost(job *apiv1.Job, attempt *apiv1.Attempt, at sched.Time) uin
 			newest[i] = checkpoint.Point(save)
 		}
 	}
-	own := []*apiv1.Attempt{attempt}
-	lost := checkpoint.LostWork(own, newest[0], time.UnixMilli(int64(at)))
+	lost := checkpoint.LostWork([]*apiv1.Attempt{attempt}, newest[0], time.UnixMilli(int64(at)))
 	if at > a.now && newest[0].GetAttempt() == attempt.Number {
-		if every := checkpoint.LostWork(own, newest[1], newest[0].SaveTime.AsTime()); every > 0 {
+		before := attempt.StartTime
+		if newest[1].GetAttempt() == attempt.Number {
+			before = newest[1].SaveTime
+		}
+		if every := newest[0].SaveTime.AsTime().Sub(before.AsTime()); every > 0 {
 			lost %= every
 		}
 	}
