@@ -27,7 +27,7 @@ const (
 	costFactor                           = 100
 	leastSamplePause, longestSamplePause = time.Second / 2, 2 * time.Second
 	longestSearchPause                   = 10 * time.Minute
-	// firstSamplePause is for a searched attempt that has just started. Its program must be seen even if it fails within a second.
+	// firstSamplePause is for an attempt that has just started. Its program must be seen even if it fails within a second.
 	firstSamplePause = 100 * time.Millisecond
 	// foundTimeout is how long a restart waits for each answer from a found directory, which the job may not need.
 	foundTimeout = 5 * time.Second
@@ -81,10 +81,7 @@ func (b *book) startWatch(ctx context.Context, a Attempt) {
 			began := time.Now()
 			_ = b.search.sample(ctx, a) // It fails only when ctx has ended.
 			pause := min(max(costFactor*time.Since(began), leastSamplePause), longestSamplePause)
-			if a.isSearched() {
-				pause = min(pause, max(time.Since(started)/2, firstSamplePause))
-			}
-			wake.Sleep(ctx, pause)
+			wake.Sleep(ctx, min(pause, max(time.Since(started)/2, firstSamplePause)))
 		}
 	})
 }

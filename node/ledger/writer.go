@@ -28,11 +28,9 @@ func (b *book) attest(ctx context.Context, a Attempt, found []checkpoint.Found) 
 	if !a.declared() || b.search.watch == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
+	limited, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
-	if b.search.sample(ctx, a) != nil {
-		return nil
-	}
+	_ = b.search.sample(limited, a) // Without it, the earlier samples still tell.
 	evidence := map[string]apiv1.WriteEvidence{}
 	fresh := slices.DeleteFunc(slices.Clone(found), func(f checkpoint.Found) bool { return b.known[f.Path].GetManifestHash() == f.Manifest })
 	found = slices.Concat(found, listVacant(ctx, a, b.search.watch, fresh))
@@ -51,6 +49,8 @@ func listVacant(ctx context.Context, a Attempt, watch *savesearch.Watch, found [
 	if err != nil {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
+	defer cancel()
 	var vacant []checkpoint.Found
 	if who.Within(ctx, func() error { vacant = watch.ListVacant(found, a.Directories); return nil }) != nil {
 		return nil

@@ -16,7 +16,7 @@ import (
 const timeResolution = 50 * time.Millisecond
 
 // Attest returns what ties a checkpoint to the job's processes. scan has all checkpoints that were found with it, and declared the
-// job's directories. The last sample must be later than the scan.
+// job's directories.
 func (w *Watch) Attest(f checkpoint.Found, scan []checkpoint.Found, declared []string) apiv1.WriteEvidence {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -26,12 +26,13 @@ func (w *Watch) Attest(f checkpoint.Found, scan []checkpoint.Found, declared []s
 	from, to := w.timeOfWriting(f)
 	around := w.sum(from.Add(-clockSlack), to.Add(clockSlack))
 	hasWrittenEnough := covers(w.withoutChatter(around), w.share(f))
-	hasSeenAll := w.nodes == 1 && !around.isBlind && !from.Before(w.spans[0].from)
+	isSampled := !from.Before(w.spans[0].from) && around.to.After(f.Last)
+	hasSeenAll := w.nodes == 1 && !around.isBlind && isSampled
 	named := w.roleOfDirectory(f.Path, declared)
 	switch {
 	case w.wasOpenSince(f.Path, from.Add(-2*clockSlack)):
 		return apiv1.WriteEvidence_WRITE_EVIDENCE_SEEN
-	case hasSeenAll && around.bytes() < f.Bytes/unevenness:
+	case hasSeenAll && max(around.bytes(), w.sumPrograms(from, to)) < f.Bytes/unevenness:
 		return apiv1.WriteEvidence_WRITE_EVIDENCE_NONE
 	case named == output, named != 0 && (hasWrittenEnough || w.nodes == 1):
 		return apiv1.WriteEvidence_WRITE_EVIDENCE_SEEN

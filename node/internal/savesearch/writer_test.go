@@ -77,3 +77,28 @@ func TestTheLaunchOfAProgramIsNotTakenForASmallSave(t *testing.T) {
 		}
 	}
 }
+
+func TestASaveIsNotDeniedForWantOfSamples(t *testing.T) {
+	const size = 1 << 20
+	for name, c := range map[string]struct {
+		lastSample time.Duration
+		unsampled  uint64
+		want       string
+	}{
+		"the job has written nothing": {20 * time.Second, 0, "NONE"},
+		"the last sample is overdue":  {9 * time.Second, 0, "SEEN"},
+		"its step was never sampled":  {20 * time.Second, size, "SEEN"},
+	} {
+		w := NewWatch(1)
+		at := w.began.Add(10*time.Second + time.Millisecond)
+		w.ends = []span{{from: at.Add(-time.Second), to: at.Add(time.Second), byExited: c.unsampled}}
+		srun := process{isTool: true, names: findNames("/w", []string{"--name", "deep"}, nil)}
+		for after := time.Second; after <= c.lastSample; after += time.Second {
+			w.record(w.began.Add(after), map[int]process{1: srun}, false)
+		}
+		f := checkpoint.Found{Path: "/w/runs/deep/step10.pt", Bytes: size, First: at, Last: at}
+		if got := w.Attest(f, nil, []string{"/w/runs"}).String(); got != "WRITE_EVIDENCE_"+c.want {
+			t.Errorf("%s: the evidence is %s, want %s", name, got, c.want)
+		}
+	}
+}
