@@ -183,7 +183,7 @@ func (r *reader) readLineBefore(ctx context.Context, f *file, position int64) er
 	}
 	skipped := findLastLine(c.data)
 	if skipped > 0 {
-		f.scanner.NoteGap()
+		f.scanner.NoteSkippedLines()
 		err = errShared
 	}
 	f.offset = from + int64(skipped)

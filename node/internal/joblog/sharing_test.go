@@ -100,3 +100,24 @@ func TestTheCopyThatTeeMakesOfTheOutputIsNotRead(t *testing.T) {
 		t.Error("the copy is followed")
 	}
 }
+
+func TestANaNCountsAlthoughTheFirstLossesWereSkipped(t *testing.T) {
+	for _, isShared := range []bool{true, false} {
+		j := newJob(t)
+		j.cfg.TellsEveryEnd = func() bool { return true }
+		own, other, _ := j.shareOutput()
+		if isShared {
+			fmt.Fprintln(own, "step 5/40 | loss 3.4")
+		}
+		for step := 6; step < 14; step++ {
+			if fmt.Fprintf(own, "step %d/40 | loss nan\n", step); isShared {
+				train(other, 900+step, "1")
+			}
+			j.runRound(t.Context(), question{catchesUp: true})
+		}
+		hasFailed := slices.ContainsFunc(j.events, func(event string) bool { return strings.HasPrefix(event, "failed") })
+		if hasFailed != isShared {
+			t.Errorf("shared: %v; the events are %q", isShared, j.events)
+		}
+	}
+}

@@ -142,6 +142,17 @@ func (s *Scanner) NoteGap() {
 	s.hasGap, s.heading, s.bars = true, entry{}, bars{}
 }
 
+// NoteSkippedLines is NoteGap for lines that may have had the training's first losses. NaN that follow are then no longer taken for
+// those of a program that has not had a loss yet.
+func (s *Scanner) NoteSkippedLines() {
+	s.NoteGap()
+	if d := &s.divergence; s.JudgesEnds && !d.hasFiniteLoss {
+		for kind := countsIterations; kind < counterKinds; kind++ {
+			d.isFiniteBeside[kind] = true
+		}
+	}
+}
+
 // NoteCounter takes only the counter from a line that may be another run's, so that the next one can rise above it.
 func (s *Scanner) NoteCounter(line []byte) {
 	e := s.parse(strings.ToLower(string(StripColours(line))), false)
