@@ -201,3 +201,50 @@ func TestALongRunWithUnverifiedSavesIsProgress(t *testing.T) {
 		}
 	}
 }
+
+func TestASuccessorWithoutSavesIsHeldOnlyIfItStartsOver(t *testing.T) {
+	for name, c := range map[string]struct {
+		ranMs     int64
+		hasLogged bool
+		first     uint64
+		reason    string
+	}{
+		"it finds a save elsewhere":      {3600_000, true, 11, ""},
+		"it starts over":                 {3600_000, true, 1, "started over"},
+		"its start would not show":       {3600_000, false, 0, "has left no checkpoint"},
+		"the earlier job had just begun": {5_000, true, 1, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			earlier := startScript(t, level.Max)
+			if c.hasLogged {
+				earlier.logSteps(1, 2)
+			}
+			earlier.ms += c.ranMs
+			earlier.exitScript(0)
+			s := earlier.submitScript(func(spec *apiv1.JobSpec) { spec.Checkpoint.FromJobId = earlier.job })
+			if c.hasLogged {
+				s.expectHold("")
+				s.logSteps(c.first, c.first+1)
+			}
+			s.expectHold(c.reason)
+		})
+	}
+}
+
+func TestSavesThatCountSamplesAreNotComparedWithLoggedSteps(t *testing.T) {
+	for _, c := range []struct {
+		saved, first uint64
+		isWarned     bool
+	}{{81920, 21, false}, {81920, 1, true}, {20, 11, true}, {20, 21, false}} {
+		s := startScript(t, level.Max)
+		s.logSteps(1, 2)
+		s.ms += 60_000
+		s.tell(&logv1.Progressed{Step: 23, HasTrained: true})
+		s.save("/out", c.saved)
+		s.failAndBegin()
+		s.logSteps(c.first, c.first+1)
+		if warnings := warningsOf(s.attempt()); strings.Contains(warnings, "did not resume") != c.isWarned {
+			t.Errorf("with save %d and first step %d, the warnings are %q", c.saved, c.first, warnings)
+		}
+	}
+}

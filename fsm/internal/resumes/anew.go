@@ -19,13 +19,48 @@ import (
 // mayResumeUnseen reports whether a job without a resume point may start all the same. A start from the beginning must be
 // recognisable, and must find no spare to overwrite.
 func mayResumeUnseen(v *state.View, job *apiv1.Job, lastRun *apiv1.Attempt) bool {
-	if v.Level() < level.SoundResumes || !picksItsOwn(v, job) || job.Spec.Checkpoint.GetLocalDirMb() > 0 {
+	if !mayLoadUnseen(v, job) {
 		return false
 	}
 	ledger := v.Ledger(job.Id)
 	hasNumberedName := func(c *apiv1.Checkpoint) bool { return hasVanished(c) && c.Step > 0 && checkpoint.IsNumbered(c) }
 	mayBeElsewhere := slices.ContainsFunc(ledger, hasVanished) || slices.ContainsFunc(ledger, (*apiv1.Checkpoint).GetHasBackup)
 	return mayBeElsewhere && (showsStartInLog(v, lastRun) || slices.ContainsFunc(ledger, hasNumberedName))
+}
+
+// mayContinueUnseen is mayResumeUnseen for the first start of a job with --from-job. The earlier job may have moved each save before a
+// scan saw it.
+func mayContinueUnseen(v *state.View, job *apiv1.Job) bool {
+	predecessor := findPredecessor(v, job.Id)
+	isWatched := policy.Applies(job.Spec) && policy.Watches(job.Spec, policy.LostSaves)
+	if predecessor == nil || !isWatched || !mayLoadUnseen(v, job) {
+		return false
+	}
+	isInPlace := func(c *apiv1.Checkpoint) bool {
+		return c.Origin != apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_FOREIGN && !hasVanished(c)
+	}
+	hasLittleToLose := !mayHaveHadSaves(v, predecessor)
+	return !slices.ContainsFunc(v.Ledger(job.Id), isInPlace) && (hasLittleToLose || showsStartInLog(v, predecessor))
+}
+
+func mayLoadUnseen(v *state.View, job *apiv1.Job) bool {
+	return v.Level() >= level.SoundResumes && picksItsOwn(v, job) && job.Spec.Checkpoint.GetLocalDirMb() == 0
+}
+
+// findPredecessor returns the last attempt that ran of the job that --from-job names; nil if there is none, or it has left the state.
+func findPredecessor(v *state.View, job uint32) (last *apiv1.Attempt) {
+	for a := range v.Attempts(v.Job(job).Spec.Checkpoint.GetFromJobId()) {
+		if a.StartTime != nil {
+			last = a
+		}
+	}
+	return last
+}
+
+// mayHaveHadSaves is false for an ended job whose last attempt has shown no save, and which ran for too short a time to count as progress.
+func mayHaveHadSaves(v *state.View, last *apiv1.Attempt) bool {
+	ranLong := last.EndTime.GetSeconds()-findFirstStart(v, last.JobId).Unix() >= int64(v.Settings().ProgressAfterS)
+	return ranLong || last.Resume != nil || last.HasSaved
 }
 
 // hasVanished reports whether a sound save is not at its path, although Muster has not moved it. The check before a restart calls such
@@ -47,7 +82,7 @@ func JudgeFirstStep(v *state.View, a *apiv1.Attempt) string {
 	if saver == nil || a.FirstTrainingStep == 0 || !showsStartInLog(v, saver) {
 		return ""
 	}
-	for earlier := range v.Attempts(a.JobId) {
+	for earlier := range v.Attempts(saver.JobId) {
 		if earlier.FirstTrainingStep > 0 && a.FirstTrainingStep > earlier.FirstTrainingStep {
 			return ""
 		}
@@ -83,7 +118,13 @@ func findLastWithSaves(v *state.View, a *apiv1.Attempt) *apiv1.Attempt {
 		return nil
 	}
 	for {
-		if a, _, _ = sinceLastRun(v, a); a == nil || a.Resume != nil || a.HasSaved {
+		lastRun, rollback, wasReleased := sinceLastRun(v, a)
+		if isFirstRun := lastRun == nil && rollback == nil && !wasReleased; isFirstRun {
+			if predecessor := findPredecessor(v, job.Id); predecessor != nil && mayHaveHadSaves(v, predecessor) {
+				return predecessor
+			}
+		}
+		if a = lastRun; a == nil || a.Resume != nil || a.HasSaved {
 			return a
 		}
 	}

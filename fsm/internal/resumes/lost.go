@@ -37,7 +37,7 @@ func ReasonToHold(v *state.View, a *apiv1.Attempt, unfetched *apiv1.ResumePoint)
 	case a.Resume != nil || a.LocalResume != nil || mayFindItsOwn(v, job):
 	case unfetched != nil && policy.Watches(job.Spec, policy.LostSaves):
 		return describeUnfetched(v, a, unfetched)
-	case fromJob != 0 && lastRun == nil:
+	case fromJob != 0 && lastRun == nil && !mayContinueUnseen(v, job):
 		cause = fmt.Sprintf("job %d, which it continues, has left no checkpoint to resume from", fromJob)
 	case policy.Watches(job.Spec, policy.LostSaves) && hadCheckpoints(v, lastRun):
 		if mayResumeUnseen(v, job, lastRun) {

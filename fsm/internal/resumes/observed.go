@@ -20,7 +20,7 @@ func CompareReported(v *state.View, a *apiv1.Attempt, steps []uint64) *apiv1.Att
 		return nil
 	}
 	named, first := cmp.Or(a.LocalResume, a.Resume), steps[0]
-	if first+1 < named.GetStep() { // Some programs count their steps from 0, and their saves from 1.
+	if first+1 < named.GetStep() && !goesOnByOtherCounter(v, a, named, first) { // Some count steps from 0, and saves from 1.
 		return resumedEarlier("reported", first, named.Step)
 	}
 	if len(steps) < 2 || steps[1] <= first {
@@ -49,6 +49,14 @@ func CompareReported(v *state.View, a *apiv1.Attempt, steps []uint64) *apiv1.Att
 			named.Step, first)
 	}
 	return nil
+}
+
+// goesOnByOtherCounter reports whether a save's number is far beyond the steps in its writer's log, as when it counts samples, and the
+// program has begun further on than that writer.
+func goesOnByOtherCounter(v *state.View, a *apiv1.Attempt, named *apiv1.ResumePoint, first uint64) bool {
+	writer := cmp.Or(v.Attempt(a.JobId, named.Attempt), findPredecessor(v, a.JobId))
+	hasOtherCounter := named.Step/2 > max(writer.GetProgress().GetStep(), writer.GetTrainingEnd().GetLoggedStep())
+	return v.Level() >= level.SoundResumes && hasOtherCounter && writer.GetFirstTrainingStep() > 0 && first > writer.FirstTrainingStep
 }
 
 // runsOtherTraining reports whether the reported steps may be those of a training that the resume point is not for.
