@@ -1,7 +1,9 @@
 package fsm
 
 import (
+	"path"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -62,7 +64,7 @@ func (m *Machine) takeBadOutput(node uint32, line *logv1.TaskReport, bad *apiv1.
 		return
 	}
 	// A failure pattern may match what a program prints when it is stopped.
-	isLateNaN := !bad.IsFailureLine && isRequeuedUndiagnosed(&m.s.View, a)
+	isLateNaN := !bad.IsFailureLine && isRequeuedUndiagnosed(&m.s.View, a) && !sharesLog(&m.s.View, m.s.Job(a.JobId))
 	if a.State != attemptRunning && !diagnosis.IsOpen(a.Diagnosis) && !isLateNaN {
 		return
 	}
@@ -76,6 +78,23 @@ func (m *Machine) takeBadOutput(node uint32, line *logv1.TaskReport, bad *apiv1.
 		return
 	}
 	m.endForBadOutput(a, kind, bad)
+}
+
+// sharesLog reports whether another job is writing to a job's output file. Once the job's processes have closed that file, their
+// node cannot tell whose its last lines are.
+func sharesLog(v *View, job *apiv1.Job) bool {
+	name := job.Spec.StdoutPath
+	if name == "" || strings.Contains(name, "%") {
+		return false
+	}
+	for a := range v.LiveAttempts() {
+		other := v.Job(a.JobId).Spec
+		isSameFile := other.StdoutPath == name && (path.IsAbs(name) || other.WorkDir == job.Spec.WorkDir)
+		if a.JobId != job.Id && a.State == attemptRunning && isSameFile {
+			return true
+		}
+	}
+	return false
 }
 
 // endForBadOutput ends an attempt, or warns if the job's policy only allows that.

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/restarts"
 	"github.com/muster-hpc/muster/fsm/internal/silence"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/resumecheck"
 )
@@ -124,6 +125,9 @@ func (m *Machine) applyRestart(job *apiv1.Job, requested *apiv1.RequestedRestart
 // noteUnusedCheckpoint tells a job that it has started from nothing beside a checkpoint.
 func (m *Machine) noteUnusedCheckpoint(a *apiv1.Attempt, step uint64) {
 	if a.GetState() != attemptRunning || a.UnusedCheckpointStep != nil {
+		return
+	}
+	if m.s.Level() >= level.OwnSaves && ledger.IsNeighborsStep(&m.s.View, m.s.Job(a.JobId), step) {
 		return
 	}
 	a = m.changeAttempt(a, func(a *apiv1.Attempt) { a.UnusedCheckpointStep = &step })

@@ -230,3 +230,84 @@ func TestANeighborThatOnlySeesASaveDoesNotShareIt(t *testing.T) {
 		}
 	}
 }
+
+func TestWithoutEvidenceTheScriptSaysWhichSavesAreTheJobs(t *testing.T) {
+	const sweep = "for trial in a c; do train --name $trial; done"
+	for name, c := range map[string]struct {
+		script, saves, neighborsArg, neighborsDir, start string
+	}{
+		"it names its run":           {script: "train --name=a", saves: "a/step-10 b/step-20", start: "held"},
+		"it names the only run":      {script: "train --name=a", saves: "a/step-10 a/step-20", start: "a/step-20"},
+		"the neighbor's is older":    {script: "train --name 'a'", saves: "b/step-20 a/step-10", start: "a/step-10"},
+		"it names each trial":        {script: sweep, saves: "a/step-10:SEEN c/step-20", start: "c/step-20"},
+		"its twin works elsewhere":   {script: sweep, saves: "a/step-10", neighborsArg: "a", neighborsDir: "/home", start: "a/step-10"},
+		"the neighbor names it too":  {script: sweep, saves: "a/step-10", neighborsArg: "a", start: "held"},
+		"only a comment names it":    {script: "train # like b", saves: "b/step-10", start: "held"},
+		"it is a path to read":       {script: "train --teacher /out/b", saves: "b/step-10", start: "held"},
+		"the job has not written it": {script: "train --compare b", saves: "b/step-10:NONE"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startText(t, c.script, func(spec *apiv1.JobSpec) { spec.WorkDir = "/out" })
+			neighbor := runSpec()
+			neighbor.WorkDir, neighbor.Args = cmp.Or(c.neighborsDir, "/out"), []string{"/bin/train", c.neighborsArg}
+			s.start(s.submit(alice, neighbor), s.placement(1, 0, 2))
+			s.ms += 60_000
+			s.scanWithEvidence(c.saves)
+			if s.failAndBegin(); s.describeStart() != c.start {
+				t.Errorf("the job starts from %q, want %q", s.describeStart(), c.start)
+			}
+		})
+	}
+}
+
+func TestAJobIsNotAdvisedToContinueItsNeighborsRun(t *testing.T) {
+	for step, isWarned := range map[uint64]bool{40: false, 30: true} {
+		s := startScript(t, level.Max)
+		s.startNeighbor(alice, "/out")
+		s.ms += 60_000
+		seen := &logv1.CheckpointSeen{Checkpoint: s.savedNow("/out/b", 40)}
+		seen.Checkpoint.WriteEvidence = apiv1.WriteEvidence_WRITE_EVIDENCE_SEEN
+		s.report(2, s.job+1, s.m.s.Attempt(s.job+1, 1).Fence, seen)
+		s.tell(&logv1.TaskReport_UnusedCheckpointStep{UnusedCheckpointStep: step})
+		if a := s.attempt(); (a.UnusedCheckpointStep != nil) != isWarned {
+			t.Errorf("beside step %d the attempt is %s", step, text(a))
+		}
+	}
+}
+
+func TestTheLastSaveOfANeighborIsNotFoundForTheJob(t *testing.T) {
+	for ranBeside, want := range map[bool]int{true: 0, false: 1} {
+		s := startScript(t, level.Max, declareNothing)
+		if ranBeside {
+			spec := batchSpec()
+			declareNothing(spec)
+			id := s.submit(alice, spec)
+			s.start(id, s.placement(1, 0, 2))
+			s.ms += 60_000
+			s.must(alice, &logv1.CancelJobs{JobIds: []uint32{id}})
+			s.report(2, id, s.m.s.Attempt(id, 1).Fence, &logv1.AttemptReaped{})
+		} else {
+			s.exitScript(0)
+			s = s.submitScript(declareNothing)
+		}
+		if s.findSave(10); len(s.check().Ledger(s.job)) != want {
+			t.Errorf("ran beside: %v; the job has %v", ranBeside, s.check().Ledger(s.job))
+		}
+	}
+}
+
+func TestALateNaNInASharedLogRejectsNoSave(t *testing.T) {
+	for neighborsLog, step := range map[string]uint64{"log": 20, "other": 10} {
+		s := startScript(t, level.Max, func(spec *apiv1.JobSpec) { spec.StdoutPath = "log" })
+		s.save("/out", 10, 20)
+		neighbor := batchSpec()
+		neighbor.StdoutPath = neighborsLog
+		s.start(s.submit(alice, neighbor), s.placement(1, 0, 2))
+		s.requeueItself()
+		s.divergeAfter(20)
+		s.tell(&logv1.AttemptReaped{})
+		if s.begin(); s.attempt().Resume.GetStep() != step {
+			t.Errorf("beside a job that writes to %s, it resumes from %s", neighborsLog, text(s.attempt().Resume))
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -59,6 +60,10 @@ func mayHaveSaved(v *state.View, other, job *apiv1.Job, e *apiv1.Checkpoint) boo
 	for a := range v.Attempts(other.Id) {
 		wasOver := a.State == apiv1.AttemptState_ATTEMPT_STATE_ENDED && a.EndTime.GetSeconds() < saved
 		hasRun = hasRun || a.StartTime != nil && a.StartTime.Seconds <= saved && !wasOver
+		// A save just before an exit often seems later than that, because another clock dates it.
+		if !hasRun && v.Level() >= level.OwnSaves && checkpoint.MayHaveSaved(a, e) {
+			hasRun = writerOfJob(v, job).RanBeside(checkpoint.Writer{Attempts: []*apiv1.Attempt{a}})
+		}
 	}
 	switch {
 	case !hasRun || other.Status.EvaluatedJobId == job.Id:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
@@ -34,6 +35,8 @@ func findUndeclaredRival(v *state.View, job *apiv1.Job, e *apiv1.Checkpoint) uin
 	if e.WriteEvidence == apiv1.WriteEvidence_WRITE_EVIDENCE_SEEN || checkpoint.IsPrivate(job, e.Path) {
 		return 0
 	}
+	// A node that is lost or busy has not seen the program's arguments. The script has the same words.
+	isToldToSaveThere := e.WriteEvidence == apiv1.WriteEvidence_WRITE_EVIDENCE_UNSPECIFIED && hasOneNode(v, job) && namesRun(v, job, job, e)
 	for a := range v.AllAttempts() {
 		if a.JobId == job.Id || !checkpoint.MayHaveSaved(a, e) {
 			continue
@@ -41,11 +44,53 @@ func findUndeclaredRival(v *state.View, job *apiv1.Job, e *apiv1.Checkpoint) uin
 		other := v.Job(a.JobId)
 		isEvaluation := other.GetStatus().GetEvaluatedJobId() != 0
 		maySaveAnywhere := other != nil && len(other.Spec.Checkpoint.GetDirectories()) == 0 && !isEvaluation
-		if maySaveAnywhere && other.Owner.GetUid() == job.Owner.GetUid() && !checkpoint.LiesInDirectoryOf(job, other, e.Path) {
+		if !maySaveAnywhere || other.Owner.GetUid() != job.Owner.GetUid() || checkpoint.LiesInDirectoryOf(job, other, e.Path) {
+			continue
+		}
+		worksElsewhere := checkpoint.Within(e.Path, job.Spec.WorkDir) && !checkpoint.Within(e.Path, other.Spec.WorkDir)
+		if !isToldToSaveThere || !worksElsewhere && namesRun(v, other, job, e) {
 			return other.Id
 		}
 	}
 	return 0
+}
+
+// hasOneNode is false for a job that may lack evidence for every save, so that a word of its script would always decide.
+func hasOneNode(v *state.View, job *apiv1.Job) bool {
+	return len(v.Attempt(job.Id, job.Status.Attempt).GetPlacement().GetEpochs()) == 1
+}
+
+// namesRun reports whether a job's script or arguments have the name of the subdirectory in which declarer has found a checkpoint.
+// Comments do not count, and neither do paths, which often lead to another job's model.
+func namesRun(v *state.View, job, declarer *apiv1.Job, e *apiv1.Checkpoint) bool {
+	run := strings.TrimSuffix(path.Dir(e.Path), "/checkpoints")
+	if checkpoint.Within(checkpoint.DeclaredAbove(declarer, e.Path), run) {
+		return false
+	}
+	name := path.Base(run)
+	isBreak := func(r rune) bool { return strings.ContainsRune(" \t\r\n\"'=;()", r) }
+	hasName := func(line string) bool {
+		line, _, _ = strings.Cut(line, "#")
+		return strings.Contains(line, name) && slices.Contains(strings.FieldsFunc(line, isBreak), name)
+	}
+	lines := strings.Split(string(v.Blob(job.Spec.ScriptBlob).GetData()), "\n")
+	return slices.ContainsFunc(lines, hasName) || slices.ContainsFunc(job.Spec.Args, hasName)
+}
+
+// IsNeighborsStep reports whether a job's declared directories are known to hold a save of a step that is, or may be, that of a job
+// which has run beside it.
+func IsNeighborsStep(v *state.View, job *apiv1.Job, step uint64) bool {
+	isRivals := func(c *apiv1.Checkpoint) bool { return c.Step == step && c.Excluded && checkpoint.HasRival(c) }
+	isOwnThere := func(c *apiv1.Checkpoint) bool {
+		return c.Step == step && !c.Excluded && !c.Pruned && checkpoint.DeclaredAbove(job, c.Path) != ""
+	}
+	for a := range v.LiveAttempts() {
+		isNeighbor := a.JobId != job.Id && a.EndTime == nil && v.Job(a.JobId).Owner.GetUid() == job.Owner.GetUid()
+		if isNeighbor && slices.ContainsFunc(v.Ledger(a.JobId), isOwnThere) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(v.Ledger(job.Id), isRivals)
 }
 
 // findOtherRun returns a job that may have saved a checkpoint which is older than the job, if that lies apart from all checkpoints of the
