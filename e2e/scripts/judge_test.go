@@ -128,7 +128,8 @@ func holds(dir fs.FS, e entry) bool {
 }
 
 // varying matches numbers, the text that depends on timing, and what --checkpoint-dir adds to the announcement of any restart.
-var varying = regexp.MustCompile(`\d+|srun: (Job \d+ step creation|Step created).*\n|Terminated\n|; it (resumes from|requeued itself soon) .*`)
+var varying = regexp.MustCompile(`\d+|srun: (Job \d+ step creation|Step created).*\n|Terminated\n|\+ sleep 600\n` +
+	`|; it (resumes from|requeued itself soon) .*`)
 
 func readTraces(dir fs.FS) []string {
 	var traces []string

@@ -38,10 +38,16 @@ func (s *script) expect(right map[string]string, f fault, policy string) expecta
 		}
 	case "inherited-nan": // Only the weights can show what an unprotected job has saved.
 		e.isBlind = !s.has("trainer")
+		if !s.has("from-job") { // Nothing says beforehand that the program will load another job's save.
+			e.tried = f.training
+		}
 	case "torn-save": // The program is killed without a word, and only the script gets its exit code.
 		e.isBlind = ignoresCrashes || s.has("no srun")
 	case "crash": // To Muster it looks like a trial that the script does without.
 		e.isBlind = ignoresCrashes || s.has("no srun") && f.training != s.lastTraining
+		// Only a traceback is left of it, which may be the neighbour's.
+		mayExitWithZero := !s.has("set -e") || s.has("trials may fail")
+		e.isBlind = e.isBlind || s.has("no srun") && mayExitWithZero && s.neighbour != ""
 	}
 	return e
 }
@@ -49,7 +55,8 @@ func (s *script) expect(right map[string]string, f fault, policy string) expecta
 // hidesSaveAfter reports whether a NaN is followed by a training's only save, and Muster cannot know that this has diverged.
 func (s *script) hidesSaveAfter(f fault) bool {
 	isFirstSave := f.step < 10
-	if s.has("no directory") && isFirstSave { // The attempt is killed before Muster has found where it saves.
+	// The attempt is killed before Muster has found where it saves. Beside local checkpoints it does not search.
+	if s.has("no directory") && (isFirstSave || s.has("local checkpoints")) {
 		return true
 	}
 	// Without weights or a comparable step, only the times are left. A log is read every two seconds, so a save from the

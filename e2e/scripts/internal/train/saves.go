@@ -114,6 +114,9 @@ func save(s state) {
 // findHighestStep looks at every file below the working directory, hidden ones too, for the best state that a person could recover.
 func findHighestStep() (highest int) {
 	check(filepath.WalkDir(".", func(path string, _ fs.DirEntry, _ error) error {
+		if path == directoryOf("neighbour") {
+			return fs.SkipDir
+		}
 		if s, isWhole := load(path); isWhole && s.weights != nan {
 			highest = max(highest, s.step)
 		}
