@@ -56,3 +56,23 @@ func TestLostRevocationsSpareWhatWasGrantedAfterTheRestore(t *testing.T) {
 		t.Errorf("the leader would repeat %v for ever", left)
 	}
 }
+
+func TestTrustIsRequiredAgainUnlessAnAdminHasDecidedSinceTheRestore(t *testing.T) {
+	optOut := &logv1.ChangeHosts{Request: &apiv1.ChangeHostsRequest{Change: &apiv1.ChangeHostsRequest_RequireTrust{}}}
+	for _, hasDecided := range []bool{false, true} {
+		h := &twoHistories{lost: newTrustRigAt(t, level.BoundedSecrets)}
+		h.lost.must(member, optOut)
+		h.takeBackup()
+		r := h.restore()
+		if hasDecided {
+			r.must(member, optOut)
+		}
+		lost := &logv1.LostRevocations{RequireTrust: true}
+		if refusal := r.settle(&logv1.SettleRestore{Step: &logv1.SettleRestore_Revoke{Revoke: lost}}); refusal != nil {
+			t.Fatal(refusal)
+		}
+		if v := r.check(); RequiresTrust(v) == hasDecided || StillGranted(v, lost).RequireTrust {
+			t.Errorf("decided anew: %v; trust is required: %v; left to repeat: %v", hasDecided, RequiresTrust(v), StillGranted(v, lost))
+		}
+	}
+}

@@ -100,7 +100,8 @@ func (a *Agent) latestOrder(job uint32) *nodev1.DesiredAttempt {
 // and a process on a trusted node could turn them into an operator's rights, or into root's.
 func (a *Agent) checkOwnerOnTrustedNode(owner *apiv1.JobOwner) error {
 	access := a.HostAccess()
-	if !slices.Contains(access.GetTrustedHosts(), a.cfg.Spec.GetName()) || owner.GetUid() == 0 {
+	isTrusted := access.GetRequireTrust() && slices.Contains(access.TrustedHosts, a.cfg.Spec.GetName())
+	if !isTrusted || owner.GetUid() == 0 {
 		return nil
 	}
 	var known *nss.Account

@@ -24,10 +24,11 @@ func (f formerAccess) lostRevocations(restore *logv1.Restore, restored *apiv1.Ho
 	if f.revision == nil || membership.CompareRevisions(f.revision, restore.StateRevision) <= 0 {
 		return nil
 	}
-	lost := &logv1.LostRevocations{AdminUids: without(restored.GetAdminUids(), f.rules.GetAdminUids())}
-	if f.rules.GetRequireTrust() { // Otherwise the rules list neither.
-		lost.UntrustedHosts = without(restored.GetTrustedHosts(), f.rules.TrustedHosts)
-		lost.OperatorUsers = without(restored.GetOperatorUsers(), f.rules.OperatorUsers)
+	lost := &logv1.LostRevocations{
+		RequireTrust:   f.rules.GetRequireTrust() && !restored.GetRequireTrust(),
+		UntrustedHosts: without(restored.GetTrustedHosts(), f.rules.GetTrustedHosts()),
+		OperatorUsers:  without(restored.GetOperatorUsers(), f.rules.GetOperatorUsers()),
+		AdminUids:      without(restored.GetAdminUids(), f.rules.GetAdminUids()),
 	}
 	successorKeys := map[string]string{}
 	for _, host := range restored.GetRevokedHosts() {

@@ -20,7 +20,7 @@ func TestRevokedAccessStaysRevokedAfterARestore(t *testing.T) {
 	setAdmins("4001, 4002")
 	c1.Must("muster hosts trust distrusted kept; sacctmgr -iQ add account lab; sacctmgr -iQ add user olga,otto account=lab adminlevel=operator")
 	leaked := c1.Must("muster join-token create --role controller")
-	c1.Must("muster backup create lab.mbak")
+	c1.Must("muster hosts require-trust off; muster backup create lab.mbak; muster hosts require-trust on")
 
 	setAdmins("4002")
 	c1.Must("muster join-token revoke " + leaked + "; muster hosts untrust distrusted; muster hosts remove removed reimaged; " +

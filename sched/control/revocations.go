@@ -1,6 +1,8 @@
 package control
 
 import (
+	"slices"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
@@ -52,7 +54,9 @@ func (v revocationVote) result() *logv1.LostRevocations {
 		}
 		return hosts
 	}
+	requiresTrust := func(r *logv1.LostRevocations) []bool { return []bool{r.GetRequireTrust()} }
 	result := &logv1.LostRevocations{
+		RequireTrust:   slices.Contains(majorityOf(v, requiresTrust, func(bool) string { return "" }), true),
 		UntrustedHosts: majorityOf(v, (*logv1.LostRevocations).GetUntrustedHosts, func(name string) string { return name }),
 		OperatorUsers:  majorityOf(v, (*logv1.LostRevocations).GetOperatorUsers, func(string) string { return "" }),
 		AdminUids:      majorityOf(v, (*logv1.LostRevocations).GetAdminUids, func(uint32) string { return "" }),

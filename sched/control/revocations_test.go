@@ -27,3 +27,14 @@ func TestOnlyAMajorityOfTheOtherNodesRepeatsARevocation(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAMajorityOfTheNodesRequiresTrustAgain(t *testing.T) {
+	type voters = map[string]*logv1.LostRevocations
+	yes, no := &logv1.LostRevocations{RequireTrust: true}, &logv1.LostRevocations{}
+	if !(revocationVote{voters{"n1": yes, "n2": yes, "n3": no}}).result().RequireTrust {
+		t.Error("two of three nodes do not suffice")
+	}
+	if (revocationVote{voters{"n1": yes, "n2": no, "n3": nil}}).result().RequireTrust {
+		t.Error("one of three nodes suffices")
+	}
+}

@@ -37,6 +37,9 @@ func StillGranted(v *state.View, lost *logv1.LostRevocations) *logv1.LostRevocat
 	restore := records.LastRestore(v)
 	isRestored := func(revision *apiv1.Revision) bool { return revision.GetIncarnation() < restore.GetIncarnation() }
 	granted := &logv1.LostRevocations{}
+	if policy := v.Entry(access.HostPolicyKey); lost.RequireTrust && !access.RequiresTrust(v) {
+		granted.RequireTrust = policy == nil || isRestored(policy.Revision)
+	}
 	for _, host := range lost.RevokedHosts {
 		if acceptsRevokedHost(v, host, restore) {
 			granted.RevokedHosts = append(granted.RevokedHosts, host)
@@ -79,6 +82,9 @@ func acceptsRevokedHost(v *state.View, revoked *apiv1.RevokedHost, restore *logv
 // RepeatRevocations takes away what StillGranted returns.
 func RepeatRevocations(tx txn.Tx, lost *logv1.LostRevocations) {
 	lost = StillGranted(tx.View(), lost)
+	if lost.RequireTrust {
+		setRequireTrust(tx, true)
+	}
 	for _, name := range lost.UntrustedHosts {
 		host := proto.CloneOf(access.HostRecord(tx.View(), name))
 		host.Trusted = false

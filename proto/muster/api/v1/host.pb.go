@@ -1514,9 +1514,9 @@ type HostAccess struct {
 	Version uint64 `protobuf:"fixed64,1,opt,name=version,proto3" json:"version,omitempty"`
 	// As in HostPolicy.
 	RequireTrust bool `protobuf:"varint,2,opt,name=require_trust,json=requireTrust,proto3" json:"require_trust,omitempty"`
-	// Names of the trusted hosts; only with require_trust.
+	// Names of the trusted hosts; below feature level 13 only with require_trust.
 	TrustedHosts []string `protobuf:"bytes,3,rep,name=trusted_hosts,json=trustedHosts,proto3" json:"trusted_hosts,omitempty"`
-	// Login names of the users whose admin level makes them operators; only with require_trust.
+	// Login names of the users whose admin level makes them operators; below feature level 13 only with require_trust.
 	OperatorUsers []string `protobuf:"bytes,4,rep,name=operator_users,json=operatorUsers,proto3" json:"operator_users,omitempty"`
 	// Hosts with revoked certificates.
 	RevokedHosts []*RevokedHost `protobuf:"bytes,5,rep,name=revoked_hosts,json=revokedHosts,proto3" json:"revoked_hosts,omitempty"`

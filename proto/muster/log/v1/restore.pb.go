@@ -908,7 +908,9 @@ type LostRevocations struct {
 	// Login names of users who lost the admin level of an operator.
 	OperatorUsers []string `protobuf:"bytes,3,rep,name=operator_users,json=operatorUsers,proto3" json:"operator_users,omitempty"`
 	// Users who were taken out of Settings.operator_uids.
-	AdminUids     []uint32 `protobuf:"varint,4,rep,packed,name=admin_uids,json=adminUids,proto3" json:"admin_uids,omitempty"`
+	AdminUids []uint32 `protobuf:"varint,4,rep,packed,name=admin_uids,json=adminUids,proto3" json:"admin_uids,omitempty"`
+	// Every host lost the right to authenticate operators and admins without being trusted.
+	RequireTrust  bool `protobuf:"varint,5,opt,name=require_trust,json=requireTrust,proto3" json:"require_trust,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -969,6 +971,13 @@ func (x *LostRevocations) GetAdminUids() []uint32 {
 		return x.AdminUids
 	}
 	return nil
+}
+
+func (x *LostRevocations) GetRequireTrust() bool {
+	if x != nil {
+		return x.RequireTrust
+	}
+	return false
 }
 
 var File_muster_log_v1_restore_proto protoreflect.FileDescriptor
@@ -1056,13 +1065,14 @@ const file_muster_log_v1_restore_proto_rawDesc = "" +
 	"\x16known_since_first_join\x18\x05 \x01(\bR\x13knownSinceFirstJoin\x12(\n" +
 	"\x10last_node_number\x18\x06 \x01(\rR\x0elastNodeNumber\x12\x1e\n" +
 	"\vlast_job_id\x18\a \x01(\rR\tlastJobId\x12@\n" +
-	"\vrevocations\x18\b \x01(\v2\x1e.muster.log.v1.LostRevocationsR\vrevocations\"\xc1\x01\n" +
+	"\vrevocations\x18\b \x01(\v2\x1e.muster.log.v1.LostRevocationsR\vrevocations\"\xe6\x01\n" +
 	"\x0fLostRevocations\x12?\n" +
 	"\rrevoked_hosts\x18\x01 \x03(\v2\x1a.muster.api.v1.RevokedHostR\frevokedHosts\x12'\n" +
 	"\x0funtrusted_hosts\x18\x02 \x03(\tR\x0euntrustedHosts\x12%\n" +
 	"\x0eoperator_users\x18\x03 \x03(\tR\roperatorUsers\x12\x1d\n" +
 	"\n" +
-	"admin_uids\x18\x04 \x03(\rR\tadminUidsB8Z6github.com/muster-hpc/muster/proto/muster/log/v1;logv1b\x06proto3"
+	"admin_uids\x18\x04 \x03(\rR\tadminUids\x12#\n" +
+	"\rrequire_trust\x18\x05 \x01(\bR\frequireTrustB8Z6github.com/muster-hpc/muster/proto/muster/log/v1;logv1b\x06proto3"
 
 var (
 	file_muster_log_v1_restore_proto_rawDescOnce sync.Once

@@ -20,6 +20,7 @@ const maxRevokedHostsForAgents = 4096
 // cachedHostAccess is what agents are told about other hosts, with the revisions of the entries that it was made from.
 type cachedHostAccess struct {
 	madeFrom [3]state.Rev
+	level    uint32
 	admins   []uint32
 	access   *apiv1.HostAccess
 }
@@ -30,8 +31,8 @@ func (s *Service) hostAccessFor(view *fsm.View, agentVersion uint64) *apiv1.Host
 		view.EntriesChanged(state.EntryHost), view.EntriesChanged(state.EntryHostPolicy), view.EntriesChanged(state.EntryUser),
 	}
 	cached, admins := s.hostAccess.Load(), listedAdmins(view)
-	if cached == nil || cached.madeFrom != madeFrom || !slices.Equal(cached.admins, admins) {
-		cached = &cachedHostAccess{madeFrom: madeFrom, admins: admins, access: buildHostAccess(view)}
+	if cached == nil || cached.madeFrom != madeFrom || cached.level != view.Level() || !slices.Equal(cached.admins, admins) {
+		cached = &cachedHostAccess{madeFrom: madeFrom, level: view.Level(), admins: admins, access: buildHostAccess(view)}
 		s.hostAccess.Store(cached)
 	}
 	if cached.access.Version == agentVersion {
@@ -51,10 +52,12 @@ func listedAdmins(view *fsm.View) []uint32 {
 // buildHostAccess returns the lists sorted by name.
 func buildHostAccess(view *fsm.View) *apiv1.HostAccess {
 	access := &apiv1.HostAccess{RequireTrust: fsm.RequiresTrust(view), AdminUids: slices.Sorted(slices.Values(listedAdmins(view)))}
+	// Without required trust, agents only remember these rights for a restore.
+	listsRights := access.RequireTrust || view.Level() >= level.BoundedSecrets
 	var revoked []*apiv1.Host
 	for entry := range view.Entries(state.EntryHost) {
 		host := entry.GetHost()
-		if access.RequireTrust && host.Trusted {
+		if listsRights && host.Trusted {
 			access.TrustedHosts = append(access.TrustedHosts, host.Name)
 		}
 		if host.RemoveTime != nil || host.NameReused {
@@ -62,7 +65,7 @@ func buildHostAccess(view *fsm.View) *apiv1.HostAccess {
 		}
 	}
 	for entry := range view.Entries(state.EntryUser) {
-		if user := entry.GetUser(); access.RequireTrust && user.GetAdminLevel() == apiv1.AdminLevel_ADMIN_LEVEL_OPERATOR {
+		if user := entry.GetUser(); listsRights && user.GetAdminLevel() == apiv1.AdminLevel_ADMIN_LEVEL_OPERATOR {
 			access.OperatorUsers = append(access.OperatorUsers, user.Name)
 		}
 	}
