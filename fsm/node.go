@@ -156,6 +156,7 @@ func (m *Machine) replaceInstance(n *apiv1.Node, j *logv1.JoinNode) {
 		for _, a := range slices.Collect(m.s.NodeAttempts(n.Number)) {
 			m.confirmCleanup(a, n.Number)
 		}
+		m.concludeShutdown(m.s.Node(n.Number))
 	}
 	m.s.Touch(n.Number)
 	m.judge(m.compareHardware(before, m.s.Node(n.Number)))

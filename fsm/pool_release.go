@@ -230,7 +230,8 @@ func isEvictionNotice(v *View, p *apiv1.Principal, r *apiv1.UpdateNodesRequest) 
 
 // evictNode drains a node at its own request. A pool releases it once its jobs have left.
 func (m *Machine) evictNode(n *apiv1.Node, reason string) *apiv1.Node {
-	if pools.IsOff(n) {
+	keepsItsDrain := n.Drain && returnsAfterEviction(&m.s.View, n)
+	if pools.IsOff(n) || keepsItsDrain {
 		return n
 	}
 	if !isDrainedByOperator(n) {

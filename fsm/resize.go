@@ -164,8 +164,9 @@ func isOwnRestart(a *apiv1.Attempt) bool {
 	return a.Notice.GetCause() == causeResize || a.Notice.GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_REPLACEMENT
 }
 
-// canEvadeDrain reports whether an attempt has the notice of a drain, and can restart without waiting for other nodes.
+// canEvadeDrain reports whether an attempt has the notice of a drain, and can restart without waiting for other nodes. A shutdown
+// gives too short a notice to give up the other nodes for it.
 func canEvadeDrain(v *View, a *apiv1.Attempt) bool {
-	canMove := len(a.Kept) > 0 || isElastic(v.Job(a.JobId))
+	canMove := len(a.Kept) > 0 || isElastic(v.Job(a.JobId)) || keepsNodesAtShutdown(v, a)
 	return v.Level() >= level.Resizing && a.Notice.GetCause() == causeDrain && canMove
 }

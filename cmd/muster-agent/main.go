@@ -92,6 +92,8 @@ func runNodes(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 		return 0
 	}
 	log := opts.log.NewLogger(stderr)
+	ctx, stop := opts.nodes[0].outlastShutdown(ctx, log)
+	defer stop()
 	telemetry.LogErrors(log)
 	tracer, stopTracing := traces.Start(ctx, "muster-agent", opts.nodes[0].Name, log)
 	defer stopTracing()

@@ -68,7 +68,7 @@ func checkReboot(l lab) {
 	l.n1.run("systemd-run --on-active=1 --timer-property=AccuracySec=100ms systemctl reboot")
 	l.head.await("test $(wc -l </export/researcher/" + j.id + ".starts) = 2")
 	j.finish(1)
-	l.login.wantParts("muster postmortem "+j.id, "hardware")
+	l.login.wantParts("sacct -XnP --duplicates -o state -j "+j.id, "PREEMPTED")
 	l.n1.want("systemctl list-units --no-legend --state=failed 'muster*'", "")
 }
 

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
-	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
 	"github.com/muster-hpc/muster/ops/hostlayout"
@@ -50,14 +49,6 @@ func TestAFractionOfACPUIsOfferedOnlyIfItIsAll(t *testing.T) {
 	for milliCPUs, want := range map[uint64]int{100: 1, 1000: 1, 3999: 3} {
 		if got := (limits{milliCPUs: milliCPUs}).offeredCPUs(); got != want {
 			t.Errorf("%d thousandths give %d CPUs, want %d", milliCPUs, got, want)
-		}
-	}
-}
-
-func TestTheDeadlineOfADrainLiesInsideTheGracePeriod(t *testing.T) {
-	for remaining, want := range map[time.Duration]uint32{0: 1, minGracePeriod: 3, 30 * time.Second: 20, 2 * time.Minute: 85, time.Hour: 3565} {
-		if got := noticeSeconds(remaining); got != want {
-			t.Errorf("with %v left, jobs get %d s; want %d", remaining, got, want)
 		}
 	}
 }

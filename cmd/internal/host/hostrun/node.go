@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonconfig"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/eviction"
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
 	"github.com/muster-hpc/muster/ops/enroll"
 	"github.com/muster-hpc/muster/ops/procstat"
@@ -40,8 +41,8 @@ type NodeOptions struct {
 // RunNode runs a compute node until its agent exits, or until ctx has ended and the node's jobs have had their notice.
 func RunNode(ctx context.Context, host *hostctl.Host, o NodeOptions) error {
 	o.Settings.Name = cmp.Or(o.Settings.Name, os.Getenv(nodeNameVariable))
-	if o.GracePeriod < minGracePeriod {
-		return fmt.Errorf("--grace-period must be at least %v", minGracePeriod)
+	if o.GracePeriod < eviction.MinGracePeriod {
+		return fmt.Errorf("--grace-period must be at least %v", eviction.MinGracePeriod)
 	}
 	token, err := takeToken(o.TokenFile)
 	if err != nil {
@@ -65,7 +66,10 @@ func RunNode(ctx context.Context, host *hostctl.Host, o NodeOptions) error {
 		<-ctx.Done()
 		r.probes.markStopping()
 		if r.alive.Err() == nil {
-			r.evictJobs(agent, o.GracePeriod)
+			node := eviction.Node{
+				Name: r.settings.Name, Controllers: agent.Controllers, TLSDir: agent.TLSDir(), AgentAddress: agent.LocalAddress(), Log: r.log,
+			}
+			node.Evict(r.alive, "its container is being stopped", o.GracePeriod)
 		}
 		return nil
 	})
