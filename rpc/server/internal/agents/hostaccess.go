@@ -69,7 +69,7 @@ func buildHostAccess(view *fsm.View) *apiv1.HostAccess {
 			access.OperatorUsers = append(access.OperatorUsers, user.Name)
 		}
 	}
-	access.RevokedHosts = listRevokedHosts(revoked)
+	access.RevokedHosts = listRevokedHosts(revoked, func(name string) bool { return view.NodeByName(name).GetPower() != nil })
 	if encoded, _ := (proto.MarshalOptions{Deterministic: true}).Marshal(access); len(encoded) > 0 { // the names were decoded before
 		hash := fnv.New64a()
 		hash.Write(encoded)
@@ -78,8 +78,8 @@ func buildHostAccess(view *fsm.View) *apiv1.HostAccess {
 	return access
 }
 
-// listRevokedHosts keeps the most recent revocations.
-func listRevokedHosts(hosts []*apiv1.Host) []*apiv1.RevokedHost {
+// listRevokedHosts keeps the most recent revocations. A large pool revokes its machines all day, so those come last.
+func listRevokedHosts(hosts []*apiv1.Host, isInPool func(name string) bool) []*apiv1.RevokedHost {
 	lastChange := func(host *apiv1.Host) time.Time {
 		if host.RemoveTime != nil {
 			return host.RemoveTime.AsTime()
@@ -87,6 +87,15 @@ func listRevokedHosts(hosts []*apiv1.Host) []*apiv1.RevokedHost {
 		return host.JoinTime.AsTime()
 	}
 	slices.SortStableFunc(hosts, func(a, b *apiv1.Host) int { return lastChange(b).Compare(lastChange(a)) })
+	var others, ofPools []*apiv1.Host
+	for _, host := range hosts {
+		if isInPool(host.Name) {
+			ofPools = append(ofPools, host)
+		} else {
+			others = append(others, host)
+		}
+	}
+	hosts = append(others, ofPools...)
 	var list []*apiv1.RevokedHost
 	for _, host := range hosts[:min(len(hosts), maxRevokedHostsForAgents)] {
 		item := &apiv1.RevokedHost{Name: host.Name}
