@@ -98,6 +98,9 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	}
 	switch {
 	case len(words) > 0:
+		if err := submit.CheckProgram(words[0]); err != nil {
+			return nil, err
+		}
 		r.spec.CommandLine = strings.Join(words, " ")
 	case !r.options.Has("no-shell"):
 		r.words = []string{cmp.Or(s.Get("SHELL"), "/bin/sh")}

@@ -35,6 +35,11 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	if err != nil {
 		return nil, err
 	}
+	for _, piece := range pieces {
+		if err := submit.CheckProgram(piece.words[0]); err != nil {
+			return nil, err
+		}
+	}
 	words = pieces[0].words
 	r := &run{s: s, table: table, variables: map[string]string{}}
 	if err := r.enclosing(line); err != nil {

@@ -92,6 +92,9 @@ func runSpec(a *cli.App, r *request, args []string) (*apiv1.JobSpec, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := submit.CheckProgram(args[0]); err != nil {
+		return nil, cli.Usagef("%v", err)
+	}
 	spec.Kind = apiv1.JobKind_JOB_KIND_RUN
 	spec.Args = args
 	spec.Name = cmp.Or(spec.Name, filepath.Base(args[0]))
