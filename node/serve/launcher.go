@@ -70,7 +70,9 @@ func (l *launchers) gone(key stepKey, one *launcher) {
 	step, known := l.host.Step(key.job, key.attempt, key.step)
 	l.mu.Lock()
 	away, over, delivered := one.connections == 0, !known || step.Over, one.delivered
-	if away && over {
+	// The tasks may have taken the early end for the real one and succeeded. A launcher that returns for their output must learn of it.
+	awaitsLauncher := known && one.cut && !delivered
+	if away && over && !awaitsLauncher {
 		delete(l.of, key)
 	} else if away {
 		one.cut = true

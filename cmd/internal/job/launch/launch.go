@@ -223,6 +223,8 @@ type nodeReader struct {
 	contact contact
 	// atKeeper is set while the node is called at its lease keeper's address.
 	atKeeper atomic.Bool
+	// unanswered begins the piece of stdin that the feeder is offering to the node; nil if there is none.
+	unanswered atomic.Pointer[inputByte]
 }
 
 // address is where the node is called now.
@@ -311,6 +313,9 @@ func (a *attachment) run(parent context.Context) (Outcome, error) {
 				return a.outcome(), err
 			}
 		}
+	}
+	if a.options.Launcher {
+		a.askIfInputWasCut(ctx)
 	}
 	a.printer.flush()
 	if err := a.printer.err(); err != nil {

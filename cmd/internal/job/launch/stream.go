@@ -196,19 +196,46 @@ func (a *attachment) feed(ctx context.Context) {
 
 // input gives one piece to one node, again and again until it is taken, refused, or the attachment ends.
 func (a *attachment) input(ctx context.Context, node *nodeReader, offset uint64, data []byte, end bool) {
+	if len(data) > 0 {
+		node.unanswered.Store(&inputByte{offset, data[0]})
+	}
 	for pause := retryFirst; ctx.Err() == nil; pause = min(2*pause, retryMost) {
-		_, err := a.cluster.Node(node.address()).WriteInput(ctx, &nodev1.WriteInputRequest{
-			JobId: a.options.Job, Attempt: a.options.Attempt, StepId: a.options.Step, Offset: offset, Data: data, End: end,
-		})
-		if connect.CodeOf(err) == connect.CodeDataLoss {
-			if !a.inputCut.Swap(true) {
-				a.printer.message("error: %s", rpc.Sentence(err))
-			}
+		if a.offerInput(ctx, node, offset, data, end) {
+			node.unanswered.Store(nil)
 			return
-		}
-		if err == nil || refused(err) || connect.CodeOf(err) == connect.CodeFailedPrecondition {
-			return // taken, or its tasks have ended
 		}
 		sleep(ctx, pause)
 	}
+}
+
+// offerInput reports whether the node has answered for good: the piece is taken or refused, or its tasks have ended.
+func (a *attachment) offerInput(ctx context.Context, node *nodeReader, offset uint64, data []byte, end bool) bool {
+	_, err := a.cluster.Node(node.address()).WriteInput(ctx, &nodev1.WriteInputRequest{
+		JobId: a.options.Job, Attempt: a.options.Attempt, StepId: a.options.Step, Offset: offset, Data: data, End: end,
+	})
+	isCut := connect.CodeOf(err) == connect.CodeDataLoss
+	if isCut && !a.inputCut.Swap(true) {
+		a.printer.message("error: %s", rpc.Sentence(err))
+	}
+	return err == nil || isCut || refused(err) || connect.CodeOf(err) == connect.CodeFailedPrecondition
+}
+
+// inputByte is one byte of stdin, and its position.
+type inputByte struct {
+	offset uint64
+	value  byte
+}
+
+// askIfInputWasCut offers the start of each unanswered piece once more, when the tasks have ended. After an outage their exits can
+// arrive before the feeder's next try, and tasks that got only a part of their input may have succeeded.
+func (a *attachment) askIfInputWasCut(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, drainAfterEnd)
+	defer cancel()
+	var group sync.WaitGroup
+	for _, node := range a.nodes {
+		if first := node.unanswered.Load(); first != nil && len(node.exits) > 0 {
+			group.Go(func() { a.offerInput(ctx, node, first.offset, []byte{first.value}, false) })
+		}
+	}
+	group.Wait()
 }
