@@ -16,7 +16,8 @@ func (r *reporter) reportEnd(ctx context.Context, sources []*file, step uint32, 
 		if !isScript && f.step() != step && !f.isForAllSteps {
 			continue
 		}
-		if extent, hasTrained := f.scanner.TakeExtent(); hasTrained {
+		isQuote := f.isScripts() && f.scanner.IsInDoubt() && len(r.trainingSteps) > 0 // An srun has trained before it.
+		if extent, hasTrained := f.scanner.TakeExtent(); hasTrained && !isQuote {
 			extents = append(extents, extent)
 		}
 		isRead = isRead && f.failures == 0 && !f.sharing.isOn()

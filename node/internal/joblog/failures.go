@@ -85,6 +85,7 @@ func (r *reporter) beginStep(sources []*file, step uint32) {
 		}
 		if f.isScripts() && f.scanner.DismissBurst() {
 			f.errorsFrom = f.beforeTraining
+			f.scanner.EndPassage()
 		}
 	}
 }

@@ -186,6 +186,11 @@ func (s *fileSet) takeFindings(result searchResult) {
 	}
 }
 
+// awaitsScriptsWriters reports whether the script's output stays unread until a search has found who writes it.
+func (s *fileSet) awaitsScriptsWriters() bool {
+	return slices.ContainsFunc(s.all, func(f *file) bool { return f.isScripts() && f.MayBeShared && !f.sharing.wasSearched })
+}
+
 // findByName returns the named file that a finding is, although it has not been opened yet; otherwise nil.
 func (s *fileSet) findByName(n *finding) *file {
 	for _, f := range s.all {

@@ -43,6 +43,8 @@ type Config struct {
 	IsFirstNode    bool
 	// IsRestart is set if the attempt's first steps may be compared with those of a checkpoint or of an earlier attempt.
 	IsRestart bool
+	// ResumeStep is that of the attempt's checkpoint; 0 if it has none.
+	ResumeStep uint64
 	// HadProgress is set if an earlier agent has seen progress, perhaps too far back in the output to be read again.
 	HadProgress bool
 
@@ -264,7 +266,9 @@ func (f *Follower) runRound(ctx context.Context, q question) {
 	beats, nanLines, running := f.beats, f.nanLines, slices.Collect(maps.Keys(f.steps))
 	f.beats = nil
 	f.mu.Unlock()
-	if isAwaited := q.read != nil; readsFiles && f.cfg.Processes != nil && !isAwaited {
+	// A step waits for a search only if it would otherwise begin before the script's lines so far were read.
+	maySearch := q.read == nil || q.begins != nil && f.files.awaitsScriptsWriters()
+	if readsFiles && f.cfg.Processes != nil && maySearch {
 		f.files.takeFindings(f.search.run(ctx, f.reader.user, f.cfg.Processes))
 	}
 	sources := append([]*file{f.files.heartbeats}, f.files.all...)
@@ -281,6 +285,9 @@ func (f *Follower) runRound(ctx context.Context, q question) {
 	}
 	if ctx.Err() != nil {
 		return
+	}
+	if q.isLast && judgesEnds {
+		dismissLogsUpTo(f.cfg.ResumeStep, f.files.all)
 	}
 	if q.hasSucceeded {
 		deferNaNOfBursts(f.files.all)

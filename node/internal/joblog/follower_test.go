@@ -148,7 +148,7 @@ func TestOneNaNFailsOnlyAProgramThatEndsWithIt(t *testing.T) {
 		j.expect("")
 		train(out, 5, "1")
 		train(out, 6, "nan")
-		j.expect("KIND_LIKELY_DIVERGED, first 5, first 6, step 6")
+		j.expect("first 5, first 6, step 6, KIND_LIKELY_DIVERGED")
 		want := "failed after 5"
 		if heals {
 			train(out, 7, "1")

@@ -25,6 +25,16 @@ func dismissOlderLogs(all []reading, files []*file) {
 	}
 }
 
+// dismissLogsUpTo is for a restart that has ended. A burst that gets no further than its checkpoint was not its training.
+func dismissLogsUpTo(resumeStep uint64, files []*file) {
+	for _, f := range files {
+		if step := f.scanner.Good().Step; f.isScripts() && f.scanner.IsInDoubt() && 0 < step && step <= resumeStep {
+			f.scanner.DismissBurst()
+			f.scanner.TakeExtent()
+		}
+	}
+}
+
 // deferNaNOfBursts is for a script that has succeeded. The controllers judge its training's end after its last saves, whose
 // finite weights show that a NaN was an older log's.
 func deferNaNOfBursts(files []*file) {

@@ -201,3 +201,15 @@ func TestOnlyAStepWhoseOwnOutputShowsATrainingHasTrained(t *testing.T) {
 		t.Error("the script's training has not finished at its total")
 	}
 }
+
+func TestARestartWithNothingLeftToTrainDoesNotFailOfAnOlderLog(t *testing.T) {
+	for resumeStep, want := range map[uint64]string{40: "", 4: "failed after 5"} {
+		j, script := newRestart(t)
+		j.cfg.TellsEveryEnd, j.cfg.ResumeStep = func() bool { return true }, resumeStep
+		train(script, 5, "1")
+		diverge(script, 6)
+		j.expectFailure("")
+		j.ended = append(j.ended, environ.BatchStep)
+		j.expectOnly(question{catchesUp: true, isLast: true}, want)
+	}
+}

@@ -71,9 +71,6 @@ func (r *reporter) reportRound(ctx context.Context, sources []*file, hasOutput, 
 	if hasFailed := r.reportFailures(ctx, all); hasFailed {
 		warning = ""
 	}
-	if warning != "" {
-		r.warn(ctx, apiv1.AttemptWarning_KIND_LIKELY_DIVERGED, warning)
-	}
 	if r.cfg.IsFirstNode && slices.ContainsFunc(files, func(f *file) bool { return f.hasNamedFormat }) {
 		r.isMute = false
 	}
@@ -87,6 +84,9 @@ func (r *reporter) reportRound(ctx context.Context, sources []*file, hasOutput, 
 		r.reportProgress(stepped)
 	case hasOutput && r.cfg.IsSilenceFatal && isTimed:
 		r.cfg.Progressed(r.last.Step, r.last.Loss)
+	}
+	if warning != "" { // The controllers judge it by the losses before it.
+		r.warn(ctx, apiv1.AttemptWarning_KIND_LIKELY_DIVERGED, warning)
 	}
 }
 

@@ -72,7 +72,7 @@ func TestWhatOthersAppendDoesNotCount(t *testing.T) {
 	t.Log("another training is noticed between the job's lines, and after them")
 	train(other, 5, "nan")
 	train(own, 6, "1")
-	j.expect("KIND_LIKELY_DIVERGED, first 6, step 6")
+	j.expect("first 6, step 6, KIND_LIKELY_DIVERGED")
 	train(other, 901, "1")
 	j.expect("")
 	train(other, 902, "nan")

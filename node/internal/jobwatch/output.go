@@ -218,12 +218,14 @@ func (w *Watcher) startFollower(ctx context.Context, name string, latest func() 
 		TellsEveryEnd: func() bool { return latest().GetFeatureLevel() >= finishedRunsLevel && policy.Applies(job.GetSpec()) },
 		Warn: func(ctx context.Context, warning *apiv1.AttemptWarning) {
 			if readsEverywhere(order) {
+				w.progress.Flush(ctx, name)
 				w.report(ctx, order, &logv1.TaskReport{Event: &logv1.TaskReport_Warning{Warning: warning}})
 			}
 		},
 		IsSilenceFatal: !readsEverywhere(order) || hang.GetTimeoutS() == 0 && !hang.GetNeedsTwoSignals(),
 		IsFirstNode:    order.GetNodeIndex() == 0,
 		IsRestart:      order.GetFence().GetAttempt() > 1 || job.GetSpec().GetCheckpoint().GetFromJobId() != 0 || order.GetResume() != nil,
+		ResumeStep:     order.GetResume().GetStep(),
 		HadProgress:    order.GetProgress().GetStep() > 0,
 	}
 	if readsEverywhere(order) {
