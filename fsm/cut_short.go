@@ -187,10 +187,15 @@ func describeIntent(v *View, a *apiv1.Attempt, c *diagnosis.Case) {
 	result := resultOfScript(v, a)
 	wasStopped := v.LastStep(a.JobId, a.Number).GetEndOrderTime() != nil // srun --wait ends a server so.
 	wasKilled := result.signal != 0 || result.code >= firstCodeOfSignal && !wasStopped
-	isRepeatedVerdict := result == resultOfScript(v, before) && !wasKilled
-	// The steps of an older log that the script prints count as progress, but leave no end of a training.
-	hasOnlyQuoted := a.TrainingEnd == nil && !a.HasSaved && trainings.Failed(v, a) == nil
-	c.FailsAfterTraining = isRepeatedVerdict && trainings.HasFinished(v, before) && (hasOnlyQuoted || trainings.HasFinished(v, a))
+	if result != resultOfScript(v, before) || wasKilled {
+		return
+	}
+	hasFailedTrial := trainings.Failed(v, a) != nil || trainings.FindHiddenCrash(v, a) != nil || trainings.HasDroppedTrial(v, a)
+	c.RepeatsFailedTrial = hasFailedTrial && a.BadOutput == nil && trainings.HasOnlyHopelessTrials(v, a, before)
+	c.FailsAfterTraining = trainings.HasFinished(v, before) && trainings.HasFinished(v, a)
+	if silent := trainings.FindSilentEnd(v, a); silent != nil && result == resultOfScript(v, silent) {
+		c.MayFailAfterTraining, c.Older = true, nil // It failed so before it had loaded its newest save.
+	}
 }
 
 func resultOfScript(v *View, a *apiv1.Attempt) (e exit) {

@@ -199,6 +199,22 @@ func TestAnUncaughtErrorOfTheLastTrainingIsACrash(t *testing.T) {
 	thenRaise := func(step, total uint64, rule string) func(*scriptRun) {
 		return func(s *scriptRun) { crashAt(s, step, total); s.begin(); s.exitAfterError(rule, 0) }
 	}
+	thenCrashAtStart := func(line string) func(*scriptRun) {
+		return func(s *scriptRun) {
+			s.train("python t.py --name pre", 0, "/out", 20)
+			s.raiseIn(s.srun(line), "EXCEPTION", 1)
+			s.exitScript(0)
+		}
+	}
+	crashBefore := func(line string) func(*scriptRun) {
+		return func(s *scriptRun) {
+			first := s.srun(firstStage)
+			s.logSteps(14)
+			s.exit(first, 1)
+			s.train(line, 0, "/out", 20)
+			s.exitScript(0)
+		}
+	}
 	expectOutcomes(t, map[string]scriptCase{
 		"behind tee":                  {func(s *scriptRun) { crashAt(s, 25, 40) }, "PENDING"},
 		"without a total":             {func(s *scriptRun) { crashAt(s, 25, 0) }, "PENDING"},
@@ -231,7 +247,16 @@ func TestAnUncaughtErrorOfTheLastTrainingIsACrash(t *testing.T) {
 			s.exit(s.srun("convert"), 0)
 			s.exitScript(0)
 		}, "COMPLETED"},
-		"of a plot after the srun": {func(s *scriptRun) { s.train("train", 0, "/out", 20); s.exitAfterError("BUG", 0) }, "COMPLETED"},
+		"of a later stage, at its start": {thenCrashAtStart("python t.py --name sft"), "PENDING"},
+		"of another program":             {thenCrashAtStart("python plot.py"), "COMPLETED"},
+		"of a probe of the program": {func(s *scriptRun) {
+			s.raiseIn(s.srun("python t.py --batch 64"), "GPU_MEMORY", 1)
+			s.train("python t.py --batch 32", 0, "/out", 20)
+			s.exitScript(0)
+		}, "COMPLETED"},
+		"of a stage whose saves are not known": {crashBefore(secondStage), "PENDING"},
+		"that a retry makes up for":            {crashBefore(firstStage + " --batch 8"), "COMPLETED"},
+		"of a plot after the srun":             {func(s *scriptRun) { s.train("train", 0, "/out", 20); s.exitAfterError("BUG", 0) }, "COMPLETED"},
 		"of an upload that may fail": {func(s *scriptRun) {
 			s.save("/out", 20)
 			s.endAt(20, 0)
@@ -250,6 +275,15 @@ func TestAJobDoesNotCompleteOnABadEnd(t *testing.T) {
 		s.saveAs("/out/step-40", 40, apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL)
 		s.exitScript(0)
 	}
+	thenRestart := func(play func(*scriptRun)) func(*scriptRun) {
+		return func(s *scriptRun) {
+			s.logSteps(1, 2)
+			s.divergeAfter(37)
+			s.failAndBegin()
+			play(s)
+			s.exitScript(0)
+		}
+	}
 	divergeTwice := func(line string, others ...string) func(*scriptRun) {
 		return func(s *scriptRun) {
 			for i, other := range others {
@@ -266,25 +300,36 @@ func TestAJobDoesNotCompleteOnABadEnd(t *testing.T) {
 		}
 	}
 	expectOutcomes(t, map[string]scriptCase{
-		"its log ends in NaN":           {func(s *scriptRun) { endInNaN(s, 10) }, "PENDING"},
-		"its last step overflows":       {func(s *scriptRun) { endInNaN(s, 1) }, "COMPLETED"},
-		"only a mean in its log is NaN": {func(s *scriptRun) { s.saveWeights(finiteWeights, 40); endInNaN(s, 10) }, "COMPLETED"},
-		"its last save is torn":         {func(s *scriptRun) { s.save("/out", 30); endTorn(s) }, "PENDING"},
-		"every save looks torn":         {endTorn, "COMPLETED"},
-		"its last save is always so":    {func(s *scriptRun) { s.save("/out", 30); endTorn(s); s.begin(); endTorn(s) }, "COMPLETED"},
-		"a stage always diverges":       {divergeTwice("t.py --name pretrain"), "PENDING"},
-		"a trial always diverges":       {divergeTwice("t.py --name mid", "t.py --name low"), "COMPLETED"},
+		"its log ends in NaN":            {func(s *scriptRun) { endInNaN(s, 10) }, "PENDING"},
+		"its last step overflows":        {func(s *scriptRun) { endInNaN(s, 1) }, "COMPLETED"},
+		"only a mean in its log is NaN":  {func(s *scriptRun) { s.saveWeights(finiteWeights, 40); endInNaN(s, 10) }, "COMPLETED"},
+		"a restart repeats no step":      {thenRestart(func(*scriptRun) {}), "HELD"},
+		"a restart repeats the steps":    {thenRestart(func(s *scriptRun) { s.logSteps(31, 32) }), "COMPLETED"},
+		"a person releases that restart": {thenRestart(func(s *scriptRun) { s.exitScript(0); s.releaseAndBegin() }), "COMPLETED"},
+		"its last save is torn":          {func(s *scriptRun) { s.save("/out", 30); endTorn(s) }, "PENDING"},
+		"every save looks torn":          {endTorn, "COMPLETED"},
+		"its last save is always so":     {func(s *scriptRun) { s.save("/out", 30); endTorn(s); s.begin(); endTorn(s) }, "COMPLETED"},
+		"a stage always diverges":        {divergeTwice("t.py --name pretrain"), "PENDING"},
+		"a trial always diverges":        {divergeTwice("t.py --name mid", "t.py --name low"), "COMPLETED"},
 	})
 }
 
-// repeat plays attempts until the job has ended, is held or pauses for an outage. It returns that, with the number of attempts.
+// repeat plays attempts until the job has ended or is held. It returns that, with the number of attempts unless the job has
+// waited for the end of an outage.
 func (s *scriptRun) repeat(play func(s *scriptRun, isFirst bool)) string {
+	hasPaused, stepBack := false, ""
 	for attempt := 1; attempt < 20; attempt++ {
-		if play(s, attempt == 1); s.status(s.job).Streak.GetPauses() > 0 {
-			return "OUTAGE"
+		if play(s, attempt == 1); len(s.listSkipped()) > 0 {
+			stepBack = ", with a step back"
 		}
-		if s.outcome() != "PENDING" {
+		switch {
+		case s.outcome() != "PENDING" && hasPaused:
+			return "OUTAGE, then " + s.outcome() + stepBack
+		case s.outcome() != "PENDING":
 			return fmt.Sprint(s.outcome(), " ", attempt)
+		case s.status(s.job).Streak.GetPauses() > 0:
+			hasPaused = true
+			s.ms += 3 * 3_600_000
 		}
 		s.begin()
 	}
@@ -333,7 +378,7 @@ func TestAFailureByDesignEndsAsWithRequeueAndARepeatedCrashIsHeld(t *testing.T) 
 		"a trial":                      {play: playTrainings(0, low, mid, high), want: "COMPLETED 2"},
 		"a trial that all name":        {play: playTrainings(0, low+" --plot high", mid+" --plot high", high+" --plot high"), want: "COMPLETED 2"},
 		"one of two learning rates":    {play: playTrainings(0, "t.py --lr 1e-3", "t.py --lr 3e-3"), want: "COMPLETED 2"},
-		"a trial that ends its script": {play: playTrainings(1, low, mid, high), want: "FAILED 5"},
+		"a trial that ends its script": {play: playTrainings(1, low, mid, high), want: "FAILED 2"},
 		"a trial or a stage":           {play: playTrainings(0, low, high), want: "FAILED 5"},
 		"the only training":            {play: playTrainings(0, high), want: "HELD 5"},
 		"a numbered stage":             {play: playTrainings(0, "t.py stage1.yaml", "t.py stage2.yaml", "t.py stage3.yaml"), want: "HELD 5"},
@@ -380,18 +425,31 @@ func TestAFailureByDesignEndsAsWithRequeueAndARepeatedCrashIsHeld(t *testing.T) 
 			}
 			silently(s)
 		}},
+		"a gate after an unknown log": {want: "OUTAGE, then FAILED", play: func(s *scriptRun, isFirst bool) {
+			if isFirst {
+				s.save("/out", 10, 20)
+			}
+			silently(s)
+		}},
+		"a silent crash between saves": {want: "OUTAGE, then HELD, with a step back", play: func(s *scriptRun, isFirst bool) {
+			if isFirst {
+				s.save("/out", 10, 20)
+				s.endAt(25, 0)
+			}
+			silently(s)
+		}},
 		"a gate after the total":            {play: afterSave(20, silently), want: "FAILED 2"},
 		"an assertion after it":             {play: afterSave(20, raising("EXCEPTION")), want: "FAILED 2"},
-		"an upload in an outage":            {play: afterSave(20, raising("SERVICE")), want: "OUTAGE"},
-		"a silent outage":                   {play: afterSave(40, silently), want: "OUTAGE"},
-		"a file that is away":               {play: afterSave(40, raising("MISSING_FILE")), want: "OUTAGE"},
+		"an upload in an outage":            {play: afterSave(20, raising("SERVICE")), want: "OUTAGE, then HELD"},
+		"a gate after an early stop":        {play: afterSave(40, silently), want: "OUTAGE, then FAILED"},
+		"a file that is away":               {play: afterSave(40, raising("MISSING_FILE")), want: "OUTAGE, then HELD"},
 		"a KeyError after a save":           {play: afterSave(40, raising("BUG")), want: "HELD 5"},
 		"any exception after a save":        {play: afterSave(40, raising("EXCEPTION")), want: "HELD 5"},
 		"a gate of its own":                 {play: func(s *scriptRun, _ bool) { silently(s) }, change: savesNothing, want: "FAILED 4"},
 		"a script with a typo":              {play: func(s *scriptRun, _ bool) { s.exitAfterError("USAGE", 1) }, change: savesNothing, want: "HELD 2"},
 		"a gate that raises":                {play: func(s *scriptRun, _ bool) { s.exitAfterError("EXCEPTION", 1) }, change: savesNothing, want: "FAILED 2"},
 		"a gate without a total":            {play: afterSave(0, silently), want: "FAILED 2"},
-		"a kill at a save and at each load": {play: afterSave(0, func(s *scriptRun) { s.exitScript(137) }), want: "OUTAGE"},
+		"a kill at a save and at each load": {play: afterSave(0, func(s *scriptRun) { s.exitScript(137) }), want: "OUTAGE, then HELD"},
 		"a training that never starts":      {play: func(s *scriptRun, _ bool) { silently(s) }, want: "HELD 4"},
 		"an owner who wants the hold": {
 			play: func(s *scriptRun, _ bool) { silently(s) }, want: "HELD 2",
@@ -409,5 +467,46 @@ func TestAFailureByDesignEndsAsWithRequeueAndARepeatedCrashIsHeld(t *testing.T) 
 				t.Errorf("got %s, want %s:\n%s", got, c.want, text(s.attempt()))
 			}
 		})
+	}
+}
+
+func TestTheScriptsLoopShowsATrialBeforeAnyOtherHasRun(t *testing.T) {
+	const sweep = "#!/bin/bash\nset -e\nfor lr in 1e-3 3e-4; do srun t.py --lr $lr; done\n"
+	const stages = "#!/bin/bash\nset -e\nfor stage in pretrain sft; do srun t.py $stage; done\n"
+	crashFirst := func(line, dir string) func(*scriptRun, bool) {
+		return func(s *scriptRun, isFirst bool) {
+			step := s.srun(line)
+			if isFirst {
+				s.save(dir, 10, 20)
+			}
+			s.logSteps(25)
+			s.raiseIn(step, "GPU_MEMORY", 1)
+			s.exitScript(1)
+		}
+	}
+	for name, c := range map[string]struct {
+		text string
+		play func(*scriptRun, bool)
+		want string
+	}{
+		"the first trial":             {sweep, crashFirst("t.py --lr 1e-3", "/out/lr1e-3"), "FAILED 2"},
+		"a training outside the loop": {sweep, crashFirst("t.py --lr 5", "/out/lr5"), "HELD 5"},
+		"slices in one directory":     {sweep, crashFirst("t.py --lr 1e-3", "/out"), "HELD 5"},
+		"a loop over stages":          {stages, crashFirst("t.py pretrain", "/out/pretrain"), "HELD 5"},
+		"a gate after a trial that diverges": {text: sweep, want: "FAILED 3", play: func(s *scriptRun, isFirst bool) {
+			step := s.srun("t.py --lr 1e-3")
+			s.divergeAfter(25)
+			if isFirst {
+				s.exitScript(137)
+				return
+			}
+			s.exit(step, 137)
+			s.exit(s.srun("t.py --lr 3e-4"), 0)
+			s.exitScript(1)
+		}},
+	} {
+		if got := startText(t, c.text).repeat(c.play); got != c.want {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
 	}
 }

@@ -162,13 +162,19 @@ func (m *Machine) doubtLosses(a *apiv1.Attempt, e ending) (*apiv1.Attempt, endin
 	if e.class != apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED {
 		return a, e
 	}
-	bad := resumes.JudgeOnlyNaN(&m.s.View, a)
+	bad, kind := resumes.JudgeOnlyNaN(&m.s.View, a), policy.NaNLoss
+	if bad == nil {
+		bad, kind = resumes.JudgeIdleRestart(&m.s.View, a), policy.LoadedBadSave
+	}
 	if bad == nil {
 		return a, e
 	}
-	a, mayFail := permit.Action(m.tx(), a, policy.NaNLoss, bad.Message)
+	a, mayFail := permit.Action(m.tx(), a, kind, bad.Message)
 	if !mayFail {
 		return a, e
+	}
+	if kind == policy.LoadedBadSave { // The diagnosis goes by this warning.
+		a = m.warn(a, apiv1.AttemptWarning_KIND_RESUMED_LATER, bad.Message)
 	}
 	e.class, e.sentence, e.exit = classUserCode, bad.Message, exit{code: 1}
 	return m.changeAttempt(m.blameLoadedSave(a, bad), func(a *apiv1.Attempt) { a.BadOutput = bad }), e

@@ -46,6 +46,7 @@ func (s *scriptRun) changePolicy(caller *apiv1.Principal, change *apiv1.PolicyCh
 // failStarts has a job that has saved fail at its next starts, until it is held or isDone.
 func (s *scriptRun) failStarts(isDone func() bool) bool {
 	s.save("/out", 10, 20)
+	s.endAt(25, 0)
 	for range 12 {
 		if s.exitScript(1); isDone() || s.isHeld() {
 			break

@@ -138,7 +138,9 @@ func TestAFinishedStageIsNotRolledBackForATornSaveOfTheNext(t *testing.T) {
 		s.failAndBegin()
 		hasGoneBack := false
 		s.repeat(func(s *scriptRun, _ bool) {
-			s.exitAfterError("EXCEPTION", 1)
+			e := s.raised("EXCEPTION")
+			e.EndsOutput = true
+			s.endScript(&logv1.StepEnded{FirstError: e}, 1)
 			hasGoneBack = hasGoneBack || len(s.listSkipped()) > 0
 		})
 		if hasGoneBack != goesBack {

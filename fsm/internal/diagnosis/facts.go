@@ -66,7 +66,10 @@ type Case struct {
 	// IsNoTraining is set for a job that has never trained, and declares no directory for saves.
 	IsNoTraining bool
 	// FailsAfterTraining is set if its training has finished, and the attempt before has then failed in the same way.
-	FailsAfterTraining bool
+	// MayFailAfterTraining is set if nothing shows whether that training has finished.
+	FailsAfterTraining, MayFailAfterTraining bool
+	// RepeatsFailedTrial is set if only trials of a sweep have crashed, and the attempt before has failed in the same way.
+	RepeatsFailedTrial bool
 	// Permit records a finding, and reports whether the policy acts on it. If it is nil, nothing is recorded.
 	Permit func(kind apiv1.FindingKind, evidence string) bool
 	// TaskExitCode is that of the task that failed first, and JobExitCode that of the script. 0 is none.

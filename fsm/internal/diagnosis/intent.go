@@ -33,7 +33,7 @@ func (q *inquiry) hasOwnError() bool {
 func (q *inquiry) mayFailByDesign() bool {
 	hasTypo := q.Error.GetName() == "BUG" || q.Error.GetName() == "USAGE"
 	mayBeGate := q.IsNoTraining && q.mayBeVerdict() && !hasTypo
-	return (q.IsOneOfMany || mayBeGate) && q.mayEndInsteadOfHold()
+	return (q.IsOneOfMany || q.MayFailAfterTraining || mayBeGate) && q.mayEndInsteadOfHold()
 }
 
 // mayBeVerdict reports whether the program has no error, or one that points to nothing outside the program.
@@ -53,18 +53,21 @@ func (q *inquiry) mayEndInsteadOfHold() bool {
 	return isOfProgram && !q.hasServiceError() && q.isAutoResumed() && !hasOwnRule && !hasOwnLimit
 }
 
-// failsAsGate reports whether the script has failed twice in the same way after its training had finished.
+// failsAsGate reports whether the script has failed twice in the same way, with nothing left to train.
 func (q *inquiry) failsAsGate() bool {
-	return q.FailsAfterTraining && q.Progress != Saved && q.mayBeVerdict() && q.mayEndInsteadOfHold()
+	return (q.FailsAfterTraining || q.RepeatsFailedTrial) && q.Progress != Saved && q.mayBeVerdict() && q.mayEndInsteadOfHold()
 }
 
 func (q *inquiry) stopAtGate() {
 	q.Action, q.ActionMessage = fail, "it is not restarted, because it has failed twice in the same way after its training had finished"
+	if !q.FailsAfterTraining {
+		q.ActionMessage = "it is not restarted, because a trial of its sweep has failed twice in the same way"
+	}
 }
 
 // IsFailureByDesign reports whether the diagnosis of a case may have failed the job in place of a hold.
 func IsFailureByDesign(c Case, d *apiv1.Diagnosis) bool {
-	return d.Action == fail && (c.IsOneOfMany || c.IsNoTraining || c.FailsAfterTraining)
+	return d.Action == fail && (c.IsOneOfMany || c.IsNoTraining || c.FailsAfterTraining || c.MayFailAfterTraining || c.RepeatsFailedTrial)
 }
 
 // HasSavedFurther reports whether an attempt that has ended has saved a checkpoint that is further in training.

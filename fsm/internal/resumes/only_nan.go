@@ -39,7 +39,7 @@ func FindLoaded(a *apiv1.Attempt) *apiv1.ResumePoint {
 // pointsToSave reports whether the save from which an attempt has started is the likely cause of its NaN.
 func pointsToSave(v *state.View, a *apiv1.Attempt) bool {
 	writer := v.Attempt(a.JobId, a.Resume.GetAttempt())
-	if mayAlwaysPrintNaN := writer != nil && !slices.ContainsFunc(writer.Samples, hasLoss); mayAlwaysPrintNaN || hasDroppedTrial(v, a) {
+	if mayAlwaysPrintNaN := writer != nil && !slices.ContainsFunc(writer.Samples, hasLoss); mayAlwaysPrintNaN || trainings.HasDroppedTrial(v, a) {
 		return false
 	}
 	if bad := writer.GetBadOutput(); bad != nil && !bad.IsFailureLine { // The save was too close to that divergence to tell.
@@ -51,4 +51,18 @@ func pointsToSave(v *state.View, a *apiv1.Attempt) bool {
 	}
 	// A sweep may only have come to its one bad trial again.
 	return from > 0 && a.FirstTrainingStep > from && !trainings.MayRunSeveral(v, a.JobId)
+}
+
+// JudgeIdleRestart is for an attempt that has succeeded. It returns a failure if the job's last training has diverged, and this
+// attempt has not repeated it; otherwise nil. Its program has then loaded a later save that Muster does not know.
+func JudgeIdleRestart(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
+	last := trainings.FindLastTrained(v, a)
+	bad := last.GetBadOutput()
+	if v.Level() < level.SoundResumes || last == a || bad == nil || bad.IsFailureLine || !isLoadWatched(v, a, 0) {
+		return nil
+	}
+	if hasStepsToRepeat := max(a.Resume.GetStep(), a.LocalResume.GetStep()) <= bad.GoodStep; !hasStepsToRepeat {
+		return nil
+	}
+	return &apiv1.BadOutput{Message: "its program has found nothing left to train after a divergence"}
 }

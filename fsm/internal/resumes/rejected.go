@@ -46,7 +46,7 @@ func JudgeLastingDivergence(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
 	if !showsOnlyNaN || !isLoadWatched(v, a, a.FirstTrainingStep) {
 		return nil
 	}
-	if hasDroppedTrial(v, a) { // That trial is dealt with, and the warning is not about the next one.
+	if trainings.HasDroppedTrial(v, a) { // That trial is dealt with, and the warning is not about the next one.
 		return nil
 	}
 	hasBegunWithNaN := a.Progress != nil && !slices.ContainsFunc(a.Samples, hasLoss)
@@ -65,15 +65,6 @@ func JudgeLastingDivergence(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
 	}
 	return &apiv1.BadOutput{Message: fmt.Sprintf("its program has resumed at step %d and still diverges; "+
 		"the last good step was %d", a.FirstTrainingStep, good)}
-}
-
-func hasDroppedTrial(v *state.View, a *apiv1.Attempt) bool {
-	for step := range v.AttemptSteps(a.JobId, a.Number) {
-		if step.Divergence != nil {
-			return true
-		}
-	}
-	return false
 }
 
 // HasBegunWithNaNSinceDivergence needs no steps. The attempt that diverged must have begun with a finite loss, which shows that

@@ -2,6 +2,7 @@ package trainings
 
 import (
 	"cmp"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,6 +36,22 @@ func commandOf(job *apiv1.Job, a *apiv1.Attempt, s *apiv1.Step) (words command) 
 		isValueOfRendezvous = slices.ContainsFunc(rendezvousOptions, func(o string) bool { return strings.HasPrefix(word, o) })
 	}
 	return words
+}
+
+// interpreters run whatever their arguments name.
+var interpreters = []string{"python", "torchrun", "accelerate", "deepspeed", "bash", "sh", "env", "uv", "conda", "apptainer", "singularity"}
+
+// findProgram returns the script or module that a command runs, or else its executable; "" if it cannot tell.
+func (c command) findProgram() string {
+	for i, w := range slices.Backward(c) {
+		if path.Ext(w) == ".py" || i > 0 && c[i-1] == "-m" {
+			return w
+		}
+	}
+	if len(c) == 0 || slices.Contains(interpreters, strings.TrimRight(path.Base(c[0]), "0123456789.")) {
+		return ""
+	}
+	return c[0]
 }
 
 // likeness says how certain it is that two steps come from the same line of a script.

@@ -1,6 +1,7 @@
 package trainings
 
 import (
+	"cmp"
 	"fmt"
 	"path"
 	"slices"
@@ -17,10 +18,19 @@ func HasTrained(a *apiv1.Attempt) bool {
 	return a.Progress != nil || a.HasSaved || a.TrainingEnd != nil || a.LocalCheckpoint.GetAttempt() == a.Number
 }
 
+// hasSurelyTrained does not go by steps alone, which may be those of an older log that the script prints.
+func hasSurelyTrained(a *apiv1.Attempt) bool {
+	return a.FiniteLoss != nil || a.HasSaved || a.TrainingEnd != nil || a.LocalCheckpoint.GetAttempt() == a.Number
+}
+
 // FindLastTrained returns the last attempt up to a that has trained; nil if none has.
 func FindLastTrained(v *state.View, a *apiv1.Attempt) *apiv1.Attempt {
+	return findLast(v, a, HasTrained)
+}
+
+func findLast(v *state.View, a *apiv1.Attempt, isWanted func(*apiv1.Attempt) bool) *apiv1.Attempt {
 	for range maxEarlierAttempts {
-		if a == nil || HasTrained(a) {
+		if a == nil || isWanted(a) {
 			return a
 		}
 		a = v.Attempt(a.JobId, a.Number-1)
@@ -135,7 +145,7 @@ func hasOnlySeemedToSucceed(v *state.View, a *apiv1.Attempt) bool {
 // HasFinished reports whether the last training up to an attempt has come to its regular end. What fails afterwards is
 // a later part of the script.
 func HasFinished(v *state.View, a *apiv1.Attempt) bool {
-	trained := FindLastTrained(v, a)
+	trained := findLast(v, a, hasSurelyTrained)
 	if trained == nil || trained.BadOutput != nil {
 		return false
 	}
@@ -163,4 +173,20 @@ func hasNothingLeft(v *state.View, trained, latest *apiv1.Attempt) bool {
 		return latest.Number > trained.Number && len(v.Job(trained.JobId).Spec.Checkpoint.GetDirectories()) == 0
 	}
 	return last.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE && last.Step >= end.LoggedStep
+}
+
+// FindSilentEnd is for an attempt that has failed. It returns the earlier one in which the script last trained without srun, if
+// that has failed without an error, and with no step known to be unsaved; otherwise nil. Such a training may have finished.
+func FindSilentEnd(v *state.View, a *apiv1.Attempt) *apiv1.Attempt {
+	trained := findLast(v, a, hasSurelyTrained)
+	if trained == nil || trained == a || trained.Failure != apiv1.FailureClass_FAILURE_CLASS_USER_CODE {
+		return nil
+	}
+	hasCrashed := trained.BadOutput != nil || trained.FirstError != nil || a.FirstError.GetEndsOutput()
+	saved := cmp.Or(findNewestSave(v, trained).GetStep(), trained.Resume.GetStep())
+	hasStepsToRepeat := 0 < saved && saved < max(trained.TrainingEnd.GetLoggedStep(), trained.FiniteLoss.GetStep())
+	if hasCrashed || hasStepsToRepeat || Failed(v, trained) != nil || Failed(v, a) != nil {
+		return nil
+	}
+	return trained
 }

@@ -5,6 +5,7 @@ import (
 	"path"
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
@@ -61,8 +62,20 @@ func listFailed(v *state.View, a *apiv1.Attempt, steps []*step) []*step {
 	earlier := earlierTrainings(v, a)
 	return slices.DeleteFunc(failed, func(s *step) bool {
 		isTraining := s.hasTrained || slices.ContainsFunc(earlier, func(t *step) bool { return s.continues(t, steps) })
+		if v.Level() >= level.FinishedRuns {
+			isTraining = isTraining || s.hasCrashedAsLastRunOf(slices.Concat(steps, earlier), steps)
+		}
 		return !isTraining || s.wasRetried(steps) || s.wasOvertaken(v, a, steps)
 	})
+}
+
+// hasCrashedAsLastRunOf reports whether the step has ended in an error, and is the last of an attempt's steps with the
+// program of some training. It is then a later stage or trial that has crashed before its first step.
+func (s *step) hasCrashedAsLastRunOf(trainings, steps []*step) bool {
+	program := s.command.findProgram()
+	hasTrainedWithIt := func(other *step) bool { return other.hasTrained && other.command.findProgram() == program }
+	runsItLater := func(other *step) bool { return other.Id > s.Id && other.command.findProgram() == program }
+	return s.FirstError != nil && program != "" && slices.ContainsFunc(trainings, hasTrainedWithIt) && !slices.ContainsFunc(steps, runsItLater)
 }
 
 // mayBeServer reports whether the script itself may have trained, and then stopped this step.
@@ -127,6 +140,7 @@ func (s *step) wasOvertaken(v *state.View, a *apiv1.Attempt, steps []*step) bool
 		return true
 	}
 	return slices.ContainsFunc(steps, func(later *step) bool {
-		return later.Id > s.Id && later.hasTrained && later.likenessTo(s) >= sameProgram
+		isRetry := v.Level() < level.FinishedRuns || s.differsAsTrial(later) && readScript(v, a.JobId).listValuesBeside(s.command) == nil
+		return later.Id > s.Id && later.hasTrained && later.likenessTo(s) >= sameProgram && isRetry
 	})
 }

@@ -1,6 +1,7 @@
 package trainings
 
 import (
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -22,6 +23,7 @@ var (
 	function    = regexp.MustCompile(`(?m)^\s*(?:function\s+(\w+)|(\w+)\s*\(\))`)
 	// valueLoop is a loop over values, up to its first end.
 	valueLoop = regexp.MustCompile(`(?ms)(?:^|[;&|({])\s*(?:for\b|while\b[^\n;]*\bread\b).*?\bdone\b`)
+	valueList = regexp.MustCompile(`\bfor\s+\w+\s+in\s+([^;\n]*)`)
 )
 
 // script is the text of a batch script without its comments.
@@ -41,14 +43,34 @@ func (s script) listLaunchers() []string {
 	return launchers
 }
 
-// hasSweep reports whether a loop may start a training for each of its values. One that breaks off only retries.
-func (s script) hasSweep() bool {
+// listSweeps returns the loops that may start a training for each of their values. One that breaks off only retries.
+func (s script) listSweeps() []string {
 	launchers := s.listLaunchers()
-	return slices.ContainsFunc(valueLoop.FindAllString(string(s), -1), func(loop string) bool {
+	return slices.DeleteFunc(valueLoop.FindAllString(string(s), -1), func(loop string) bool {
 		words := word.FindAllString(loop, -1)
 		launches := slices.ContainsFunc(words, func(w string) bool { return slices.Contains(launchers, w) })
-		return launches && !slices.Contains(words, "break")
+		return !launches || slices.Contains(words, "break")
 	})
+}
+
+func (s script) hasSweep() bool { return len(s.listSweeps()) > 0 }
+
+// listValuesBeside returns the values of a sweep, as in "for lr in 1e-3 3e-4", if a command has one of them; otherwise nil.
+func (s script) listValuesBeside(c command) []string {
+	for _, loop := range s.listSweeps() {
+		var values []string
+		if list := valueList.FindStringSubmatch(loop); list != nil {
+			values = strings.Fields(list[1])
+		}
+		if len(values) > 1 && !slices.ContainsFunc(values, namesStage) && c.hasOneOf(values) {
+			return values
+		}
+	}
+	return nil
+}
+
+func (c command) hasOneOf(values []string) bool {
+	return slices.ContainsFunc(c, func(w string) bool { return slices.Contains(values, w) || slices.Contains(values, path.Base(w)) })
 }
 
 // MayRunSeveral reports whether a job may run more than one training.

@@ -61,6 +61,16 @@ func (s *step) repeats(v *state.View, before *apiv1.Attempt, now *apiv1.BadOutpu
 	})
 }
 
+// HasDroppedTrial reports whether a step of an attempt was killed for diverging.
+func HasDroppedTrial(v *state.View, a *apiv1.Attempt) bool {
+	for step := range v.AttemptSteps(a.JobId, a.Number) {
+		if step.Divergence != nil {
+			return true
+		}
+	}
+	return false
+}
+
 // RetriesDroppedTrial reports whether an attempt's latest step repeats one that was killed for diverging in the last attempt that trained.
 func RetriesDroppedTrial(v *state.View, a *apiv1.Attempt) bool {
 	before, last := FindLastTrained(v, v.Attempt(a.JobId, a.Number-1)), v.LastStep(a.JobId, a.Number)
@@ -142,13 +152,19 @@ func FindLastDivergence(v *state.View, a *apiv1.Attempt, hasSucceeded bool) *api
 	}
 	steps := stepsOf(v, a)
 	at := slices.IndexFunc(steps, func(s *step) bool { return s.Id == last.Id })
+	if at < 0 {
+		return nil
+	}
+	isOfSweep := v.Level() >= level.FinishedRuns && steps[at].isTrialOfSweep(v, a)
 	isOtherTraining := func(s *step) bool {
-		isTrial := hasSucceeded && s.hasCompleted() && s.likenessTo(steps[at]) >= sameProgram && s.hasEverTrained(v, a)
-		return s.Divergence == nil && (isTrial || s.Id > last.Id && s.hasTrained)
+		likeness := s.likenessTo(steps[at])
+		isTrial := hasSucceeded && s.hasCompleted() && likeness >= sameProgram && s.hasEverTrained(v, a)
+		isNextTrial := isOfSweep && sameProgram <= likeness && likeness < sameCommand // It may be finished, or not have reported yet.
+		return s.Divergence == nil && (isTrial || s.Id > last.Id && (s.hasTrained || isNextTrial))
 	}
 	// A run does not succeed without one of its stages.
-	mayBeStage := at >= 0 && hasSucceeded && v.Level() >= level.FinishedRuns && !steps[at].isTrialOfSweep(v, a)
-	if at < 0 || !mayBeStage && slices.ContainsFunc(steps, isOtherTraining) {
+	mayBeStage := hasSucceeded && v.Level() >= level.FinishedRuns && !isOfSweep
+	if !mayBeStage && slices.ContainsFunc(steps, isOtherTraining) {
 		return nil
 	}
 	return last.Divergence

@@ -101,8 +101,27 @@ func namesStage(word string) bool {
 	return slices.Contains(stageWords, strings.Trim(strings.ToLower(name), "-_0123456789"))
 }
 
+// isListedTrial goes by the script's text, and so needs no other trial to have run. If the job has saves, their directories
+// must be named after the loop's values: the rounds of a loop that all save in one place are slices of one run.
+func (s *step) isListedTrial(v *state.View, a *apiv1.Attempt) bool {
+	values, saves := readScript(v, a.JobId).listValuesBeside(s.command), v.Ledger(a.JobId)
+	isNamedAfterValue := func(c *apiv1.Checkpoint) bool {
+		return slices.ContainsFunc(values, func(value string) bool { return strings.Contains(path.Base(path.Dir(c.Path)), value) })
+	}
+	if len(values) == 0 || len(saves) > 0 && !slices.ContainsFunc(saves, isNamedAfterValue) {
+		return false
+	}
+	return !slices.ContainsFunc(stepsOf(v, a), func(other *step) bool {
+		isOfLoop := other.command.hasOneOf(values) && other.command.findProgram() == s.command.findProgram()
+		return isOfLoop && !s.differsAsTrial(other)
+	})
+}
+
 // isTrialOfSweep also accepts a single other trial, if that differs only in numbers.
 func (s *step) isTrialOfSweep(v *state.View, a *apiv1.Attempt) bool {
+	if s.isListedTrial(v, a) {
+		return true
+	}
 	trials, hasSaved := s.listOtherTrials(v, a)
 	if len(trials) != 1 {
 		return len(trials) == trialsOfSweep
