@@ -4,6 +4,7 @@ package console
 
 import (
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -192,8 +193,11 @@ func checkLosses(t *testing.T, c *cluster.Cluster, b *browser) {
 }
 
 func checkSuspendedJob(t *testing.T, c *cluster.Cluster, b *browser) {
-	job := submit(t, c, "--wrap", "sleep 3600")
-	c.WaitState(patience, job, "RUNNING")
+	job := submit(t, c, "--wrap", "srun sleep 3600")
+	accountStep := func(field string) string {
+		return strings.TrimSpace(c.Must(c.Dir, "sacct", "-nP", "-j", job+".0", "-o", field))
+	}
+	c.Eventually(patience, "the step runs", func() bool { return !slices.Contains([]string{"", "Unknown", "None"}, accountStep("Start")) })
 	c.Must(c.Dir, "scontrol", "suspend", job)
 	suspended := regexp.MustCompile(`Suspended:? +0:(0[3-9]|[1-5])`)
 	c.Eventually(patience, "the job has stood for 3 s", func() bool { return suspended.MatchString(c.Must(c.Dir, "muster", "show", "job", job)) })
@@ -207,6 +211,10 @@ func checkSuspendedJob(t *testing.T, c *cluster.Cluster, b *browser) {
 	b.open("/jobs/" + job)
 	if ran := findDuration(t, b.text("#steps td:nth-child(6)"), `(.+)`); (ran - queued).Abs() > time.Second {
 		t.Errorf("the script has run for %v, and squeue says %v", ran, queued)
+	}
+	accounted := findDuration(t, accountStep("ElapsedRaw")+"s", `(.+)`)
+	if ran := findDuration(t, b.text("#steps tr:last-child td:nth-child(6)"), `(.+)`); ran != accounted || ran > queued {
+		t.Errorf("the step has run for %v; sacct says %v, and its job has run for %v", ran, accounted, queued)
 	}
 }
 
