@@ -19,12 +19,13 @@ type nodeTotals struct {
 	otherVersions     uint32
 }
 
-func sumNodes(nodes iter.Seq[*apiv1.Node], reservations map[uint32]*apiv1.Reservation, version string) nodeTotals {
+// sumNodes takes the unused shares of reserved nodes by number.
+func sumNodes(nodes iter.Seq[*apiv1.Node], shares map[uint32]*apiv1.ReservedShare, version string) nodeTotals {
 	totals := nodeTotals{nodes: &queryv1.Capacity{}, gpus: &queryv1.Capacity{}, cpus: &queryv1.Capacity{}}
 	for node := range nodes {
 		gpus, cpus := int(nodestatus.CountGPUs(node)), int(node.Spec.GetCpus())
-		kept := reservedShare(node, reservations[node.Number])
-		addNode(totals.nodes, node, reservations[node.Number] != nil)
+		kept := shares[node.Number]
+		addNode(totals.nodes, node, kept != nil)
 		addDevices(totals.gpus, node, gpus, countBits(node.GpusAllocatedMask, nil), countBits(node.GpusUnusableMask, node.GpusAllocatedMask), kept.GetGpus())
 		addDevices(totals.cpus, node, cpus, int(node.CpusAllocated), countBits(node.CpusUnusableMask, node.CpusAllocatedMask), kept.GetCpus())
 	}
@@ -52,15 +53,21 @@ func FindNodeProblems(nodes iter.Seq[*apiv1.Node], version string) (problems []*
 	return problems, otherVersions
 }
 
-// reservedShare returns how much of a node a reservation, which may be nil, keeps from other jobs.
-func reservedShare(node *apiv1.Node, r *apiv1.Reservation) *apiv1.ReservedShare {
-	if r == nil {
-		return nil
+// unusedShare returns how much of a node a reservation keeps free for its jobs. attempts are those on the node.
+func unusedShare(node *apiv1.Node, r *apiv1.Reservation, attempts iter.Seq[*apiv1.Attempt]) *apiv1.ReservedShare {
+	at, isListed := slices.BinarySearch(r.Nodes, node.Number)
+	if hasWholeNode := !isListed || at >= len(r.Shares); hasWholeNode {
+		return &apiv1.ReservedShare{Cpus: node.Spec.GetCpus(), Gpus: nodestatus.CountGPUs(node)}
 	}
-	if at, isListed := slices.BinarySearch(r.Nodes, node.Number); isListed && at < len(r.Shares) {
-		return r.Shares[at]
+	cpus, gpus := int(r.Shares[at].Cpus), int(r.Shares[at].Gpus)
+	for a := range attempts {
+		for _, group := range a.Placement.GetGroups() {
+			if a.Reservation == r.Name && slices.Contains(group.Nodes, node.Number) {
+				cpus, gpus = cpus-countBits(group.CpuMask, nil), gpus-countBits(group.GpuMask, nil)
+			}
+		}
 	}
-	return &apiv1.ReservedShare{Cpus: node.Spec.GetCpus(), Gpus: nodestatus.CountGPUs(node)}
+	return &apiv1.ReservedShare{Cpus: uint32(max(cpus, 0)), Gpus: uint32(max(gpus, 0))}
 }
 
 func isSilent(node *apiv1.Node) bool { return node.Suspect || outage.AgentAway(node) }

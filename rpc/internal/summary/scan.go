@@ -38,7 +38,13 @@ type restart struct {
 }
 
 func newScan(view *fsm.View, version string, now time.Time) *Scan {
-	nodes := sumNodes(view.Nodes(), reserved.ByNode(view.Reservations(), now), version)
+	shares := map[uint32]*apiv1.ReservedShare{}
+	for number, r := range reserved.ByNode(view.Reservations(), now) {
+		if node := view.Node(number); node != nil {
+			shares[number] = unusedShare(node, r, view.NodeAttempts(number))
+		}
+	}
+	nodes := sumNodes(view.Nodes(), shares, version)
 	scan := &Scan{View: view, Time: now, nodes: nodes, failingPools: FindFailingPools(view, now)}
 	for job := range view.ScanActiveJobs(0) {
 		isInFirstAttempt := job.Status.Attempt == 1 && job.Status.State != apiv1.JobState_JOB_STATE_PENDING && !job.Status.Completing &&

@@ -93,8 +93,17 @@ func TestReservedGPUsAreNotIdle(t *testing.T) {
 	for number := range uint32(3) {
 		nodes = append(nodes, &apiv1.Node{Number: number, State: apiv1.NodeState_NODE_STATE_UP, Spec: &apiv1.NodeSpec{Gpus: []*apiv1.Gpu{{}, {}, {}, {}}}})
 	}
-	reservations := map[uint32]*apiv1.Reservation{0: {Nodes: []uint32{0}}, 1: {Nodes: []uint32{1}, Shares: []*apiv1.ReservedShare{{Gpus: 1}}}}
-	if got, want := sumNodes(slices.Values(nodes), reservations, "").gpus, (&queryv1.Capacity{Idle: 7, Reserved: 5}); !proto.Equal(got, want) {
+	// On node 1, a job of the reservation uses one of its two GPUs, and another job one of the others.
+	nodes[1].GpusAllocatedMask = []uint64{3}
+	onGPU := func(mask uint64) *apiv1.Placement {
+		return &apiv1.Placement{Groups: []*apiv1.NodeGroup{{Nodes: []uint32{1}, GpuMask: []uint64{mask}}}}
+	}
+	attempts := slices.Values([]*apiv1.Attempt{{Reservation: "part", Placement: onGPU(1)}, {Placement: onGPU(2)}})
+	shares := map[uint32]*apiv1.ReservedShare{
+		0: unusedShare(nodes[0], &apiv1.Reservation{Name: "whole", Nodes: []uint32{0}}, attempts),
+		1: unusedShare(nodes[1], &apiv1.Reservation{Name: "part", Nodes: []uint32{1}, Shares: []*apiv1.ReservedShare{{Gpus: 2}}}, attempts),
+	}
+	if got, want := sumNodes(slices.Values(nodes), shares, "").gpus, (&queryv1.Capacity{InUse: 2, Idle: 5, Reserved: 5}); !proto.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
