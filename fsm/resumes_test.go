@@ -248,3 +248,16 @@ func TestSavesThatCountSamplesAreNotComparedWithLoggedSteps(t *testing.T) {
 		}
 	}
 }
+
+func TestASuccessorMayGoOnFromTheSaveThatItsPredecessorHasLoaded(t *testing.T) {
+	for first, reason := range map[uint64]string{21: "", 1: "started over"} {
+		earlier := startScript(t, level.Max)
+		earlier.tell(&logv1.TaskReport_UnusedCheckpointStep{UnusedCheckpointStep: 20})
+		earlier.logSteps(21, 22)
+		earlier.ms += 3600_000
+		earlier.exitScript(0)
+		s := earlier.submitScript(func(spec *apiv1.JobSpec) { spec.Checkpoint.FromJobId = earlier.job })
+		s.logSteps(first, first+1)
+		s.expectHold(reason)
+	}
+}

@@ -82,6 +82,10 @@ func JudgeFirstStep(v *state.View, a *apiv1.Attempt) string {
 	if saver == nil || a.FirstTrainingStep == 0 || !showsStartInLog(v, saver) {
 		return ""
 	}
+	// A predecessor that has loaded an older job's save by itself has begun at the same step.
+	if older := saver.GetUnusedCheckpointStep(); saver.JobId != a.JobId && older > 0 && a.FirstTrainingStep > older {
+		return ""
+	}
 	for earlier := range v.Attempts(saver.JobId) {
 		if earlier.FirstTrainingStep > 0 && a.FirstTrainingStep > earlier.FirstTrainingStep {
 			return ""
