@@ -416,6 +416,8 @@ func TestAFailureByDesignEndsAsWithRequeueAndARepeatedCrashIsHeld(t *testing.T) 
 			if isFirst {
 				s.save("/out", 20)
 				s.endAt(20, 20)
+			} else {
+				s.endAt(39, 0)
 			}
 			silently(s)
 		}},

@@ -18,9 +18,11 @@ func HasTrained(a *apiv1.Attempt) bool {
 	return a.Progress != nil || a.HasSaved || a.TrainingEnd != nil || a.LocalCheckpoint.GetAttempt() == a.Number
 }
 
-// hasSurelyTrained does not go by steps alone, which may be those of an older log that the script prints.
+// hasSurelyTrained does not go by the steps in a restarted script's output, which may be an older log's. A node withholds
+// the losses of such a log.
 func hasSurelyTrained(a *apiv1.Attempt) bool {
-	return a.FiniteLoss != nil || a.HasSaved || a.TrainingEnd != nil || a.LocalCheckpoint.GetAttempt() == a.Number
+	hasOwnLog := a.TrainingEnd != nil && (a.Number == 1 || a.TrainingEnd.StepId != state.BatchStep)
+	return hasOwnLog || a.FiniteLoss != nil || a.HasSaved || a.LocalCheckpoint.GetAttempt() == a.Number
 }
 
 // FindLastTrained returns the last attempt up to a that has trained; nil if none has.
