@@ -475,6 +475,19 @@ func TestAFailureByDesignEndsAsWithRequeueAndARepeatedCrashIsHeld(t *testing.T) 
 func TestTheScriptsLoopShowsATrialBeforeAnyOtherHasRun(t *testing.T) {
 	const sweep = "#!/bin/bash\nset -e\nfor lr in 1e-3 3e-4; do srun t.py --lr $lr; done\n"
 	const stages = "#!/bin/bash\nset -e\nfor stage in pretrain sft; do srun t.py $stage; done\n"
+	const threeTrials = "#!/bin/bash\nfor name in low mid high; do python t.py $name | tee log; done\n"
+	crashWithoutSrun := func(code uint32, dirs ...string) func(*scriptRun, bool) {
+		return func(s *scriptRun, isFirst bool) {
+			for i, dir := range dirs {
+				if isFirst {
+					s.save(dir, 10, uint64(30-10*i))
+				}
+			}
+			s.logSteps(35)
+			s.endAt(35, 40)
+			s.exitAfterError("GPU_MEMORY", code)
+		}
+	}
 	crashFirst := func(line, dir string) func(*scriptRun, bool) {
 		return func(s *scriptRun, isFirst bool) {
 			step := s.srun(line)
@@ -491,10 +504,14 @@ func TestTheScriptsLoopShowsATrialBeforeAnyOtherHasRun(t *testing.T) {
 		play func(*scriptRun, bool)
 		want string
 	}{
-		"the first trial":             {sweep, crashFirst("t.py --lr 1e-3", "/out/lr1e-3"), "FAILED 2"},
-		"a training outside the loop": {sweep, crashFirst("t.py --lr 5", "/out/lr5"), "HELD 5"},
-		"slices in one directory":     {sweep, crashFirst("t.py --lr 1e-3", "/out"), "HELD 5"},
-		"a loop over stages":          {stages, crashFirst("t.py pretrain", "/out/pretrain"), "HELD 5"},
+		"the first trial":                       {sweep, crashFirst("t.py --lr 1e-3", "/out/lr1e-3"), "FAILED 2"},
+		"a training outside the loop":           {sweep, crashFirst("t.py --lr 5", "/out/lr5"), "HELD 5"},
+		"slices in one directory":               {sweep, crashFirst("t.py --lr 1e-3", "/out"), "HELD 5"},
+		"a loop over stages":                    {stages, crashFirst("t.py pretrain", "/out/pretrain"), "HELD 5"},
+		"the first trial, without srun":         {sweep, crashWithoutSrun(1, "/out/lr1e-3"), "FAILED 5"},
+		"a hidden crash of the second of three": {threeTrials, crashWithoutSrun(0, "/out/low", "/out/mid"), "COMPLETED 2"},
+		"a hidden crash of the first of three":  {threeTrials, crashWithoutSrun(0, "/out/low"), "FAILED 5"},
+		"a hidden crash outside the loop":       {threeTrials, crashWithoutSrun(0, "/out/pre", "/out/post"), "HELD 5"},
 		"a gate after a trial that diverges": {text: sweep, want: "FAILED 3", play: func(s *scriptRun, isFirst bool) {
 			step := s.srun("t.py --lr 1e-3")
 			s.divergeAfter(25)

@@ -55,18 +55,38 @@ func (s script) listSweeps() []string {
 
 func (s script) hasSweep() bool { return len(s.listSweeps()) > 0 }
 
-// listValuesBeside returns the values of a sweep, as in "for lr in 1e-3 3e-4", if a command has one of them; otherwise nil.
-func (s script) listValuesBeside(c command) []string {
+// listTrials returns the values of each sweep that lists them, as "for lr in 1e-3 3e-4" does.
+func (s script) listTrials() (sweeps [][]string) {
 	for _, loop := range s.listSweeps() {
-		var values []string
-		if list := valueList.FindStringSubmatch(loop); list != nil {
-			values = strings.Fields(list[1])
+		list := valueList.FindStringSubmatch(loop)
+		if list == nil {
+			continue
 		}
-		if len(values) > 1 && !slices.ContainsFunc(values, namesStage) && c.hasOneOf(values) {
+		if values := strings.Fields(list[1]); len(values) > 1 && !slices.ContainsFunc(values, namesStage) {
+			sweeps = append(sweeps, values)
+		}
+	}
+	return sweeps
+}
+
+// listValuesBeside returns the values of a sweep of which a command has one; nil if there is none.
+func (s script) listValuesBeside(c command) []string {
+	for _, values := range s.listTrials() {
+		if c.hasOneOf(values) {
 			return values
 		}
 	}
 	return nil
+}
+
+// countSavedValues counts the values after which the directory of a save is named.
+func countSavedValues(values []string, saves []*apiv1.Checkpoint) (count int) {
+	for _, value := range values[:min(len(values), maxSteps)] {
+		if slices.ContainsFunc(saves, func(c *apiv1.Checkpoint) bool { return strings.Contains(path.Base(path.Dir(c.Path)), value) }) {
+			count++
+		}
+	}
+	return count
 }
 
 func (c command) hasOneOf(values []string) bool {

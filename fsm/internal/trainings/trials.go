@@ -105,10 +105,7 @@ func namesStage(word string) bool {
 // must be named after the loop's values: the rounds of a loop that all save in one place are slices of one run.
 func (s *step) isListedTrial(v *state.View, a *apiv1.Attempt) bool {
 	values, saves := readScript(v, a.JobId).listValuesBeside(s.command), v.Ledger(a.JobId)
-	isNamedAfterValue := func(c *apiv1.Checkpoint) bool {
-		return slices.ContainsFunc(values, func(value string) bool { return strings.Contains(path.Base(path.Dir(c.Path)), value) })
-	}
-	if len(values) == 0 || len(saves) > 0 && !slices.ContainsFunc(saves, isNamedAfterValue) {
+	if len(values) == 0 || len(saves) > 0 && countSavedValues(values, saves) == 0 {
 		return false
 	}
 	return !slices.ContainsFunc(stepsOf(v, a), func(other *step) bool {
@@ -141,11 +138,18 @@ func isLastTrialOfSweep(v *state.View, a *apiv1.Attempt, last *step) bool {
 	if last != nil {
 		return last.isTrialOfSweep(v, a)
 	}
-	return hasSavedEqualTrials(v.Ledger(a.JobId))
+	return hasSavedTrials(v, a.JobId, trialsOfSweep)
+}
+
+// hasSavedTrials reports whether a job's saves show a sweep, as nothing else does without srun. least is how many of the values in
+// the script's loop must have a directory.
+func hasSavedTrials(v *state.View, job uint32, least int) bool {
+	isSaved := func(values []string) bool { return len(values) > least && countSavedValues(values, v.Ledger(job)) >= least }
+	return hasSavedEqualTrials(v.Ledger(job)) || slices.ContainsFunc(readScript(v, job).listTrials(), isSaved)
 }
 
 // hasSavedEqualTrials reports whether two trainings, one after the other, have saved up to the same step in directories
-// of their own. Without srun, nothing else shows a sweep.
+// of their own.
 func hasSavedEqualTrials(ledger []*apiv1.Checkpoint) bool {
 	type series struct {
 		directory   string
@@ -181,7 +185,7 @@ func MayHaveFailedInTrial(v *state.View, a *apiv1.Attempt) bool {
 		failed = steps[len(steps)-1:] // It has failed before its first step.
 	}
 	if len(failed) == 0 {
-		return hasSavedEqualTrials(v.Ledger(a.JobId))
+		return hasSavedTrials(v, a.JobId, 1)
 	}
 	return !slices.ContainsFunc(failed, func(s *step) bool {
 		trials, hasSaved := s.listOtherTrials(v, a)
@@ -200,7 +204,7 @@ func HasOnlyHopelessTrials(v *state.View, a, before *apiv1.Attempt) bool {
 	crashed := listFailed(v, a, steps)
 	if hidden := FindHiddenCrash(v, a); hidden.GetId() == state.BatchStep {
 		scriptBefore := v.Step(a.JobId, before.Number, state.BatchStep)
-		return len(crashed) == 0 && hasSavedEqualTrials(v.Ledger(a.JobId)) && crashesAlike(v, hidden, scriptBefore)
+		return len(crashed) == 0 && hasSavedTrials(v, a.JobId, trialsOfSweep) && crashesAlike(v, hidden, scriptBefore)
 	} else if hidden != nil {
 		crashed = append(crashed, steps[slices.IndexFunc(steps, func(s *step) bool { return s.Id == hidden.Id })])
 	}
