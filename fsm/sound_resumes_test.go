@@ -304,6 +304,20 @@ func TestASaveFromWhichAProgramPrintsOnlyNaNIsRejected(t *testing.T) {
 	}
 }
 
+func TestTheSaveOfAFinishedTrialIsNotBlamedForTheNaNOfTheNext(t *testing.T) {
+	s := startText(t, sweepText)
+	s.train("python t.py low", 0, "/out/low", 40)
+	s.ms += 60_000
+	s.srun("python t.py mid")
+	s.tell(&logv1.Progressed{Step: 1, HasTrained: true, LossMicros: new(int64(2e6))})
+	s.ms += 60_000
+	s.divergeAfter(24)
+	s.failAndBegin()
+	printOnlyNaN(s, 31)
+	s.exitScript(0)
+	s.expectSteps("", (*apiv1.Checkpoint).GetSkipped)
+}
+
 func TestANaNThatIsReadAfterARequeueRejectsTheLastSave(t *testing.T) {
 	for name, c := range map[string]struct {
 		level         uint32

@@ -43,7 +43,7 @@ func pointsToSave(v *state.View, a *apiv1.Attempt) bool {
 		return false
 	}
 	if bad := writer.GetBadOutput(); bad != nil && !bad.IsFailureLine { // The save was too close to that divergence to tell.
-		return true
+		return !trainings.SavedBeforeBadOutput(v, writer)[a.Resume.Path]
 	}
 	from := a.GetUnusedCheckpointStep()
 	if a.Resume != nil {
