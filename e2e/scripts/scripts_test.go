@@ -18,8 +18,9 @@ import (
 // sideBySide is the number of seeds that run at once, with five jobs each. They keep about one processor busy.
 const sideBySide = 12
 
-// quickSeeds have no waits. Between them they have stages, drains, neighbours, evaluations, successors, and ignored and inherited saves.
-var quickSeeds = []uint64{4, 23, 26, 32, 48, 82}
+// quickSeeds have no waits. Between them they have stages, self-requeues, drains, neighbours, evaluations, successors, and ignored and
+// inherited saves.
+var quickSeeds = []uint64{4, 7, 23, 26, 32, 82}
 
 func chooseSeeds(t *testing.T) []uint64 {
 	selection := os.Getenv("MUSTER_SEEDS")
