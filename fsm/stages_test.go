@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -147,4 +148,30 @@ func TestAFinishedStageIsNotRolledBackForATornSaveOfTheNext(t *testing.T) {
 			t.Errorf("beside %s the job goes back: %v", saves, hasGoneBack)
 		}
 	}
+}
+
+func TestARunDoesNotCompleteWithoutTheStageThatHasDiverged(t *testing.T) {
+	divergeThen := func(lines ...string) func(*scriptRun) {
+		return func(s *scriptRun) {
+			s.srun(firstStage)
+			s.save("/out/pre", 30, 40)
+			s.divergeAfter(35)
+			s.exitScript(137)
+			s.beginAfterMoves()
+			for i, line := range lines {
+				s.train(line, 0, fmt.Sprint("/out/later", i), 40)
+			}
+			s.exitScript(0)
+		}
+	}
+	expectOutcomes(t, map[string]scriptCase{
+		"the script skips it":              {divergeThen(secondStage), "HELD"},
+		"it is repeated":                   {divergeThen(firstStage, secondStage), "COMPLETED"},
+		"it is repeated with more options": {divergeThen(firstStage+" --resume latest", secondStage), "COMPLETED"},
+		"a person accepts that": {func(s *scriptRun) {
+			divergeThen(secondStage)(s)
+			s.releaseAndBegin()
+			s.exitScript(0)
+		}, "COMPLETED"},
+	})
 }

@@ -153,11 +153,13 @@ func findWorse(auto, plain outcome, right map[string]string) []string {
 	var worse []string
 	for _, name := range slices.Sorted(maps.Keys(right)) {
 		got, other, want := auto.results[name], plain.results[name], right[name]
+		model := path.Join(path.Dir(name), "model")
+		isSpoiled := plain.results[model] == nan && right[model] != nan // It is better to stop than to train on with NaN.
 		switch isOtherWrong := other != "" && other != want; {
 		case got == want || isOtherWrong:
 		case got != "":
 			worse = append(worse, fmt.Sprintf("the result %s is %s instead of %s", name, got, want))
-		case other == want && want != nan:
+		case other == want && want != nan && !isSpoiled:
 			worse = append(worse, fmt.Sprintf("the result %s is missing", name))
 		}
 	}

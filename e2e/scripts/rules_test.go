@@ -56,7 +56,8 @@ func (s *script) expect(right map[string]string, f fault, policy string) expecta
 func (s *script) hidesSaveAfter(f fault) bool {
 	isFirstSave := f.step < 10
 	// The attempt is killed before Muster has found where it saves. Beside local checkpoints it does not search.
-	if s.has("no directory") && (isFirstSave || s.has("local checkpoints")) {
+	// Nor can it know what the next job of a chain will load.
+	if s.has("no directory") && (isFirstSave || s.has("local checkpoints") || s.has("chain")) {
 		return true
 	}
 	// Without weights or a comparable step, only the times are left. A log is read every two seconds, so a save from the

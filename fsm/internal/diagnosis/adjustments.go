@@ -13,7 +13,7 @@ type Circumstances struct {
 	HasRequestedRestart bool
 	// IsResizing is set if it had a notice to change its size.
 	IsResizing bool
-	// CanEvadeDrain is set if it had the notice of a drain, and has spares or can shrink.
+	// CanEvadeDrain is set if it had the notice of a drain, and has spares, can shrink, or loses a node that shuts down.
 	CanEvadeDrain bool
 	// OwesNodes is set if its nodes go to other jobs or to maintenance.
 	OwesNodes bool

@@ -56,9 +56,15 @@ func pointsToSave(v *state.View, a *apiv1.Attempt) bool {
 // JudgeIdleRestart is for an attempt that has succeeded. It returns a failure if the job's last training has diverged, and this
 // attempt has not repeated it; otherwise nil. Its program has then loaded a later save that Muster does not know.
 func JudgeIdleRestart(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
+	if v.Level() < level.SoundResumes || !isLoadWatched(v, a, 0) {
+		return nil
+	}
+	if _, _, wasReleased := sinceLastRun(v, a); !wasReleased && trainings.HasSkippedDivergedStage(v, a) {
+		return &apiv1.BadOutput{Message: "its script has skipped the training that had diverged, perhaps for a file that marks it as done"}
+	}
 	last := trainings.FindLastTrained(v, a)
 	bad := last.GetBadOutput()
-	if v.Level() < level.SoundResumes || last == a || bad == nil || bad.IsFailureLine || !isLoadWatched(v, a, 0) {
+	if last == a || bad == nil || bad.IsFailureLine {
 		return nil
 	}
 	if hasStepsToRepeat := max(a.Resume.GetStep(), a.LocalResume.GetStep()) <= bad.GoodStep; !hasStepsToRepeat {

@@ -68,3 +68,21 @@ func HasTornNextStage(v *state.View, a *apiv1.Attempt) bool {
 		return isTorn && mayBeOwn && savedAt(c) > records.Nanos(a.Resume.GetSaveTime()) && isFirstOfStage
 	})
 }
+
+// HasSkippedDivergedStage reports whether only other stages have trained since a stage's saves were rejected for a divergence. Its
+// script has then marked that stage as done before it was killed.
+func HasSkippedDivergedStage(v *state.View, a *apiv1.Attempt) bool {
+	diverged := findLast(v, a, func(earlier *apiv1.Attempt) bool { return earlier.BadOutput != nil })
+	if diverged == nil || diverged == a || diverged.BadOutput.IsFailureLine || diverged.Number <= v.Job(a.JobId).Status.OldCodeAttempt {
+		return false
+	}
+	stage := findPrinter(stepsOf(v, diverged), diverged.BadOutput, diverged.EndTime)
+	if stage == nil || !slices.ContainsFunc(stage.saves, (*apiv1.Checkpoint).GetSkipped) || stage.isTrialOfSweep(v, diverged) {
+		return false
+	}
+	hasSavedThere := slices.ContainsFunc(v.Ledger(a.JobId), func(c *apiv1.Checkpoint) bool {
+		return c.Fence.GetAttempt() > diverged.Number && path.Dir(c.Path) == stage.lastDirectory()
+	})
+	lastTry := findLast(v, a, func(later *apiv1.Attempt) bool { return slices.ContainsFunc(stepsOf(v, later), stage.differsAsTrial) })
+	return !hasSavedThere && lastTry == diverged
+}
