@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/restarts"
 	"github.com/muster-hpc/muster/fsm/internal/resumes"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -100,8 +101,22 @@ func (m *Machine) endHopelessTraining(a *apiv1.Attempt, kind apiv1.FindingKind, 
 	next := state.CopyStep(step)
 	next.Divergence, next.Revision = d.Output, m.rev
 	m.s.PutStep(next)
+	skipSavesOfDroppedTrials(m.tx(), a)
 	m.warn(m.s.Attempt(a.JobId, a.Number), apiv1.AttemptWarning_KIND_LIKELY_DIVERGED, message+"; the script goes on without it")
 	return true
+}
+
+// skipSavesOfDroppedTrials keeps retention from counting what such a trial has saved since its last good loss, and a restart from
+// loading it.
+func skipSavesOfDroppedTrials(tx txn.Tx, a *apiv1.Attempt) {
+	if tx.View().Level() < level.SoundResumes {
+		return
+	}
+	for _, trial := range trainings.ListDroppedTrials(tx.View(), a) {
+		diverged := state.CopyAttempt(a)
+		diverged.BadOutput = trial.Divergence
+		ledger.SkipAfterBadOutput(tx, diverged, trial.Unaffected)
+	}
 }
 
 // adoptDivergence is for an attempt that is about to end. If its script has done nothing else after a training was

@@ -318,6 +318,41 @@ func TestASweepGoesOnWithoutATrialThatStillDiverges(t *testing.T) {
 	}
 }
 
+func TestATrialThatStillDivergesIsKilledAlthoughAnotherTrialsSaveWasNamed(t *testing.T) {
+	s := startScript(t, level.Max)
+	s.train("train --lr 2", 0, "/out/2", 40)
+	s.srun("train --lr 1")
+	s.logSteps(1, 2)
+	s.divergeAfter(24)
+	s.failAndBegin()
+
+	s.exit(s.srun("train --lr 2"), 0)
+	diverged := s.srun("train --lr 1")
+	s.logSteps(31, 32)
+	s.tell(&apiv1.AttemptWarning{Kind: apiv1.AttemptWarning_KIND_LIKELY_DIVERGED, Message: "NaN"})
+	if !s.m.s.Step(s.job, s.fence.Attempt, diverged.Id).Ending || s.hasEnded() || len(s.listSkipped()) > 0 {
+		t.Errorf("skipped %v: %s", s.listSkipped(), text(s.attempt()))
+	}
+}
+
+func TestOnlyTheSavesOfADroppedTrialSinceItsLastGoodLossAreSkipped(t *testing.T) {
+	s := startScript(t, level.Max)
+	s.srun("train --lr 1")
+	s.divergeAfter(24)
+	s.failAndBegin()
+
+	s.train("train --lr 2", 0, "/out/2", 40)
+	diverged := s.srun("train --lr 1")
+	s.save("/out/1", 20, 30)
+	s.divergeAfter(24)
+	s.save("/out/1", 31)
+	s.exit(diverged, 137)
+	s.train("train --lr 3", 0, "/out/3", 30)
+	if want := []string{"1/step-30", "1/step-31"}; !slices.Equal(s.listSkipped(), want) {
+		t.Errorf("skipped %v, want %v", s.listSkipped(), want)
+	}
+}
+
 func TestTimeDecidesAboutSavesThatCountSomethingElseThanTheLog(t *testing.T) {
 	for at, wantSkipped := range map[uint32]string{level.EarlierTrainings: "61440", level.EarlierTrainings - 1: "20480 40960 61440"} {
 		s := startScript(t, at)

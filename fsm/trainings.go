@@ -127,6 +127,7 @@ func (m *Machine) noteSave(a *apiv1.Attempt, saved *apiv1.Checkpoint) {
 	if !a.HasSaved {
 		m.changeAttempt(a, func(a *apiv1.Attempt) { a.HasSaved = true })
 	}
+	skipSavesOfDroppedTrials(m.tx(), a) // A save may be found after its step was killed.
 	noteRecovery(m, a.JobId, a.Number)
 	m.holdIfStartedOver(m.s.Attempt(a.JobId, a.Number), resumes.JudgeSave(&m.s.View, a, saved))
 }

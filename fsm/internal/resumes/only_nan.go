@@ -43,7 +43,7 @@ func pointsToSave(v *state.View, a *apiv1.Attempt) bool {
 		return false
 	}
 	if bad := writer.GetBadOutput(); bad != nil && !bad.IsFailureLine { // The save was too close to that divergence to tell.
-		return !trainings.SavedBeforeBadOutput(v, writer)[a.Resume.Path]
+		return !namesEarlierTraining(v, a)
 	}
 	from := a.GetUnusedCheckpointStep()
 	if a.Resume != nil {
@@ -51,6 +51,12 @@ func pointsToSave(v *state.View, a *apiv1.Attempt) bool {
 	}
 	// A sweep may only have come to its one bad trial again.
 	return from > 0 && a.FirstTrainingStep > from && !trainings.MayRunSeveral(v, a.JobId)
+}
+
+// namesEarlierTraining reports whether an attempt's resume point is of a training that was over when a later one diverged.
+func namesEarlierTraining(v *state.View, a *apiv1.Attempt) bool {
+	writer := v.Attempt(a.JobId, a.Resume.GetAttempt())
+	return v.Level() >= level.SoundResumes && writer != nil && trainings.SavedBeforeBadOutput(v, writer)[a.Resume.Path]
 }
 
 // JudgeIdleRestart is for an attempt that has succeeded. It returns a failure if the job's last training has diverged, and this

@@ -53,7 +53,8 @@ func JudgeLastingDivergence(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
 	if v.Level() >= level.SoundResumes && hasBegunWithNaN && trainings.RetriesDroppedTrial(v, a) { // A later trial may have diverged since.
 		return &apiv1.BadOutput{Message: "its program has printed only NaN since it was killed for diverging"}
 	}
-	if hasChosenItself := hasResumedLater(a) || a.Resume == nil && a.LocalResume == nil; !hasChosenItself {
+	hasNoResumePoint := (a.Resume == nil || namesEarlierTraining(v, a)) && a.LocalResume == nil
+	if hasChosenItself := hasResumedLater(a) || hasNoResumePoint; !hasChosenItself {
 		return nil
 	}
 	good := findGoodStepOfDivergence(v, a)

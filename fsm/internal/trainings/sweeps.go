@@ -71,6 +71,31 @@ func HasDroppedTrial(v *state.View, a *apiv1.Attempt) bool {
 	return false
 }
 
+// DroppedTrial is a step that was killed for diverging.
+type DroppedTrial struct {
+	Divergence *apiv1.BadOutput
+	// Unaffected has the paths of the saves that it has not written, or that Muster may not move.
+	Unaffected map[string]bool
+}
+
+// ListDroppedTrials returns those of an attempt.
+func ListDroppedTrials(v *state.View, a *apiv1.Attempt) (trials []DroppedTrial) {
+	if !HasDroppedTrial(v, a) {
+		return nil
+	}
+	for _, s := range stepsOf(v, a) {
+		if s.Divergence == nil {
+			continue
+		}
+		trial := DroppedTrial{s.Divergence, map[string]bool{}}
+		for _, c := range v.Ledger(a.JobId) {
+			trial.Unaffected[c.Path] = c.FoundDirectory != "" || !slices.Contains(s.saves, c)
+		}
+		trials = append(trials, trial)
+	}
+	return trials
+}
+
 // RetriesDroppedTrial reports whether an attempt's latest step repeats one that was killed for diverging in the last attempt that trained.
 func RetriesDroppedTrial(v *state.View, a *apiv1.Attempt) bool {
 	before, last := FindLastTrained(v, v.Attempt(a.JobId, a.Number-1)), v.LastStep(a.JobId, a.Number)
