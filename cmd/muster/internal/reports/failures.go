@@ -17,6 +17,12 @@ import (
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
+// The API's default period, and the most incidents or nodes that it lists.
+const (
+	defaultFailurePeriod = 7 * 24 * time.Hour
+	maxFailureRows       = 1000
+)
+
 var failureTables = map[string]func(*apiv1.ListFailuresResponse) cli.Table{"incident": incidentTable, "node": nodeTable, "cause": causeTable}
 
 // FailuresCommand is `muster failures`.
@@ -41,9 +47,13 @@ A time is 12h (that long ago), 2026-03-01 or 2026-03-01T08:00 (local time), or R
 			}
 			return a.WithClient(ctx, func(api *client.Client) error {
 				report, err := api.Failures().ListFailures(ctx, request)
-				switch {
-				case err != nil:
+				if err != nil {
 					return err
+				}
+				for _, gap := range describeGaps(request, report, by) {
+					fmt.Fprintln(a.ErrOut, "muster: "+gap)
+				}
+				switch {
 				case a.JSON:
 					return a.PrintJSON(report)
 				case len(report.Incidents) > 0:
@@ -62,6 +72,21 @@ A time is 12h (that long ago), 2026-03-01 or 2026-03-01T08:00 (local time), or R
 	c.Flags().StringVar(&to, "to", "", "end `time`, exclusive (default: now)")
 	c.Flags().StringVar(&by, "by", "incident", "`rows`: incident, node or cause")
 	return c
+}
+
+// describeGaps says what a report lacks of the requested period and rows.
+func describeGaps(request *apiv1.ListFailuresRequest, report *apiv1.ListFailuresResponse, by string) (gaps []string) {
+	start := report.EndTime.AsTime().Add(-defaultFailurePeriod)
+	if request.StartTime != nil {
+		start = request.StartTime.AsTime()
+	}
+	if report.StartTime.AsTime().After(start) {
+		gaps = append(gaps, "records before "+describe.Timestamp(report.StartTime)+" are no longer kept, so the rows and totals lack them")
+	}
+	if by == "incident" && len(report.Incidents) == maxFailureRows || by == "node" && len(report.Nodes) == maxFailureRows {
+		gaps = append(gaps, fmt.Sprintf("only the first %d rows are listed, but the totals count all; name nodes or a shorter period", maxFailureRows))
+	}
+	return gaps
 }
 
 // parseTimeOrAge returns nil for no text.
