@@ -98,9 +98,23 @@ func matches(filter *apiv1.AuditFilter, record *apiv1.AuditRecord) bool {
 		return false
 	case len(filter.GetSubjects()) == 0:
 		return true
+	case slices.ContainsFunc(filter.Subjects, func(subject string) bool { return mayHaveOmitted(record, subject) }):
+		return true
 	}
 	return slices.ContainsFunc(record.Subjects, func(subject string) bool {
 		kind, _, _ := strings.Cut(subject, "/")
 		return slices.Contains(filter.Subjects, subject) || slices.Contains(filter.Subjects, kind)
 	})
+}
+
+// mayHaveOmitted reports whether a subject may be among those that a record has only counted. An action on jobs or on nodes names
+// nothing else, but others, such as "configure", mix kinds.
+func mayHaveOmitted(record *apiv1.AuditRecord, subject string) bool {
+	if record.OmittedSubjects == 0 {
+		return false
+	}
+	kind, _, _ := strings.Cut(subject, "/")
+	_, noun, _ := strings.Cut(record.Action, "_")
+	hasOneKind := noun == "jobs" || noun == "nodes"
+	return !hasOneKind || noun == kind+"s"
 }

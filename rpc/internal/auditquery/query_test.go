@@ -74,3 +74,23 @@ func TestPagesListEachMatchOnceAcrossStateAndStore(t *testing.T) {
 		}
 	}
 }
+
+func TestARecordMatchesEverySubjectThatItMayHaveOmitted(t *testing.T) {
+	for _, c := range []struct {
+		action, listed string
+		omitted        uint32
+		wanted         string
+		isMatch        bool
+	}{
+		{"cancel_jobs", "job/1", 5, "job/103", true},
+		{"cancel_jobs", "job/1", 0, "job/103", false},
+		{"cancel_jobs", "job/1", 5, "node/n1", false},
+		{"update_nodes", "node/n1", 5, "job", false},
+		{"change_accounts", "account/lab", 5, "user/ann", true},
+	} {
+		record := &apiv1.AuditRecord{Action: c.action, Subjects: []string{c.listed}, OmittedSubjects: c.omitted}
+		if got := matches(&apiv1.AuditFilter{Subjects: []string{c.wanted}}, record); got != c.isMatch {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -72,9 +73,14 @@ func parseAuditTime(flag, text string, now time.Time) (*timestamppb.Timestamp, e
 
 func showAudit(ctx context.Context, a *cli.App, api *client.Client, filter *apiv1.AuditFilter, limit uint32) error {
 	answer, err := fetchAudit(ctx, api.Audit(), filter, limit)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	if unsure := findUnsureMatches(answer.Records, filter.Subjects); len(unsure) > 0 {
+		fmt.Fprintf(a.ErrOut, "muster: these records may be about other subjects, because their requests named more than a record holds: %s\n",
+			strings.Join(unsure, ", "))
+	}
+	switch {
 	case a.JSON:
 		return a.PrintJSON(answer)
 	case len(answer.Records) == 0:
@@ -94,6 +100,20 @@ func showAudit(ctx context.Context, a *cli.App, api *client.Client, filter *apiv
 		fmt.Fprintln(a.ErrOut, "muster: there may be older records; raise --limit to see them")
 	}
 	return nil
+}
+
+// findUnsureMatches returns the numbers of the records that are listed only because a wanted subject may be among their omitted ones.
+func findUnsureMatches(records []*apiv1.AuditRecord, wanted []string) (numbers []string) {
+	isWanted := func(subject string) bool {
+		kind, _, _ := strings.Cut(subject, "/")
+		return len(wanted) == 0 || slices.Contains(wanted, subject) || slices.Contains(wanted, kind)
+	}
+	for _, record := range records {
+		if record.OmittedSubjects > 0 && !slices.ContainsFunc(record.Subjects, isWanted) {
+			numbers = append(numbers, strconv.FormatUint(record.Number, 10))
+		}
+	}
+	return numbers
 }
 
 // fetchAudit joins pages until it has limit records; 0 means all.
