@@ -2,57 +2,47 @@ package sattach
 
 import (
 	"context"
-	"sync"
+	"math/rand/v2"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/cmd/internal/job/launch"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 )
 
-// onward is the cluster for one who comes later: what it sends to a step's stdin follows what others have sent before, and its end is
-// not the end of the step's stdin.
+// firstGuestOffset is where the offsets of writers other than the step's launcher begin; see WriteInputRequest.
+const firstGuestOffset = 1 << 63
+
+// onward is the cluster for one who comes later: its input has offsets that no other writer uses, and its end is not the end of the
+// step's stdin.
 type onward struct {
 	launch.Cluster
+	start uint64
+}
 
-	mu   sync.Mutex
-	from map[string]uint64 // by address: how much others had sent
+func newOnward(cluster launch.Cluster) *onward {
+	return &onward{Cluster: cluster, start: firstGuestOffset + rand.Uint64N(1<<62)}
 }
 
 // Node reaches an agent.
 func (o *onward) Node(address string) nodev1connect.NodeServiceClient {
-	return &latecomer{NodeServiceClient: o.Cluster.Node(address), of: o, address: address}
+	return &latecomer{NodeServiceClient: o.Cluster.Node(address), start: o.start}
 }
 
 type latecomer struct {
 	nodev1connect.NodeServiceClient
-	of      *onward
-	address string
+	start uint64
 }
 
-// WriteInput moves the piece behind what was there at the first one.
+// WriteInput moves the piece to this writer's offsets.
 func (l *latecomer) WriteInput(ctx context.Context, r *nodev1.WriteInputRequest) (*nodev1.WriteInputResponse, error) {
-	if len(r.GetData()) == 0 {
-		return &nodev1.WriteInputResponse{Offset: r.GetOffset()}, nil
-	}
-	l.of.mu.Lock()
-	begin, known := l.of.from[l.address]
-	l.of.mu.Unlock()
-	if !known {
-		// An empty piece changes nothing, and the answer says how much was taken.
-		answer, err := l.NodeServiceClient.WriteInput(ctx, &nodev1.WriteInputRequest{JobId: r.GetJobId(), Attempt: r.GetAttempt(), StepId: r.GetStepId()})
-		if err != nil {
+	if len(r.GetData()) > 0 {
+		moved := proto.CloneOf(r)
+		moved.Offset, moved.End = l.start+r.GetOffset(), false
+		if _, err := l.NodeServiceClient.WriteInput(ctx, moved); err != nil {
 			return nil, err
 		}
-		begin = answer.GetOffset()
-		l.of.mu.Lock()
-		l.of.from[l.address] = begin
-		l.of.mu.Unlock()
 	}
-	answer, err := l.NodeServiceClient.WriteInput(ctx, &nodev1.WriteInputRequest{
-		JobId: r.GetJobId(), Attempt: r.GetAttempt(), StepId: r.GetStepId(), Offset: begin + r.GetOffset(), Data: r.GetData(),
-	})
-	if err != nil {
-		return nil, err
-	}
-	return &nodev1.WriteInputResponse{Offset: answer.GetOffset() - begin}, nil
+	return &nodev1.WriteInputResponse{Offset: r.GetOffset() + uint64(len(r.GetData()))}, nil
 }

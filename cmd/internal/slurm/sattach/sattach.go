@@ -167,7 +167,7 @@ func (a *attach) follow(ctx context.Context, cluster session.Cluster, answer *ap
 		defer silence()
 		options.Resized = resized
 	}
-	outcome, err := launch.Attach(ctx, &onward{Cluster: launch.WithNodes(cluster), from: map[string]uint64{}}, options)
+	outcome, err := launch.Attach(ctx, newOnward(launch.WithNodes(cluster)), options)
 	options.Terminal.Restore()
 	var left detached
 	switch {

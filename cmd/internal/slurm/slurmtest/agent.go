@@ -90,11 +90,13 @@ func (a *Agent) ReadOutput(ctx context.Context, r *nodev1.ReadOutputRequest, str
 	return stream.Send(&nodev1.ReadOutputResponse{Exits: a.Exits})
 }
 
-// WriteInput takes stdin, each byte once.
+// WriteInput takes stdin: each byte of the launcher once, and all that other writers send.
 func (a *Agent) WriteInput(_ context.Context, r *nodev1.WriteInputRequest) (*nodev1.WriteInputResponse, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if have := uint64(len(a.Input)); r.GetOffset() <= have {
+	if isFromLauncher := r.GetOffset() < 1<<63; !isFromLauncher {
+		a.Input = append(a.Input, r.GetData()...)
+	} else if have := uint64(len(a.Input)); r.GetOffset() <= have {
 		if skip := have - r.GetOffset(); skip < uint64(len(r.GetData())) {
 			a.Input = append(a.Input, r.GetData()[skip:]...)
 		}

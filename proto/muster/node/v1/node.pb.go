@@ -3026,7 +3026,7 @@ type WriteInputRequest struct {
 	Attempt uint32 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// Step.
 	StepId uint32 `protobuf:"varint,3,opt,name=step_id,json=stepId,proto3" json:"step_id,omitempty"`
-	// Offset of the piece in the whole input: pieces written before are not written again.
+	// Offset in this writer's input; repeated bytes are skipped. The launcher begins at 0, others at a random offset from 2^63 on.
 	Offset uint64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
 	// The piece, at most 64 KiB.
 	Data []byte `protobuf:"bytes,5,opt,name=data,proto3" json:"data,omitempty"`
