@@ -40,6 +40,7 @@ type Cluster struct {
 	JobList    []*apiv1.Job
 	StepList   []*apiv1.Step
 	NodeList   []*apiv1.Node
+	NodeEvents *apiv1.NodeEvents
 	Partitions []*apiv1.Partition
 	Attempts   map[uint32][]*apiv1.Attempt
 	Shares     map[uint32][]*apiv1.NodeShare
@@ -210,6 +211,9 @@ func (c *Cluster) ListNodes(_ context.Context, r *apiv1.ListNodesRequest) (*apiv
 	info, err := c.read(r.GetRead())
 	if err != nil {
 		return nil, err
+	}
+	if r.GetEventsStartTime() != nil {
+		return &apiv1.ListNodesResponse{Events: c.NodeEvents, Info: info}, nil
 	}
 	answer := &apiv1.ListNodesResponse{Partitions: c.Partitions, Info: info}
 	if info.GetAgeMs() == 0 {

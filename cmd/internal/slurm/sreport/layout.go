@@ -100,9 +100,11 @@ func listColumns(q *query, u *usage) ([]column, string) {
 		tres, energy = "TRES Name,", ""
 	}
 	if q.report == clusterUtilization {
+		down := func(r row) float64 { return u.down[r.resource] }
+		idle := func(r row) float64 { return max(0, u.capacity[r.resource]-used(r)-down(r)) }
 		return append(columns,
-			timeColumn("Allocated", used), timeColumn("Down", notKept), timeColumn("PLND Down", notKept),
-			timeColumn("Idle", func(r row) float64 { return u.capacity[r.resource] - used(r) }), timeColumn("Planned", notKept),
+			timeColumn("Allocated", used), timeColumn("Down", down), timeColumn("PLND Down", notKept),
+			timeColumn("Idle", idle), timeColumn("Planned", notKept),
 			timeColumn("Reported", func(r row) float64 { return u.capacity[r.resource] }),
 		), "Cluster," + tres + "Allocated,Down,PLND Down,Idle,Planned,Reported"
 	}

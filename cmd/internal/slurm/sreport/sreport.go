@@ -88,6 +88,15 @@ func Run(ctx context.Context, s *session.Session) int {
 	if err != nil {
 		return s.Fail(fetch.Error("sreport", err))
 	}
+	if q.report == clusterUtilization {
+		completeFrom, err := used.readDowntime(ctx, cluster)
+		if err != nil {
+			return s.Fail(fetch.Error("sreport", err))
+		}
+		if completeFrom != nil && completeFrom.AsTime().After(q.start) && !options.Has("quiet") {
+			s.Line("warning: node events before %s are not kept, so their time counts as Idle", completeFrom.AsTime().Local().Format(time.DateTime))
+		}
+	}
 	if settings.GetPrivateJobs() && s.UID != 0 && !options.Has("quiet") {
 		s.Line("warning: jobs are private, and the report covers only those that you may see")
 	}

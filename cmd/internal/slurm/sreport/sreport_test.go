@@ -60,6 +60,28 @@ func TestReportsCountEveryAttemptWithinThePeriod(t *testing.T) {
 	}
 }
 
+func TestTheTimeOfDownNodesIsNotIdle(t *testing.T) {
+	hour := func(n int) *timestamppb.Timestamp {
+		return timestamppb.New(time.Date(2026, 1, 14, n, 0, 0, 0, time.Local))
+	}
+	site := newSite()
+	site.NodeList[0].Spec.Name = "n1"
+	site.NodeEvents = &apiv1.NodeEvents{Events: []*apiv1.NodeEvent{
+		{Node: "n1", Down: true, StartTime: hour(-5), EndTime: hour(1)},
+		{Node: "n1", Drain: true, StartTime: hour(8), EndTime: hour(9)},
+		{Node: "removed", Down: true, StartTime: hour(8), EndTime: hour(9)},
+		{Node: "n1", Down: true, StartTime: hour(22)},
+	}}
+	words := strings.Fields("sreport -nP -t hours cluster utilization")
+	if got := site.Run(t, Run, words...); got.Stdout != "base|248|300|0|1852|0|2400\n" || got.Stderr != "" {
+		t.Errorf("%+v", got)
+	}
+	site.NodeEvents.CompleteTime = hour(1)
+	if got := site.Run(t, Run, words...); !strings.Contains(got.Stderr, "events before 2026-01-14 01:00:00 are not kept") {
+		t.Errorf("with dropped events: %+v", got)
+	}
+}
+
 func TestTheTitleNamesPeriodAndUnit(t *testing.T) {
 	got := newSite().Run(t, Run, "sreport", "user", "top")
 	const want = "Top 10 Users 2026-01-14T00:00:00 - 2026-01-14T23:59:59 (86400 secs)\nUsage reported in CPU Minutes\n"

@@ -37,6 +37,10 @@ type usage struct {
 	groups     map[group]*sum
 	// allocated is the time of all jobs, and capacity that of all nodes.
 	allocated, capacity amounts
+	// nodes has the resources of each present node.
+	nodes map[string]amounts
+	// down is the time for which those nodes were down.
+	down amounts
 	// parents has the parent of each account that exists.
 	parents map[string]string
 }
@@ -96,12 +100,32 @@ func (u *usage) readCapacity(ctx context.Context, cluster session.Cluster) error
 	if u.end.Before(u.start) {
 		u.end = u.start
 	}
+	u.nodes = map[string]amounts{}
 	for _, node := range answer.GetNodes() {
 		spec := node.GetSpec()
 		held := newAmounts(float64(spec.GetCpus()), float64(spec.GetMemoryMb()), 1, float64(len(record.GPUsOf(spec))))
 		u.capacity.add(held, u.end.Sub(u.start).Seconds())
+		u.nodes[spec.GetName()] = held
 	}
 	return nil
+}
+
+// readDowntime adds up the node events of the period. It returns the time before which events are missing, or nil.
+func (u *usage) readDowntime(ctx context.Context, cluster session.Cluster) (*timestamppb.Timestamp, error) {
+	request := &apiv1.ListNodesRequest{EventsStartTime: timestamppb.New(u.start)}
+	answer, err := cluster.Cluster().ListNodes(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	for _, event := range answer.GetEvents().GetEvents() {
+		if event.GetDown() {
+			u.down.add(u.nodes[event.GetNode()], u.overlap(event.GetStartTime(), event.GetEndTime()))
+		}
+	}
+	for i := range u.down { // A job may hold a node that is down, and that time counts as allocated.
+		u.down[i] = min(u.down[i], u.capacity[i]-u.allocated[i])
+	}
+	return answer.GetEvents().GetCompleteTime(), nil
 }
 
 func (u *usage) addJob(ctx context.Context, cluster session.Cluster, row *record.Row, sizes []uint32) error {
