@@ -108,13 +108,44 @@ func TestEveryNthAndTheLastAreEvaluatedWithinTheBacklog(t *testing.T) {
 		t.Fatal("the training left the state before its last evaluation")
 	}
 	s.reloadSnapshot()
-	for job := range uint32(3) {
+	for job := range uint32(5) {
 		s.runEvaluation(job+2, job)
 	}
-	s.expectEvaluations("20 40 90", 2)
+	s.expectEvaluations("20 40 90 80 60", 0)
 	s.expectSteps("", checkpoint.AwaitsEvaluation)
-	if archived := s.archiveJobs(1, 2, 3, 4); len(archived) != 4 || s.check().Blob(batchSpec().ScriptBlob).GetReferences() != 0 {
+	if archived := s.archiveJobs(1, 2, 3, 4, 5, 6); len(archived) != 6 || s.check().Blob(batchSpec().ScriptBlob).GetReferences() != 0 {
 		t.Errorf("archived %v, or the script is still held", archived)
+	}
+}
+
+func TestAFullBacklogOnlyPostponesAnEvaluation(t *testing.T) {
+	for name, c := range map[string]struct {
+		level, keep uint32
+		meanwhile   func(*scriptRun)
+		want        string
+		skipped     uint32
+	}{
+		"the checkpoint stays":    {level.Max, 0, (*scriptRun).reloadSnapshot, "10 30 20", 0},
+		"retention keeps it":      {level.Max, 2, func(*scriptRun) {}, "10 30 20", 0},
+		"retention may delete it": {level.Max, 1, func(*scriptRun) {}, "10 30", 1},
+		"it is deleted": {level.Max, 0, func(s *scriptRun) {
+			s.tell(&logv1.CheckpointSeen{Checkpoint: &apiv1.Checkpoint{Path: "/out/step-20", Pruned: true}})
+		}, "10 30", 1},
+		"the training is cancelled": {level.Max, 0, func(s *scriptRun) { s.must(alice, &logv1.CancelJobs{JobIds: []uint32{s.job}}) }, "10 30", 1},
+		"an older level":            {level.WholeResults - 1, 0, func(*scriptRun) {}, "10 30", 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startScript(t, c.level, func(spec *apiv1.JobSpec) {
+				spec.Evaluation = &apiv1.EvaluationOptions{Job: batchSpec(), Backlog: 1}
+				spec.Checkpoint = &apiv1.CheckpointOptions{Directories: []string{"/out"}, Keep: c.keep}
+			})
+			s.save("/out", 10, 20, 30)
+			s.runEvaluation(2, 0)
+			s.expectSteps("30", checkpoint.AwaitsEvaluation)
+			c.meanwhile(s)
+			s.runEvaluation(3, 0)
+			s.expectEvaluations(c.want, c.skipped)
+		})
 	}
 }
 
@@ -170,6 +201,8 @@ func TestAnEvaluationWaitsForTheLimitOnJobs(t *testing.T) {
 	s.expectEvaluations("", 1)
 	s.exitScript(0)
 	s.expectEvaluations("20", 1)
+	s.runEvaluation(2, 0)
+	s.expectEvaluations("20 10", 0)
 }
 
 func TestACancelledTrainingSubmitsNoMoreEvaluations(t *testing.T) {

@@ -197,6 +197,17 @@ func TestOutputsAreCutBelowLevel13(t *testing.T) {
 	}
 }
 
+// countSkippedForGood leaves out the checkpoints that were passed over, which may still get a job.
+func (s *scriptRun) countSkippedForGood() uint32 {
+	skipped := s.status(s.job).VerifiedCheckpoints.SkippedEvaluations
+	for _, c := range s.m.s.Ledger(s.job) {
+		if c.Evaluation.GetState() == apiv1.CheckpointEvaluation_STATE_SKIPPED && c.Evaluation.JobId == 0 {
+			skipped--
+		}
+	}
+	return skipped
+}
+
 func TestAnEvaluationCompletesOnlyOnTheStepThatItWasTold(t *testing.T) {
 	outcomes := map[apiv1.JobState]int{}
 	forSeeds(t, 30, func(t *testing.T, rng *rand.Rand) {
@@ -248,13 +259,13 @@ func TestAnEvaluationCompletesOnlyOnTheStepThatItWasTold(t *testing.T) {
 					{JobId: job.Id, Fence: fence, Event: &logv1.TaskReport_EvaluatedReplaced{EvaluatedReplaced: true}},
 				}})
 			}
-			skipped := s.status(s.job).VerifiedCheckpoints.SkippedEvaluations
+			skipped := s.countSkippedForGood()
 			s.report(2, job.Id, fence, &logv1.StepEnded{StepId: BatchStep, Exits: exits(0, 1, 0, 0)})
 			s.report(2, job.Id, fence, &logv1.AttemptReaped{})
 
 			status := s.check().Job(job.Id).Status
 			counts := status.State == jobCompleted && status.OutputsBlob != ""
-			isSkipped := status.State == jobCancelled && status.OutputsBlob == "" && s.status(s.job).VerifiedCheckpoints.SkippedEvaluations > skipped
+			isSkipped := status.State == jobCancelled && status.OutputsBlob == "" && s.countSkippedForGood() > skipped
 			if readStep == toldStep && !counts || readStep != toldStep && !isSkipped {
 				t.Fatalf("job %d was told step %s, read step %s, and is %s", job.Id, toldStep, readStep, status.State)
 			}

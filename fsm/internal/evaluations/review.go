@@ -60,6 +60,9 @@ func Review(tx txn.Tx, queue Queue, training *apiv1.Job) *apiv1.VerifiedCheckpoi
 			r.makeDue(last)
 		}
 	}
+	if r.counts.SkippedEvaluations > 0 && tx.State.Level() >= level.WholeResults {
+		r.catchUp()
+	}
 	if r.isChanged {
 		ledger.PutChanged(tx, training, r.entries)
 	}
@@ -163,9 +166,7 @@ func (r *review) submitWaiting() {
 func (r *review) submit(at int) {
 	result := r.queue.Submit(r.training, r.subjectOf(r.entries[at]))
 	if result.Refusal == nil {
-		r.counts.Evaluations++
-		r.counts.ActiveJobIds = append(r.counts.ActiveJobIds, result.JobId)
-		r.record(at, active, result.JobId, "")
+		r.recordJob(at, result.JobId)
 		return
 	}
 	next := waiting
@@ -173,6 +174,12 @@ func (r *review) submit(at int) {
 		next = skipped
 	}
 	r.record(at, next, 0, "its job was refused: "+notify.ShortenText(result.Refusal.Sentence))
+}
+
+func (r *review) recordJob(at int, job uint32) {
+	r.counts.Evaluations++
+	r.counts.ActiveJobIds = append(r.counts.ActiveJobIds, job)
+	r.record(at, active, job, "")
 }
 
 // record notes what became of a checkpoint's evaluation. at is -1 if a later save has replaced the entry.

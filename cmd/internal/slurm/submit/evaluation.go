@@ -17,7 +17,7 @@ func evaluationRows() []row {
 			help: "evaluate only every Nth checkpoint, and the last one",
 			set:  store(atLeast(1), func(j *job, n uint32) { j.evaluation().Every = n })},
 		{name: "evaluate-backlog", meta: "N", commands: batchCommands, extension: true, example: "2",
-			help: "most unfinished evaluation jobs; beyond that only the newest checkpoint waits (default: 4)",
+			help: "most unfinished evaluation jobs; further checkpoints wait, newest first (default: 4)",
 			set:  store(atLeast(1), func(j *job, n uint32) { j.evaluation().Backlog = n })},
 	}
 }
