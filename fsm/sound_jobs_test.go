@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -375,6 +377,46 @@ func TestAJobsOnlySaveIsSparedIfItMayPrecedeTheLastGoodLoss(t *testing.T) {
 		s.tell(&apiv1.BadOutput{GoodStep: 17, GoodTime: good, Message: "its loss is not a number"})
 		s.exitScript(1)
 		s.expectSteps(wantSkipped, (*apiv1.Checkpoint).GetSkipped)
+	}
+}
+
+func TestASweepWithoutSrunSendsNoTrialBack(t *testing.T) {
+	for earlier, isSentBack := range map[string]bool{"/out/low": false, "/out/high": true} {
+		s, hasSkipped := startScript(t, level.Max), false
+		s.save(earlier, 30, 40)
+		s.save("/out/high", 30, 40)
+		s.repeat(func(s *scriptRun, isFirst bool) {
+			s.endAt(45, 0)
+			s.exitScript(137)
+			hasSkipped = hasSkipped || len(s.listSkipped()) > 0
+		})
+		if hasSkipped != isSentBack {
+			t.Errorf("beside %s the job goes back: %v", earlier, hasSkipped)
+		}
+	}
+}
+
+func TestAChainsNextJobIsHeldIfItPrintsOnlyNaNAfterADivergence(t *testing.T) {
+	for _, hasDiverged := range []bool{true, false} {
+		s := startScript(t, level.Max)
+		step := s.srun("train")
+		s.tell(&logv1.Progressed{Step: 16, HasTrained: true, LossMicros: new(int64(2_000_000))})
+		s.exit(step, 3)
+		spec, environment := proto.CloneOf(s.m.s.Job(s.job).Spec), fmt.Sprintf("SLURM_JOB_ID=%d\x00", s.job)
+		spec.EnvironmentBlob = hashOf([]byte(environment))
+		next := s.must(alice, &logv1.SubmitJobs{Specs: []*apiv1.JobSpec{spec}, Blobs: []*logv1.BlobContent{blobOf(environment)}})
+		if hasDiverged {
+			s.divergeAfter(16)
+		}
+		s.exitScript(3)
+
+		s.job = next.Submitted[0].JobId
+		s.begin()
+		s.logSteps(21, 22)
+		s.tell(&apiv1.AttemptWarning{Kind: apiv1.AttemptWarning_KIND_LIKELY_DIVERGED, Message: "NaN"})
+		if s.exitScript(0); s.isHeld() != hasDiverged {
+			t.Errorf("after a divergence: %v; %s", hasDiverged, text(s.attempt()))
+		}
 	}
 }
 

@@ -74,9 +74,9 @@ func HasBegunWithNaNSinceDivergence(v *state.View, a *apiv1.Attempt) bool {
 	if a.Progress == nil { // A warning may come before the report of the finite losses that preceded its line.
 		return false
 	}
-	for ; a != nil && !slices.ContainsFunc(a.Samples, hasLoss); a = v.Attempt(a.JobId, a.Number-1) {
-		before := v.Attempt(a.JobId, a.Number-1)
-		if bad := before.GetBadOutput(); bad != nil && !bad.IsFailureLine && len(before.Samples) > 0 && hasLoss(before.Samples[0]) {
+	for a != nil && !slices.ContainsFunc(a.Samples, hasLoss) {
+		a = trainings.FindPrevious(v, a)
+		if bad := a.GetBadOutput(); bad != nil && !bad.IsFailureLine && len(a.Samples) > 0 && hasLoss(a.Samples[0]) {
 			return true
 		}
 	}

@@ -101,6 +101,19 @@ func isSameSubmission(a, b *apiv1.Job) bool {
 		a.Spec.CommandLine == b.Spec.CommandLine && slices.EqualFunc(a.Spec.Dependencies, b.Spec.Dependencies, isSame)
 }
 
+// FindPrevious returns the attempt before one. That of a chain's job may be the last of the job that has submitted it. It may be nil.
+func FindPrevious(v *state.View, a *apiv1.Attempt) *apiv1.Attempt {
+	if a.Number > 1 {
+		return v.Attempt(a.JobId, a.Number-1)
+	}
+	job := v.Job(a.JobId)
+	caller := v.Job(findCaller(v, job))
+	if caller == nil || caller.Id >= job.Id || !mayContinue(job, caller) {
+		return nil
+	}
+	return v.Attempt(caller.Id, caller.Status.Attempt)
+}
+
 // findCaller returns the job in which another was submitted; 0 if there is none. It goes by the environment that sbatch
 // has passed on, which has the caller's job id even with --export=NONE.
 func findCaller(v *state.View, job *apiv1.Job) uint32 {

@@ -215,6 +215,9 @@ func ResumesOtherTraining(v *state.View, a *apiv1.Attempt) bool {
 		return false
 	}
 	writer := findWriter(stepsOf(v, saver), &apiv1.Checkpoint{Path: a.Resume.Path})
+	if writer == nil && v.Level() >= level.IntendedFailures { // Without srun, only a sweep's directories show that.
+		return hasSavedTrials(v, a.JobId, trialsOfSweep)
+	}
 	if writer == nil || !writer.hasCompleted() {
 		return false
 	}
