@@ -1,5 +1,7 @@
 package trainlog
 
+import "cmp"
+
 // Extent is how far a training has come.
 type Extent struct {
 	// Step is Total if the interval between lines, or counting from 0, can hide the rest.
@@ -96,7 +98,7 @@ func (s *Scanner) TakeExtent() (_ Extent, hasTrained bool) {
 	end := Extent{Step: x.step, Total: x.total, Logged: x.step}
 	switch {
 	case x.total == 0 || x.isRepeated || x.isCovered || isFollowed:
-		end = Extent{Step: s.good.Step, Logged: s.good.Step}
+		end = Extent{Step: s.good.Step, Logged: cmp.Or(s.good.Step, s.lastLossStep)} // A second training has no good step.
 	case x.mayBeFinished():
 		end.Step = x.total
 	}

@@ -80,6 +80,7 @@ func TestTheEndOfATrainingHasItsLastLineAndItsFinalNaNs(t *testing.T) {
 	}{
 		"the interval hides the rest": {stepsAt("step @/100 loss $", 70, 80, 90), Extent{Step: 100, Total: 100, Logged: 90}},
 		"no total":                    {stepsAt("step @ loss $", 1, 2, 3), Extent{Step: 3, Logged: 3}},
+		"a second training":           {steps("step @ loss $", 1, 40, "2.5") + steps("step @ loss $", 1, 30, "2.5"), Extent{Logged: 30}},
 		"it ends in NaN": {
 			steps("step @/6 loss $", 1, 3, "2.5") + steps("step @/6 loss $", 4, 6, "nan"), Extent{Step: 6, Total: 6, Logged: 6, NaNLines: 3},
 		},
