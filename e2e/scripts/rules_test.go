@@ -24,10 +24,12 @@ type expectation struct {
 	tried string
 	// mayDropTrial is set if the script goes on without a trial that is killed.
 	mayDropTrial bool
+	// stuck is a trial whose diverged save Muster may not move. It is killed when it resumes, so that the others can run.
+	stuck string
 }
 
 func (s *script) expect(right map[string]string, f fault, policy string) expectation {
-	e := expectation{right: right, sound: s.soundTrainings, mayDropTrial: s.has("trials may fail")}
+	e := expectation{right: right, sound: s.soundTrainings, mayDropTrial: s.has("trials may fail") || s.has("sweep") && !s.has("set -e")}
 	// Such a script takes its run for finished once it has got past the crash, so its last job has nothing to judge.
 	ignoresCrashes := s.has("chain in advance") && (!s.has("set -e") || s.has("trials may fail"))
 	switch f.kind {
@@ -35,6 +37,9 @@ func (s *script) expect(right map[string]string, f fault, policy string) expecta
 		e.isBlind = s.hidesNaN || strings.Contains(policy, nansOnlyWarn)
 		if s.hidesSaveAfter(f) {
 			e.tried = f.training
+		}
+		if s.has("sweep") && s.has("no directory") && !s.has("no srun") {
+			e.stuck = f.training
 		}
 	case "inherited-nan": // Only the weights can show what an unprotected job has saved.
 		e.isBlind = !s.has("trainer")
@@ -77,10 +82,11 @@ func findViolations(o outcome, e expectation) []string {
 	if e.isBlind {
 		return violations
 	}
+	isStuck := func(training string) bool { return training == e.stuck || o.hasUploadedNaN(training) }
 	for _, training := range o.resumedNaN {
 		if training == e.tried {
 			e.tried = ""
-		} else if slices.Contains(e.sound, training) && !o.hasUploadedNaN(training) {
+		} else if slices.Contains(e.sound, training) && !isStuck(training) {
 			violations = append(violations, training+" resumed from a save with NaN")
 		}
 	}
@@ -91,7 +97,7 @@ func findViolations(o outcome, e expectation) []string {
 		training, _, _ := strings.Cut(name, "/")
 		got := o.results[name]
 		// No restart can help such a trial, so it is killed like one that always diverges. A wrong result is never excused.
-		isDropped := got == "" && e.mayDropTrial && o.hasUploadedNaN(training)
+		isDropped := got == "" && e.mayDropTrial && isStuck(training)
 		if got != e.right[name] && slices.Contains(e.sound, training) && !isDropped {
 			violations = append(violations, fmt.Sprintf("it counts as a success, although the result %s is %q instead of %s", name, got, e.right[name]))
 		}
