@@ -450,6 +450,7 @@ func TestAFailureByDesignEndsAsWithRequeueAndARepeatedCrashIsHeld(t *testing.T) 
 		"a gate of its own":                 {play: func(s *scriptRun, _ bool) { silently(s) }, change: savesNothing, want: "FAILED 4"},
 		"a script with a typo":              {play: func(s *scriptRun, _ bool) { s.exitAfterError("USAGE", 1) }, change: savesNothing, want: "HELD 2"},
 		"a gate that raises":                {play: func(s *scriptRun, _ bool) { s.exitAfterError("EXCEPTION", 1) }, change: savesNothing, want: "FAILED 2"},
+		"an assertion without a total":      {play: afterSave(0, raising("EXCEPTION")), want: "FAILED 2"},
 		"a gate without a total":            {play: afterSave(0, silently), want: "FAILED 2"},
 		"a kill at a save and at each load": {play: afterSave(0, func(s *scriptRun) { s.exitScript(137) }), want: "OUTAGE, then HELD"},
 		"a training that never starts":      {play: func(s *scriptRun, _ bool) { silently(s) }, want: "HELD 4"},
@@ -505,6 +506,8 @@ func TestTheScriptsLoopShowsATrialBeforeAnyOtherHasRun(t *testing.T) {
 		want string
 	}{
 		"the first trial":                       {sweep, crashFirst("t.py --lr 1e-3", "/out/lr1e-3"), "FAILED 2"},
+		"values in an array":                    {"#!/bin/bash\nLRS=(1e-3 '3e-4')\nfor lr in \"${LRS[@]}\"; do srun t.py --lr $lr; done\n", crashFirst("t.py --lr 1e-3", "/out/lr1e-3"), "FAILED 2"},
+		"values in a variable":                  {"#!/bin/bash\nLRS=\"1e-3 3e-4\"\nfor lr in $LRS; do srun t.py --lr $lr; done\n", crashFirst("t.py --lr 1e-3", "/out/lr1e-3"), "FAILED 2"},
 		"a training outside the loop":           {sweep, crashFirst("t.py --lr 5", "/out/lr5"), "HELD 5"},
 		"slices in one directory":               {sweep, crashFirst("t.py --lr 1e-3", "/out"), "HELD 5"},
 		"a loop over stages":                    {stages, crashFirst("t.py pretrain", "/out/pretrain"), "HELD 5"},
@@ -526,6 +529,23 @@ func TestTheScriptsLoopShowsATrialBeforeAnyOtherHasRun(t *testing.T) {
 	} {
 		if got := startText(t, c.text).repeat(c.play); got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestALaterStageThatCrashesAtItsStartIsACrashWithoutSrunToo(t *testing.T) {
+	for lastLine, want := range map[string]string{
+		"python t.py --out sft \\\n --init pre | tee log": "PENDING",
+		"python t.py --plot \\\n --init pre || true":      "COMPLETED",
+		"python plot.py | tee log":                        "COMPLETED",
+	} {
+		s := startText(t, "#!/bin/bash\npython t.py --out pre | tee log\n"+lastLine+"\n")
+		s.save("/out", 40)
+		s.endAt(40, 40)
+		e := s.raised("EXCEPTION")
+		e.EndsOutput = true
+		if s.endScript(&logv1.StepEnded{FirstError: e}, 0); s.outcome() != want {
+			t.Errorf("after %q the job is %s, want %s", lastLine, s.outcome(), want)
 		}
 	}
 }

@@ -150,7 +150,7 @@ func TestAFinishedStageIsNotRolledBackForATornSaveOfTheNext(t *testing.T) {
 	}
 }
 
-func TestARunDoesNotCompleteWithoutTheStageThatHasDiverged(t *testing.T) {
+func TestARunDoesNotCompleteWithoutAStageWhoseSavesWereRejected(t *testing.T) {
 	divergeThen := func(lines ...string) func(*scriptRun) {
 		return func(s *scriptRun) {
 			s.srun(firstStage)
@@ -168,10 +168,45 @@ func TestARunDoesNotCompleteWithoutTheStageThatHasDiverged(t *testing.T) {
 		"the script skips it":              {divergeThen(secondStage), "HELD"},
 		"it is repeated":                   {divergeThen(firstStage, secondStage), "COMPLETED"},
 		"it is repeated with more options": {divergeThen(firstStage+" --resume latest", secondStage), "COMPLETED"},
+		"its NaN shows only in the next stage": {func(s *scriptRun) {
+			first := s.srun(firstStage)
+			s.saveWeights(finiteWeights, 20)
+			nan := s.sampled(nanWeights, 30)
+			s.exit(first, 0)
+			s.srun(secondStage)
+			s.tell(&logv1.CheckpointSeen{Checkpoint: nan})
+			s.exitScript(137)
+			s.beginAfterMoves()
+			s.train(secondStage, 0, "/out/sft", 25)
+			s.exitScript(0)
+		}, "HELD"},
+		"it had begun on an unfinished one": {func(s *scriptRun) {
+			s.train(firstStage, 1, "/out/pre", 10, 20)
+			s.train(secondStage, 0, "/out/sft", 5, 10)
+			s.exitScript(0)
+			s.beginAfterMoves()
+			s.train(firstStage, 0, "/out/pre", 30)
+			s.exitScript(0)
+		}, "HELD"},
 		"a person accepts that": {func(s *scriptRun) {
 			divergeThen(secondStage)(s)
 			s.releaseAndBegin()
 			s.exitScript(0)
 		}, "COMPLETED"},
 	})
+}
+
+func TestWithoutSrunOnlyALogThatBeginsAnewShowsASkippedStage(t *testing.T) {
+	for firstStep, want := range map[uint64]string{1: "HELD", 31: "COMPLETED"} {
+		s := startText(t, "#!/bin/bash\n[ -f done ] || python t.py --out pre\ntouch done\npython t.py --out sft\n")
+		s.save("/out/pre", 30, 40)
+		s.divergeAfter(35)
+		s.exitScript(137)
+		s.beginAfterMoves()
+		s.logSteps(firstStep, firstStep+1)
+		s.save("/out/later", 40)
+		if s.exitScript(0); s.outcome() != want {
+			t.Errorf("from step %d the job is %s, want %s", firstStep, s.outcome(), want)
+		}
+	}
 }

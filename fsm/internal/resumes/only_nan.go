@@ -65,8 +65,8 @@ func JudgeIdleRestart(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
 	if v.Level() < level.SoundResumes || !isLoadWatched(v, a, 0) {
 		return nil
 	}
-	if _, _, wasReleased := sinceLastRun(v, a); !wasReleased && trainings.HasSkippedDivergedStage(v, a) {
-		return &apiv1.BadOutput{Message: "its script has skipped the training that had diverged, perhaps for a file that marks it as done"}
+	if _, _, wasReleased := sinceLastRun(v, a); !wasReleased && trainings.HasSkippedRejectedStage(v, a) {
+		return &apiv1.BadOutput{Message: "its script has skipped a training whose saves were rejected, perhaps for a file that marks it as done"}
 	}
 	last := trainings.FindLastTrained(v, a)
 	bad := last.GetBadOutput()

@@ -160,7 +160,7 @@ func HasFinished(v *state.View, a *apiv1.Attempt) bool {
 	case last != nil: // Unless the script has failed by itself, the training may have exited with 0 at a notice.
 		return last.hasCompleted() && last.FirstError == nil && trained.Failure == apiv1.FailureClass_FAILURE_CLASS_USER_CODE
 	}
-	return trained.FirstError == nil && (seemsWhole(trained.TrainingEnd) || hasNothingLeft(v, trained, a))
+	return trained.FirstError == nil && seemsWhole(trained.TrainingEnd) || hasNothingLeft(v, trained, a)
 }
 
 // hasNothingLeft is for a training without a total, after which its script has failed. It reports whether the last logged

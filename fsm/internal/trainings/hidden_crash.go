@@ -15,7 +15,12 @@ import (
 // output ends in an uncaught error of the last training; nil if there is none.
 func FindHiddenCrash(v *state.View, a *apiv1.Attempt) *apiv1.Step {
 	s := findUncaughtError(v, a)
-	if s == nil || !isErrorOfTraining(v, a, s.FirstError) {
+	if s == nil {
+		return nil
+	}
+	// A stage that crashes before its first step leaves the log of the finished one.
+	mayBeLaterStage := s.Id == state.BatchStep && s.FirstError.EndsOutput && readScript(v, a.JobId).endsWithLaterStage()
+	if !mayBeLaterStage && !isErrorOfTraining(v, a, s.FirstError) {
 		return nil
 	}
 	return s

@@ -24,6 +24,11 @@ var (
 	// valueLoop is a loop over values, up to its first end.
 	valueLoop = regexp.MustCompile(`(?ms)(?:^|[;&|({])\s*(?:for\b|while\b[^\n;]*\bread\b).*?\bdone\b`)
 	valueList = regexp.MustCompile(`\bfor\s+\w+\s+in\s+([^;\n]*)`)
+	// listVariable is a use of a variable or an array, and listAssignment gives one several values.
+	listVariable   = regexp.MustCompile(`^"?\$\{?(\w+)`)
+	listAssignment = regexp.MustCompile(`\b(\w+)=(?:\(([^)]*)\)|"([^"]*)")`)
+	// pythonRun is a Python program with the rest of its command line.
+	pythonRun = regexp.MustCompile(`(\S+\.py)\b((?:\\\n|.)*)`)
 )
 
 // script is the text of a batch script without its comments.
@@ -62,11 +67,34 @@ func (s script) listTrials() (sweeps [][]string) {
 		if list == nil {
 			continue
 		}
-		if values := strings.Fields(list[1]); len(values) > 1 && !slices.ContainsFunc(values, namesStage) {
+		if values := s.expand(list[1]); len(values) > 1 && !slices.ContainsFunc(values, namesStage) {
 			sweeps = append(sweeps, values)
 		}
 	}
 	return sweeps
+}
+
+// expand returns the values of a loop's list, which may be a variable that the script sets.
+func (s script) expand(list string) []string {
+	if use := listVariable.FindStringSubmatch(list); use != nil {
+		for _, assignment := range listAssignment.FindAllStringSubmatch(string(s), -1) {
+			if assignment[1] == use[1] {
+				list = assignment[2] + assignment[3]
+			}
+		}
+	}
+	return strings.FieldsFunc(list, func(r rune) bool { return strings.ContainsRune(" \t\n\"'", r) })
+}
+
+// endsWithLaterStage reports whether the script's last Python program is one that it has run before, and is not allowed to fail.
+func (s script) endsWithLaterStage() bool {
+	runs := pythonRun.FindAllStringSubmatch(string(s), -1)
+	if len(runs) < 2 {
+		return false
+	}
+	last := runs[len(runs)-1]
+	hasRunBefore := slices.ContainsFunc(runs[:len(runs)-1], func(run []string) bool { return run[1] == last[1] })
+	return hasRunBefore && !strings.Contains(last[2], "||")
 }
 
 // listValuesBeside returns the values of a sweep of which a command has one; nil if there is none.

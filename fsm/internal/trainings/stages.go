@@ -69,20 +69,32 @@ func HasTornNextStage(v *state.View, a *apiv1.Attempt) bool {
 	})
 }
 
-// HasSkippedDivergedStage reports whether only other stages have trained since a stage's saves were rejected for a divergence. Its
-// script has then marked that stage as done before it was killed.
-func HasSkippedDivergedStage(v *state.View, a *apiv1.Attempt) bool {
-	diverged := findLast(v, a, func(earlier *apiv1.Attempt) bool { return earlier.BadOutput != nil })
-	if diverged == nil || diverged == a || diverged.BadOutput.IsFailureLine || diverged.Number <= v.Job(a.JobId).Status.OldCodeAttempt {
-		return false
-	}
-	stage := findPrinter(stepsOf(v, diverged), diverged.BadOutput, diverged.EndTime)
-	if stage == nil || !slices.ContainsFunc(stage.saves, (*apiv1.Checkpoint).GetSkipped) || stage.isTrialOfSweep(v, diverged) {
-		return false
-	}
-	hasSavedThere := slices.ContainsFunc(v.Ledger(a.JobId), func(c *apiv1.Checkpoint) bool {
-		return c.Fence.GetAttempt() > diverged.Number && path.Dir(c.Path) == stage.lastDirectory()
+// HasSkippedRejectedStage reports whether only other stages have trained since a stage's last saves were rejected. Its script has
+// then marked that stage as done before the restart.
+func HasSkippedRejectedStage(v *state.View, a *apiv1.Attempt) bool {
+	ledger := v.Ledger(a.JobId)
+	return slices.ContainsFunc(ledger, func(c *apiv1.Checkpoint) bool {
+		number := c.Fence.GetAttempt()
+		isSavedAgain := func(later *apiv1.Checkpoint) bool {
+			return later.Fence.GetAttempt() > number && path.Dir(later.Path) == path.Dir(c.Path)
+		}
+		isOfEarlierAttempt := v.Job(a.JobId).Status.OldCodeAttempt < number && number < a.Number
+		return c.Skipped && !c.Excluded && isOfEarlierAttempt && !slices.ContainsFunc(ledger, isSavedAgain) && wasNotRepeated(v, a, c)
 	})
+}
+
+// wasNotRepeated is for a save in a directory that no later attempt has saved to. A program may save to a new directory at
+// each start, so its command or its log must show that it has not run again.
+func wasNotRepeated(v *state.View, a *apiv1.Attempt, c *apiv1.Checkpoint) bool {
+	writer, restart := v.Attempt(a.JobId, c.Fence.GetAttempt()), v.Attempt(a.JobId, c.Fence.GetAttempt()+1)
+	if writer == nil || restart == nil {
+		return false
+	}
+	stage := findWriter(stepsOf(v, writer), c)
+	if stage == nil {
+		hasBegunAnew := 0 < restart.FirstTrainingStep && restart.FirstTrainingStep < restart.Resume.GetStep()
+		return hasBegunAnew && MayRunSeveral(v, a.JobId) && !readScript(v, a.JobId).hasSweep()
+	}
 	lastTry := findLast(v, a, func(later *apiv1.Attempt) bool { return slices.ContainsFunc(stepsOf(v, later), stage.differsAsTrial) })
-	return !hasSavedThere && lastTry == diverged
+	return lastTry == writer && !stage.isTrialOfSweep(v, writer)
 }
