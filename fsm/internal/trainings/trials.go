@@ -144,7 +144,9 @@ func isLastTrialOfSweep(v *state.View, a *apiv1.Attempt, last *step) bool {
 // hasSavedTrials reports whether a job's saves show a sweep, as nothing else does without srun. least is how many of the values in
 // the script's loop must have a directory.
 func hasSavedTrials(v *state.View, job uint32, least int) bool {
-	isSaved := func(values []string) bool { return len(values) > least && countSavedValues(values, v.Ledger(job)) >= least }
+	isSaved := func(values []string) bool {
+		return len(values) > least && countSavedValues(values, v.Ledger(job)) >= least
+	}
 	return hasSavedEqualTrials(v.Ledger(job)) || slices.ContainsFunc(readScript(v, job).listTrials(), isSaved)
 }
 
