@@ -437,3 +437,29 @@ func TestAFailingTrialNeverSendsAFinishedOneBack(t *testing.T) {
 		}
 	}
 }
+
+func TestATrialThatPrintsOnlyNaNIsKilledIfItsSavesCannotBeMoved(t *testing.T) {
+	for _, isDeclared := range []bool{false, true} {
+		s := startText(t, "#!/bin/bash\nfor lr in 1 2; do srun train --lr $lr; done\n", func(spec *apiv1.JobSpec) {
+			if !isDeclared {
+				spec.Checkpoint = nil
+			}
+		})
+		s.srun("train --lr 1")
+		s.tell(&logv1.Progressed{Step: 24, HasTrained: true, LossMicros: new(int64(2_000_000))})
+		if isDeclared {
+			s.save("/out", 20)
+		} else {
+			s.findSave(20)
+		}
+		s.divergeAfter(24)
+		s.failAndBegin()
+
+		trial := s.srun("train --lr 1")
+		s.tell(&logv1.Progressed{Step: 22, HasTrained: true})
+		s.tell(&apiv1.AttemptWarning{Kind: apiv1.AttemptWarning_KIND_LIKELY_DIVERGED, Message: "NaN"})
+		if !s.m.s.Step(s.job, s.fence.Attempt, trial.Id).Ending || s.hasEnded() != isDeclared {
+			t.Errorf("with a declared directory: %v; %s", isDeclared, text(s.attempt()))
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/permit"
 	"github.com/muster-hpc/muster/fsm/internal/records"
@@ -101,7 +102,11 @@ func (m *Machine) endLastingDivergence(a *apiv1.Attempt) {
 	bad := resumes.JudgeLastingDivergence(&m.s.View, a)
 	if bad == nil {
 		if bad = resumes.JudgeOnlyNaN(&m.s.View, a); bad != nil && (a.HasSaved || resumes.HasBegunWithNaNSinceDivergence(&m.s.View, a)) {
-			m.endForBadOutput(m.blameLoadedSave(a, bad), policy.NaNLoss, bad)
+			// No restart gets a trial away from a save that Muster may not move.
+			isStuck := checkpoint.IsFound(m.s.Ledger(a.JobId))
+			if !isStuck || !m.endHopelessTraining(a, policy.NaNLoss, trainings.Divergence{Output: bad}) {
+				m.endForBadOutput(m.blameLoadedSave(m.s.Attempt(a.JobId, a.Number), bad), policy.NaNLoss, bad)
+			}
 		}
 		return
 	}
