@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -32,13 +33,14 @@ func (r *run) actIfDue() {
 	}
 }
 
-func (r *run) findRunningJob() *apiv1.Job {
+// findRunningJob returns the newest one, because a chain's job may not have ended yet when its successor trains.
+func (r *run) findRunningJob() (newest *apiv1.Job) {
 	for _, job := range r.listJobs(r.name) {
-		if job.Status.State == apiv1.JobState_JOB_STATE_RUNNING && !job.Status.Completing {
-			return job
+		if job.Status.State == apiv1.JobState_JOB_STATE_RUNNING && !job.Status.Completing && job.Id > newest.GetId() {
+			newest = job
 		}
 	}
-	return nil
+	return newest
 }
 
 func (r *run) act(kind string, job *apiv1.Job) {
@@ -54,6 +56,9 @@ func (r *run) act(kind string, job *apiv1.Job) {
 		r.cancelAndWait()
 		r.sbatch("job.sh")
 	case kind == "roll-back" && r.mode == protectedMode:
+		r.Eventually(patience, "a scan has found the saves", func() bool {
+			return strings.Contains(r.Must(r.dir, "muster", "checkpoint", "list", id), "complete")
+		})
 		r.appendToRecord(fmt.Sprintln("rolled-back", r.fault.training, rollbackStep))
 		r.Must(r.dir, "muster", "restart", id, "--from-step", fmt.Sprint(rollbackStep))
 	default:
