@@ -271,7 +271,9 @@ func (w *world) crash(j *job) {
 	w.tell("job %d crashes", j.id)
 	w.counts["crashes"]++
 	w.save(j, false)
-	w.endScript(j, &logv1.StepEnded{Exits: []*apiv1.TaskExit{{Count: 1, Code: 1}}})
+	// Without an error, a script that fails after its last save may be a quality gate.
+	raised := &apiv1.ProgramError{Kind: apiv1.ErrorKind_ERROR_KIND_UNCLEAR, Name: "SYSTEM", Text: "OSError", Time: timestamppb.New(w.now)}
+	w.endScript(j, &logv1.StepEnded{Exits: []*apiv1.TaskExit{{Count: 1, Code: 1}}, FirstError: raised})
 }
 
 func (w *world) endScript(j *job, ended *logv1.StepEnded) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -160,7 +161,10 @@ func HasFinished(v *state.View, a *apiv1.Attempt) bool {
 	case last != nil: // Unless the script has failed by itself, the training may have exited with 0 at a notice.
 		return last.hasCompleted() && last.FirstError == nil && trained.Failure == apiv1.FailureClass_FAILURE_CLASS_USER_CODE
 	}
-	return trained.FirstError == nil && seemsWhole(trained.TrainingEnd) || hasNothingLeft(v, trained, a)
+	if trained.FirstError != nil { // An outage may begin just after a save, but hardly shows as the same assertion twice.
+		return strings.HasPrefix(trained.FirstError.Text, "AssertionError") && hasNothingLeft(v, trained, a)
+	}
+	return seemsWhole(trained.TrainingEnd) || hasNothingLeft(v, trained, a)
 }
 
 // hasNothingLeft is for a training without a total, after which its script has failed. It reports whether the last logged
