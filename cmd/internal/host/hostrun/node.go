@@ -67,7 +67,8 @@ func RunNode(ctx context.Context, host *hostctl.Host, o NodeOptions) error {
 		r.probes.markStopping()
 		if r.alive.Err() == nil {
 			node := eviction.Node{
-				Name: r.settings.Name, Controllers: agent.Controllers, TLSDir: agent.TLSDir(), AgentAddress: agent.LocalAddress(), Log: r.log,
+				Name: r.settings.Name, Controllers: agent.Controllers, Log: r.log,
+				TLSDir: agent.TLSDir(), AgentAddress: agent.LocalAddress(),
 			}
 			node.Evict(r.alive, "its container is being stopped", o.GracePeriod)
 		}

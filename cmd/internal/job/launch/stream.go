@@ -226,8 +226,9 @@ type inputByte struct {
 	value  byte
 }
 
-// askIfInputWasCut offers the start of each unanswered piece once more, when the tasks have ended. After an outage their exits can
-// arrive before the feeder's next try, and tasks that got only a part of their input may have succeeded.
+// askIfInputWasCut offers the start of each unanswered piece once more, when the tasks have ended. After an outage
+// their exits can arrive before the feeder's next try, and tasks that got only a part of their input may have
+// succeeded.
 func (a *attachment) askIfInputWasCut(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, drainAfterEnd)
 	defer cancel()

@@ -14,8 +14,8 @@ import (
 // firstGuestOffset is where the offsets of writers other than the step's launcher begin; see WriteInputRequest.
 const firstGuestOffset = 1 << 63
 
-// onward is the cluster for one who comes later: its input has offsets that no other writer uses, and its end is not the end of the
-// step's stdin.
+// onward is the cluster for one who comes later: its input has offsets that no other writer uses, and its end is not
+// the end of the step's stdin.
 type onward struct {
 	launch.Cluster
 	start uint64

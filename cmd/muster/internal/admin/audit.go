@@ -102,7 +102,8 @@ func showAudit(ctx context.Context, a *cli.App, api *client.Client, filter *apiv
 	return nil
 }
 
-// findUnsureMatches returns the numbers of the records that are listed only because a wanted subject may be among their omitted ones.
+// findUnsureMatches returns the numbers of the records that are listed only because a wanted subject may be among
+// their omitted ones.
 func findUnsureMatches(records []*apiv1.AuditRecord, wanted []string) (numbers []string) {
 	isWanted := func(subject string) bool {
 		kind, _, _ := strings.Cut(subject, "/")

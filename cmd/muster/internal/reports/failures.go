@@ -143,7 +143,8 @@ func sumTable(sums []*apiv1.FailureSum, name, related string) cli.Table {
 		if s.NeedsPerson {
 			about += " (needs a person)"
 		}
-		t.Add(s.Name, fmt.Sprint(s.Failures), fmt.Sprint(s.Jobs), describe.GPUHours(s.LostGpuS), fmt.Sprint(s.Repairs), describe.Timestamp(s.LastTime), about)
+		t.Add(s.Name, fmt.Sprint(s.Failures), fmt.Sprint(s.Jobs), describe.GPUHours(s.LostGpuS),
+			fmt.Sprint(s.Repairs), describe.Timestamp(s.LastTime), about)
 	}
 	return t
 }

@@ -202,7 +202,8 @@ func (q *inquest) examine(i int) *failure {
 	f := &failure{
 		Attempt: at.Number, Class: recovery.Class(at.Failure), Sentence: at.EndSentence, Failed: instant(at.FaultTime), Ended: instant(at.EndTime),
 		Node: at.FaultNode, Task: q.firstTask(at), Action: recovery.Action(at.Action), actionTaken: jobreport.Decision(at),
-		Warnings: jobreport.Warnings(at), outcome: jobreport.Outcome(at), GroupFailures: q.groupFailures(at), detectedAfter: jobreport.DetectedAfter(at),
+		Warnings: jobreport.Warnings(at), outcome: jobreport.Outcome(at),
+		GroupFailures: q.groupFailures(at), detectedAfter: jobreport.DetectedAfter(at),
 		Evidence: jobreport.Evidence(at.Diagnosis), BlamedNodes: slices.Clone(at.Diagnosis.GetBlamedNodes()), ActionReason: at.Diagnosis.GetActionMessage(),
 	}
 	f.Evidence = append(f.Evidence, jobreport.OtherFailedNodes(at)...)
