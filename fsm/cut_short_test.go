@@ -538,6 +538,8 @@ func TestALaterStageThatCrashesAtItsStartIsACrashWithoutSrunToo(t *testing.T) {
 	for lastLine, want := range map[string]string{
 		"python t.py --out sft \\\n --init pre | tee log": "PENDING",
 		"python t.py --plot \\\n --init pre || true":      "COMPLETED",
+		"else\npython t.py --resume | tee log":            "COMPLETED",
+		"cp t.py backup":                                  "COMPLETED",
 		"python plot.py | tee log":                        "COMPLETED",
 	} {
 		s := startText(t, "#!/bin/bash\npython t.py --out pre | tee log\n"+lastLine+"\n")

@@ -27,8 +27,9 @@ var (
 	// listVariable is a use of a variable or an array, and listAssignment gives one several values.
 	listVariable   = regexp.MustCompile(`^"?\$\{?(\w+)`)
 	listAssignment = regexp.MustCompile(`\b(\w+)=(?:\(([^)]*)\)|"([^"]*)")`)
-	// pythonRun is a Python program with the rest of its command line.
-	pythonRun = regexp.MustCompile(`(\S+\.py)\b((?:\\\n|.)*)`)
+	otherBranch    = regexp.MustCompile(`\b(?:else|elif)\b|;;`)
+	// pythonRun is the start of a Python program, with its file and the rest of its command line.
+	pythonRun = regexp.MustCompile(`\b(?:python|torchrun|deepspeed|accelerate)(?:\\\n|.)*?(\S+\.py)\b((?:\\\n|.)*)`)
 )
 
 // script is the text of a batch script without its comments.
@@ -88,7 +89,8 @@ func (s script) expand(list string) []string {
 
 // endsWithLaterStage reports whether the script's last Python program is one that it has run before, and is not allowed to fail.
 func (s script) endsWithLaterStage() bool {
-	runs := pythonRun.FindAllStringSubmatch(string(s), -1)
+	branches := otherBranch.Split(string(s), -1) // Two branches of an "if" are one stage.
+	runs := pythonRun.FindAllStringSubmatch(branches[len(branches)-1], -1)
 	if len(runs) < 2 {
 		return false
 	}
