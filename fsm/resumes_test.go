@@ -215,7 +215,7 @@ func TestASuccessorWithoutSavesIsHeldOnlyIfItStartsOver(t *testing.T) {
 		"the earlier job had just begun": {5_000, true, 1, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			earlier := startScript(t, level.Max)
+			earlier := startText(t, "python pre.py; python sft.py")
 			if c.hasLogged {
 				earlier.logSteps(1, 2)
 			}

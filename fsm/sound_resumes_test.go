@@ -122,6 +122,18 @@ func TestADivergenceSparesTheTrainingBeforeItAlsoWithoutSrun(t *testing.T) {
 	}
 }
 
+func TestFiniteWeightsSpareAnEarlierTrainingIfTheLogHasNoGoodLoss(t *testing.T) {
+	for want, sample := range map[string]func(*apiv1.Checkpoint){"10": asFinite, "30 40 10": func(*apiv1.Checkpoint) {}} {
+		s := startScript(t, level.Max)
+		s.findDeclared("/out/a/step-30", 30, sample)
+		s.findDeclared("/out/a/step-40", 40, sample)
+		s.save("/out/b", 10)
+		s.tell(&apiv1.BadOutput{Message: "NaN"})
+		s.exitScript(1)
+		s.expectSteps(want, (*apiv1.Checkpoint).GetSkipped)
+	}
+}
+
 func TestAProgramThatLoadsATornFoundSaveIsHeld(t *testing.T) {
 	s := startScript(t, level.Max, declareNothing)
 	s.findSave(10, asFinite)

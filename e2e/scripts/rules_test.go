@@ -26,6 +26,8 @@ type expectation struct {
 	mayDropTrial bool
 	// stuck is a trial whose diverged save Muster may not move. It is killed when it resumes, so that the others can run.
 	stuck string
+	// doubted is a training that may go back, because it has ended within one reading of the log before another's NaN.
+	doubted string
 }
 
 func (s *script) expect(right map[string]string, f fault, policy string) expectation {
@@ -40,6 +42,9 @@ func (s *script) expect(right map[string]string, f fault, policy string) expecta
 		}
 		if s.has("sweep") && s.has("no directory") && !s.has("no srun") {
 			e.stuck = f.training
+		}
+		if i := slices.Index(s.soundTrainings, f.training); i > 0 && f.step < 10 && s.has("no srun") && !s.has("trainer") {
+			e.doubted = s.soundTrainings[i-1]
 		}
 	case "inherited-nan": // Only the weights can show what an unprotected job has saved.
 		e.isBlind = !s.has("trainer")
@@ -78,7 +83,9 @@ func (o outcome) hasUploadedNaN(training string) bool {
 
 // findViolations says which rules a run with --auto-resume has broken.
 func findViolations(o outcome, e expectation) []string {
-	violations := slices.Clone(o.harms)
+	violations := slices.DeleteFunc(slices.Clone(o.harms), func(harm string) bool {
+		return strings.HasPrefix(harm, e.doubted+" resumed from step")
+	})
 	if e.isBlind {
 		return violations
 	}

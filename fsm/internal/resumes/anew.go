@@ -29,7 +29,7 @@ func mayResumeUnseen(v *state.View, job *apiv1.Job, lastRun *apiv1.Attempt) bool
 }
 
 // mayContinueUnseen is mayResumeUnseen for the first start of a job with --from-job. The earlier job may have moved each save before a
-// scan saw it.
+// scan saw it. The first reported step decides, also in a script with several trainings.
 func mayContinueUnseen(v *state.View, job *apiv1.Job) bool {
 	predecessor := findPredecessor(v, job.Id)
 	isWatched := policy.Applies(job.Spec) && policy.Watches(job.Spec, policy.LostSaves)
@@ -40,7 +40,7 @@ func mayContinueUnseen(v *state.View, job *apiv1.Job) bool {
 		return c.Origin != apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_FOREIGN && !hasVanished(c)
 	}
 	hasLittleToLose := !mayHaveHadSaves(v, predecessor)
-	return !slices.ContainsFunc(v.Ledger(job.Id), isInPlace) && (hasLittleToLose || showsStartInLog(v, predecessor))
+	return !slices.ContainsFunc(v.Ledger(job.Id), isInPlace) && (hasLittleToLose || predecessor.FirstTrainingStep > 0)
 }
 
 func mayLoadUnseen(v *state.View, job *apiv1.Job) bool {
@@ -79,11 +79,15 @@ func showsStartInLog(v *state.View, lastRun *apiv1.Attempt) bool {
 // for lack of a save; otherwise nothing.
 func JudgeFirstStep(v *state.View, a *apiv1.Attempt) string {
 	saver := findLastWithSaves(v, a)
-	if saver == nil || a.FirstTrainingStep == 0 || !showsStartInLog(v, saver) {
+	if saver == nil || a.FirstTrainingStep == 0 || saver.FirstTrainingStep == 0 {
+		return ""
+	}
+	isContinued := saver.JobId != a.JobId
+	if !isContinued && !showsStartInLog(v, saver) {
 		return ""
 	}
 	// A predecessor that has loaded an older job's save by itself has begun at the same step.
-	if older := saver.GetUnusedCheckpointStep(); saver.JobId != a.JobId && older > 0 && a.FirstTrainingStep > older {
+	if older := saver.GetUnusedCheckpointStep(); isContinued && older > 0 && a.FirstTrainingStep > older {
 		return ""
 	}
 	for earlier := range v.Attempts(saver.JobId) {

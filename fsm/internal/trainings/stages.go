@@ -39,17 +39,18 @@ func SavedBeforeBadOutput(v *state.View, a *apiv1.Attempt) map[string]bool {
 }
 
 // addEarlierDirectories tells trainings apart without srun. A training was over if the steps have begun anew in another
-// directory, and the losses were still good at that time.
+// directory. It was sound if the losses were still good at that time, or if its last save has finite weights.
 func addEarlierDirectories(paths map[string]bool, ledger, saved []*apiv1.Checkpoint, bad *apiv1.BadOutput) {
 	const readingPauseNs = 3e9 // A node dates a line by its reading before.
 	hasEnded := map[string]bool{}
 	for _, c := range ledger {
 		followsElsewhere := func(next *apiv1.Checkpoint) bool {
 			isAnew := path.Dir(next.Path) != path.Dir(c.Path) && 0 < next.Step && next.Step < c.Step && savedAt(next) > savedAt(c)
-			return isAnew && savedAt(next) <= records.Nanos(bad.GoodTime)+readingPauseNs
+			wasLossGood := bad.GoodTime != nil && savedAt(next) <= records.Nanos(bad.GoodTime)+readingPauseNs
+			return isAnew && (wasLossGood || c.Weights == apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_FINITE)
 		}
 		// The last entry of a directory decides.
-		hasEnded[path.Dir(c.Path)] = bad.GoodTime != nil && slices.ContainsFunc(saved, followsElsewhere)
+		hasEnded[path.Dir(c.Path)] = slices.ContainsFunc(saved, followsElsewhere)
 	}
 	for _, c := range ledger {
 		if hasEnded[path.Dir(c.Path)] {
