@@ -180,6 +180,9 @@ func describeIntent(v *View, a *apiv1.Attempt, c *diagnosis.Case) {
 	mayHaveSaves := len(v.Ledger(job.Id)) > 0 || len(job.Spec.Checkpoint.GetDirectories()) > 0
 	c.IsNoTraining = !mayHaveSaves && trainings.FindLastTrained(v, a) == nil
 	c.IsOneOfMany = job.Status.ArrayJobId != 0 || trainings.IsScript(job.Spec) && trainings.MayHaveFailedInTrial(v, a)
+	if c.IsOneOfMany && trainings.HasDroppedTrial(v, a) { // That save concerns only the trial, and holds no job.
+		c.HasLoadedBadSave = false
+	}
 	if before.GetFailure() != classUserCode || before.FirstError.GetFingerprint() != c.Error.GetFingerprint() {
 		return
 	}

@@ -463,3 +463,46 @@ func TestATrialThatPrintsOnlyNaNIsKilledIfItsSavesCannotBeMoved(t *testing.T) {
 		}
 	}
 }
+
+func TestASweepThatFailsAfterItsLastTrialWasDroppedIsNotHeld(t *testing.T) {
+	for script, isHeld := range map[string]bool{sweepText: false, "srun train --lr 2": true} {
+		s := startText(t, script, declareNothing)
+		outcome := s.repeat(func(s *scriptRun, isFirst bool) {
+			trial := s.srun("train --lr 2")
+			if isFirst {
+				s.logSteps(1, 2)
+				s.divergeAfter(24)
+			} else {
+				s.logSteps(31, 32)
+				s.tell(&apiv1.AttemptWarning{Kind: apiv1.AttemptWarning_KIND_LIKELY_DIVERGED, Message: "NaN"})
+			}
+			s.exit(trial, 137)
+			s.exitScript(1)
+		})
+		if s.isHeld() != isHeld || outcome == "RESTARTS" {
+			t.Errorf("%s: %s", script, outcome)
+		}
+	}
+}
+
+func TestASlowGateIsRecognisedAlthoughItsFirstTryHung(t *testing.T) {
+	s := startScript(t, level.Max, declareNothing)
+	outcome := s.repeat(func(s *scriptRun, isFirst bool) {
+		training := s.srun("train")
+		if isFirst {
+			s.logSteps(1, 40)
+			s.tell(&apiv1.TrainingEnd{LoggedStep: 40, StepId: training.Id})
+		}
+		s.exit(training, 0)
+		s.ms += 3_600_000
+		if isFirst {
+			s.tell(&logv1.Hung{SilentS: 600})
+			s.ms += 60_000
+			s.must(member, &logv1.ReviewAttempt{JobId: s.job, Attempt: 1})
+		}
+		s.exitScript(1)
+	})
+	if outcome != "FAILED 3" {
+		t.Errorf("the job is %s", outcome)
+	}
+}

@@ -249,6 +249,8 @@ func TestASecondSubmissionDoesNotCompleteFromAnOlderSaveWithNaN(t *testing.T) {
 		"a first loss comes":     {"train", 31, heal, false},
 		"it has begun anew":      {"train", 1, func(*scriptRun) {}, false},
 		"it is one trial":        {sweepText, 31, func(*scriptRun) {}, false},
+		"it is a later stage":    {"python pre.py; python sft.py", 21, func(*scriptRun) {}, true},
+		"that stage begins anew": {"python pre.py; python sft.py", 1, func(*scriptRun) {}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := startText(t, c.script)

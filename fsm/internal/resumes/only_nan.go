@@ -49,8 +49,11 @@ func pointsToSave(v *state.View, a *apiv1.Attempt) bool {
 	if a.Resume != nil {
 		from = a.Resume.Step
 	}
-	// A sweep may only have come to its one bad trial again.
-	return from > 0 && a.FirstTrainingStep > from && !trainings.MayRunSeveral(v, a.JobId)
+	if !trainings.MayRunSeveral(v, a.JobId) {
+		return from > 0 && a.FirstTrainingStep > from
+	}
+	// The furthest older save may be that of an earlier stage. A sweep may only have come to its one bad trial again.
+	return a.Resume == nil && from > 0 && a.FirstTrainingStep > 1 && !trainings.HasSweep(v, a.JobId)
 }
 
 // namesEarlierTraining reports whether an attempt's resume point is of a training that was over when a later one diverged.

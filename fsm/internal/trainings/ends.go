@@ -145,6 +145,11 @@ func hasOnlySeemedToSucceed(v *state.View, a *apiv1.Attempt) bool {
 	return v.Step(a.JobId, a.Number, state.BatchStep).GetState() == apiv1.StepState_STEP_STATE_COMPLETED && Failed(v, a) == nil
 }
 
+// unannouncedFailures end an attempt without a notice to its program.
+var unannouncedFailures = []apiv1.FailureClass{
+	apiv1.FailureClass_FAILURE_CLASS_USER_CODE, apiv1.FailureClass_FAILURE_CLASS_HANG, apiv1.FailureClass_FAILURE_CLASS_HARDWARE,
+}
+
 // HasFinished reports whether the last training up to an attempt has come to its regular end. What fails afterwards is
 // a later part of the script.
 func HasFinished(v *state.View, a *apiv1.Attempt) bool {
@@ -158,8 +163,8 @@ func HasFinished(v *state.View, a *apiv1.Attempt) bool {
 		return failed == nil || last != nil && failed.Id == last.Id
 	case failed != nil || trained != a && Failed(v, a) != nil:
 		return false
-	case last != nil: // Unless the script has failed by itself, the training may have exited with 0 at a notice.
-		return last.hasCompleted() && last.FirstError == nil && trained.Failure == apiv1.FailureClass_FAILURE_CLASS_USER_CODE
+	case last != nil: // Unless the attempt has failed, the training may have exited with 0 at a notice.
+		return last.hasCompleted() && last.FirstError == nil && slices.Contains(unannouncedFailures, trained.Failure)
 	}
 	if trained.FirstError != nil { // An outage may begin just after a save, but hardly shows as the same assertion twice.
 		return strings.HasPrefix(trained.FirstError.Text, "AssertionError") && hasNothingLeft(v, trained, a)

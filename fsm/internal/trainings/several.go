@@ -135,6 +135,9 @@ func MayRunSeveral(v *state.View, job uint32) bool {
 	return launches > 1 || s.hasSweep()
 }
 
+// HasSweep reports whether a job's script has a loop over trials.
+func HasSweep(v *state.View, job uint32) bool { return readScript(v, job).hasSweep() }
+
 // MayBeTrial reports whether an srun of a sweep has written a save, so that the script would go on to other trials without it.
 func MayBeTrial(v *state.View, c *apiv1.Checkpoint) bool {
 	writer, _ := writerOf(v, c.JobId, checkpoint.Point(c))
