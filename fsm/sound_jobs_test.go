@@ -506,3 +506,24 @@ func TestASlowGateIsRecognisedAlthoughItsFirstTryHung(t *testing.T) {
 		t.Errorf("the job is %s", outcome)
 	}
 }
+
+func TestTheFirstStepsOfADroppedTrialDoNotStopTheNextOne(t *testing.T) {
+	s := startText(t, sweepText, declareNothing)
+	s.srun("train --lr 1")
+	s.logSteps(1, 2)
+	s.findSave(20, asFinite)
+	s.findSave(30, asDiverged)
+	s.failAndBegin()
+
+	dropped := s.srun("train --lr 1")
+	s.logSteps(31, 32)
+	if !s.m.s.Step(s.job, s.fence.Attempt, dropped.Id).Ending {
+		t.Fatalf("the trial goes on: %s", text(s.attempt()))
+	}
+	s.exit(dropped, 137)
+	s.srun("train --lr 2")
+	s.ms += 60_000
+	if s.tell(&logv1.Progressed{Step: 5, HasTrained: true, FirstSteps: []uint64{31, 32}}); s.hasEnded() {
+		t.Errorf("the next trial was stopped: %s", text(s.attempt()))
+	}
+}

@@ -20,6 +20,9 @@ func JudgeLoadedSave(v *state.View, a *apiv1.Attempt, steps []uint64, isRejected
 	if len(steps) < 2 || steps[1] <= steps[0] || !hasResumedLater(a) || !isLoadWatched(v, a, steps[0]) {
 		return nil
 	}
+	if v.Level() >= level.SoundResumes && trainings.HasDroppedTrial(v, a) { // The first steps were those of that trial.
+		return nil
+	}
 	// A log that counts something else than the saves' names is far from all of them.
 	interval := steps[1] - steps[0]
 	if v.Level() >= level.SoundResumes && checkpoint.IsFound(v.Ledger(a.JobId)) {

@@ -33,15 +33,16 @@ func FindHopeless(v *state.View, a, before *apiv1.Attempt, d Divergence) *apiv1.
 		return nil
 	}
 	isDivergedTrial := func(s *step) bool { return s.Divergence != nil && s.likenessTo(diverged) >= sameButForNumbers }
-	if slices.ContainsFunc(steps, isDivergedTrial) || before != nil && diverged.repeats(v, before, d.Output) {
+	if slices.ContainsFunc(steps, isDivergedTrial) || before != nil && diverged.repeats(v, before, d) {
 		return diverged.Step
 	}
 	return nil
 }
 
 // repeats reports whether the step's training has diverged in an earlier attempt too, and has got no further since.
-func (s *step) repeats(v *state.View, before *apiv1.Attempt, now *apiv1.BadOutput) bool {
-	steps := stepsOf(v, before)
+func (s *step) repeats(v *state.View, before *apiv1.Attempt, d Divergence) bool {
+	now, steps := d.Output, stepsOf(v, before)
+	showsOnlyNaN := v.Level() >= level.SoundResumes && d.Save == nil && now.GoodStep == 0 && now.GoodTime == nil
 	var last *step
 	if before.BadOutput != nil && !before.BadOutput.IsFailureLine {
 		last = findPrinter(steps, before.BadOutput, before.EndTime)
@@ -57,7 +58,7 @@ func (s *step) repeats(v *state.View, before *apiv1.Attempt, now *apiv1.BadOutpu
 		isBeyond := func(c *apiv1.Checkpoint) bool { return c.Step > place && !c.Skipped }
 		// The saves' names may count something else than the log does.
 		isLoggedBeyond := now.GoodStep == 0 || now.GoodStep > place+place/samePlaceShare
-		return !isLoggedBeyond || !slices.ContainsFunc(s.saves, isBeyond)
+		return showsOnlyNaN || !isLoggedBeyond || !slices.ContainsFunc(s.saves, isBeyond)
 	})
 }
 
