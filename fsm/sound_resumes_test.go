@@ -86,7 +86,17 @@ func TestAJobDoesNotRestartIntoAnUnsampledFoundSaveThatFollowsANaNLoss(t *testin
 }
 
 func TestASweepGoesOnWithoutTheTrialThatLoadsAFoundNaN(t *testing.T) {
+	t.Run("alone", func(t *testing.T) { dropTrialWithFoundNaN(t, false, "--checkpoint-dir") })
+	t.Run("after another trial", func(t *testing.T) { dropTrialWithFoundNaN(t, true, "") })
+}
+
+func dropTrialWithFoundNaN(t *testing.T, hasOtherTrial bool, hold string) {
 	s := startText(t, sweepText, declareNothing)
+	if hasOtherTrial {
+		other := s.srun("train --lr 2")
+		s.logSteps(1, 2)
+		s.exit(other, 0)
+	}
 	first := s.srun("train --lr 1")
 	s.findSave(10, asFinite)
 	s.findSave(20, asDiverged)
@@ -101,8 +111,8 @@ func TestASweepGoesOnWithoutTheTrialThatLoadsAFoundNaN(t *testing.T) {
 		t.Errorf("the resume is %s", text(answer))
 	}
 	s.exit(trial, 1)
-	s.failAndBegin() // There was no other trial.
-	s.expectHold("--checkpoint-dir")
+	s.failAndBegin()
+	s.expectHold(hold)
 }
 
 func TestADivergenceSparesTheTrainingBeforeItAlsoWithoutSrun(t *testing.T) {

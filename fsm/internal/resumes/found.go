@@ -8,6 +8,8 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -78,6 +80,9 @@ func HasFailedOnBadSave(v *state.View, a *apiv1.Attempt) bool {
 	})
 	if !wasWarned || a.Failure != apiv1.FailureClass_FAILURE_CLASS_USER_CODE || a.Restart != nil {
 		return false
+	}
+	if v.Level() >= level.SoundResumes && trainings.HasDroppedOneOfSeveral(v, a) {
+		return false // The save concerns only that trial.
 	}
 	hasRunLong := a.EndTime.GetSeconds()-a.StartTime.GetSeconds() >= int64(v.Settings().ProgressAfterS)
 	hasTrained := a.Progress.GetStep() > a.Resume.GetStep() || hasRunLong

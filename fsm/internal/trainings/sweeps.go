@@ -72,6 +72,17 @@ func HasDroppedTrial(v *state.View, a *apiv1.Attempt) bool {
 	return false
 }
 
+// HasDroppedOneOfSeveral is HasDroppedTrial for a sweep of which another trial has completed.
+func HasDroppedOneOfSeveral(v *state.View, a *apiv1.Attempt) bool {
+	return slices.ContainsFunc(stepsOf(v, a), func(s *step) bool {
+		if s.Divergence == nil {
+			return false
+		}
+		others, _ := s.listOtherTrials(v, a)
+		return len(others) > 0 && s.isTrialOfSweep(v, a)
+	})
+}
+
 // DroppedTrial is a step that was killed for diverging.
 type DroppedTrial struct {
 	Divergence *apiv1.BadOutput

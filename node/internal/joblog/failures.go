@@ -84,7 +84,9 @@ func (r *reporter) beginStep(sources []*file, step uint32) {
 			f.errorTime = time.Time{}
 		}
 		if f.isScripts() && f.scanner.DismissBurst() {
-			f.errorsFrom = f.beforeTraining
+			if !f.scanner.HasSeenLiveTraining() { // Otherwise the burst may be a later stage that has crashed at once.
+				f.errorsFrom = f.beforeTraining
+			}
 			f.scanner.EndPassage()
 		}
 	}

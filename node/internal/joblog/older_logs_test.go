@@ -213,3 +213,21 @@ func TestARestartWithNothingLeftToTrainDoesNotFailOfAnOlderLog(t *testing.T) {
 		j.expectOnly(question{catchesUp: true, isLast: true}, want)
 	}
 }
+
+func TestTheCrashOfAShortSecondStageCountsAlthoughAnSrunFollows(t *testing.T) {
+	j, script := newRestart(t)
+	for step := 1; step < 40; step += 10 {
+		trainSteps(script, step, step+9, "1")
+		j.expectFailure("")
+	}
+	trainSteps(script, 1, 4, "1")
+	errorStart, _ := script.Seek(0, 1)
+	fmt.Fprint(script, traceback)
+	j.expectFailure("")
+	j.begin(0, "spool")
+	j.end(0, "")
+	j.end(environ.BatchStep, "")
+	if from := j.TakeScopes(environ.BatchStep)[script.Name()].From; from > errorStart {
+		t.Errorf("errors count from %d, but the crash is at %d", from, errorStart)
+	}
+}

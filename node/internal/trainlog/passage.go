@@ -43,6 +43,9 @@ func (s *Scanner) IsInDoubt() bool {
 	return s.BurstTime > 0 && s.passage.burstSteps > 0 && !s.passage.hasLasted
 }
 
+// HasSeenLiveTraining reports whether any steps have come over time, as an older log's do not.
+func (s *Scanner) HasSeenLiveTraining() bool { return s.passage.hasAnyLasted }
+
 // MayBeginWithOlderLog reports whether FirstSteps cannot be trusted. isFinal is unset while later lines may change that.
 func (s *Scanner) MayBeginWithOlderLog() (mayBeOlder, isFinal bool) {
 	p := &s.passage
