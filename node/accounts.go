@@ -9,7 +9,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
-	"github.com/muster-hpc/muster/ops/nss"
+	"github.com/muster-hpc/muster/ops/host/nss"
 )
 
 // account is as whom a step's tasks run.

@@ -40,8 +40,8 @@ import (
 	"github.com/muster-hpc/muster/node/run/cgroup"
 	"github.com/muster-hpc/muster/node/run/private"
 	"github.com/muster-hpc/muster/node/witness"
-	"github.com/muster-hpc/muster/ops/jobtrace"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
+	"github.com/muster-hpc/muster/ops/telemetry/jobtrace"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )

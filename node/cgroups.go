@@ -13,7 +13,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/cgroup"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // reapCgroups retries until nothing of an attempt is left in its cgroups and private directories. It returns false if ctx ended first.

@@ -21,7 +21,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/links"
 	"github.com/muster-hpc/muster/node/internal/repair"
 	"github.com/muster-hpc/muster/node/internal/storage"
-	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 )
 
 // maxConditions is the protocol's bound on the conditions in a Sync.

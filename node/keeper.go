@@ -12,7 +12,7 @@ import (
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/handover"
 	"github.com/muster-hpc/muster/node/run/standby"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // A lease keeper is an Agent that stands in for one that is away (Config.Keeper). It renews the lease, follows the running steps and

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/membership"
 	"github.com/muster-hpc/muster/node/internal/runlog"
 	"github.com/muster-hpc/muster/node/run"
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
 )
 
 // Leave unties the node with an agent directory from its cluster, so that its agent joins whichever cluster it is next pointed at.

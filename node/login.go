@@ -14,8 +14,8 @@ import (
 
 	"github.com/muster-hpc/muster/node/internal/flock"
 	"github.com/muster-hpc/muster/node/internal/membership"
-	"github.com/muster-hpc/muster/ops/clustertime"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // loginRefreshInterval is how often a login host asks for the current controllers. Replacing a majority of them takes longer.

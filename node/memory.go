@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/node/run"
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
 )
 
 // The memory reserve is for the kernel, the agent and the supervisors. Its cap keeps round requests (500G of 503G) possible. A row of

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 
 	"github.com/muster-hpc/muster/node/environ"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // Two nodes of a job can lose each other and keep their leases, so the controllers see no fault while srun and MPI fail.

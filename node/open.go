@@ -28,8 +28,8 @@ import (
 	"github.com/muster-hpc/muster/node/internal/writequeue"
 	"github.com/muster-hpc/muster/node/journal"
 	"github.com/muster-hpc/muster/node/run"
-	"github.com/muster-hpc/muster/ops/jobtrace"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
+	"github.com/muster-hpc/muster/ops/telemetry/jobtrace"
 )
 
 // ErrDirInUse is the error of Open for a directory that another agent has.

@@ -25,7 +25,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/writequeue"
 	"github.com/muster-hpc/muster/node/notice"
 	"github.com/muster-hpc/muster/node/run"
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
 )
 
 // Files in a step's directory beside the supervisor's.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/health"
 	"github.com/muster-hpc/muster/node/internal/conditions"
-	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 )
 
 // When the controllers find that their state went back in time, they begin a new incarnation. Work of an earlier incarnation that

@@ -14,7 +14,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/containers"
 	"github.com/muster-hpc/muster/node/internal/joblog"
 	"github.com/muster-hpc/muster/node/run"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // step is a step as it is here. Fields are guarded by Agent.mu, except those set once.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/rights"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // storageTimeout is how long a file system may take to answer, unless a third of the prepare timeout is less. The node then reports before

@@ -12,7 +12,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/internal/storage"
-	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 )
 
 // Only a job that has failed for lack of space waits for it. Any other starts on full storage, because it may only read

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 )
 
 // Role is what the holder of a certificate is; it is the certificate's organisational unit.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/wake/waketest"
+	"github.com/muster-hpc/muster/ops/host/wake/waketest"
 )
 
 // deadMount mounts a file system that says it is there and then answers nothing, as a network file system whose server is gone. Even SIGKILL

@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/clustertime"
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 )
 
 const (

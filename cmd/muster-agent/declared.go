@@ -17,8 +17,8 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/daemon/agentmetrics"
 	"github.com/muster-hpc/muster/cmd/internal/daemon/hostaddress"
 	"github.com/muster-hpc/muster/node"
-	"github.com/muster-hpc/muster/ops/jobtrace"
-	"github.com/muster-hpc/muster/ops/smallfile"
+	"github.com/muster-hpc/muster/ops/host/smallfile"
+	"github.com/muster-hpc/muster/ops/telemetry/jobtrace"
 	"github.com/muster-hpc/muster/ops/version"
 	"github.com/muster-hpc/muster/proto/outage"
 )

@@ -7,8 +7,8 @@ import (
 
 	"github.com/muster-hpc/muster/node"
 	"github.com/muster-hpc/muster/node/serve"
-	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/deploy/systemd"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/rpc/client"
 )

@@ -25,7 +25,7 @@ import (
 	"github.com/muster-hpc/muster/node"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/standby"
-	"github.com/muster-hpc/muster/ops/sysmon"
+	"github.com/muster-hpc/muster/ops/host/sysmon"
 	"github.com/muster-hpc/muster/ops/telemetry"
 	"github.com/muster-hpc/muster/ops/telemetry/metrics"
 	"github.com/muster-hpc/muster/ops/telemetry/traces"

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/node"
-	"github.com/muster-hpc/muster/ops/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
 )
 
 // noRebootProgram as --reboot-program turns reboots off.

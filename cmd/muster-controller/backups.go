@@ -9,7 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/backup"
 	"github.com/muster-hpc/muster/ops/backup/schedule"
-	"github.com/muster-hpc/muster/ops/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
 	"github.com/muster-hpc/muster/rpc/server"
 )
 

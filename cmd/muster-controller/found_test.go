@@ -11,9 +11,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/muster-hpc/muster/ops/host/subprocess"
+	"github.com/muster-hpc/muster/ops/host/wake/waketest"
 	"github.com/muster-hpc/muster/ops/pki"
-	"github.com/muster-hpc/muster/ops/subprocess"
-	"github.com/muster-hpc/muster/ops/wake/waketest"
 )
 
 // empty kills a controller and removes everything from its directory but tls/.

@@ -29,8 +29,8 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonconfig"
 	"github.com/muster-hpc/muster/cmd/internal/daemon/gctune"
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/host/sysmon"
 	"github.com/muster-hpc/muster/ops/pki"
-	"github.com/muster-hpc/muster/ops/sysmon"
 	"github.com/muster-hpc/muster/ops/version"
 	"github.com/muster-hpc/muster/rpc"
 )

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/atomicfile"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // markerSpacing is the least time between two looks at the members; markerRetry the pause after a failed write.

@@ -16,7 +16,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/daemon/hostaddress"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
-	"github.com/muster-hpc/muster/ops/smallfile"
+	"github.com/muster-hpc/muster/ops/host/smallfile"
 	"github.com/muster-hpc/muster/ops/telemetry/metrics"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )

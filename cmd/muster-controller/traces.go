@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/muster-hpc/muster/fsm/replica"
-	"github.com/muster-hpc/muster/ops/jobtrace"
-	"github.com/muster-hpc/muster/ops/jobtrace/statespans"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
+	"github.com/muster-hpc/muster/ops/telemetry/jobtrace"
+	"github.com/muster-hpc/muster/ops/telemetry/jobtrace/statespans"
 	"github.com/muster-hpc/muster/proto/tracecontext"
 )
 

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/node/gpu"
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 

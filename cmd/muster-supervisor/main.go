@@ -20,7 +20,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/run/standby"
 	"github.com/muster-hpc/muster/node/run/supervise"
-	"github.com/muster-hpc/muster/ops/sysmon"
+	"github.com/muster-hpc/muster/ops/host/sysmon"
 )
 
 // init keeps main on the process's first thread, the only one that certainly lives as long as the process.

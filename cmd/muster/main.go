@@ -27,7 +27,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/reports"
 	"github.com/muster-hpc/muster/cmd/muster/internal/tools"
 	"github.com/muster-hpc/muster/fsm/replica"
-	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/version"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
 )

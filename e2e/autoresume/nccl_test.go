@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 )
 
 // laggingRank answers as NCCL's RAS port does in a rank that its peer waits for.

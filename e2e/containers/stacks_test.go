@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/muster-hpc/muster/ops/procstat"
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/host/procstat"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 )
 
 // pySpy prints the container's mark as a stack, and leaves a child behind.

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/muster-bench/slurmpeer"
 	"github.com/muster-hpc/muster/e2e/cluster"
-	"github.com/muster-hpc/muster/ops/slurmpeer"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )

@@ -14,8 +14,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/muster-hpc/muster/cmd/muster-bench/slurmpeer"
 	"github.com/muster-hpc/muster/e2e/cluster"
-	"github.com/muster-hpc/muster/ops/slurmpeer"
 )
 
 // site is the hardware of a directory in testdata/sites. All its nodes are alike.

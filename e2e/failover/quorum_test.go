@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
-	"github.com/muster-hpc/muster/ops/wake/waketest"
+	"github.com/muster-hpc/muster/ops/host/wake/waketest"
 )
 
 // TestWithoutAQuorumPicturesAreOldAndSaySoAndWritesWait kills one of three controllers and stops another, then ends all of them, and starts

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
-	"github.com/muster-hpc/muster/ops/atomicfile"
-	"github.com/muster-hpc/muster/ops/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
 )
 
 // commandTimeout ends a command that hangs. It is far above what any command takes on a busy machine.

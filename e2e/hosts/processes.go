@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/hostlayout"
-	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/procstat"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 

@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/enroll"
-	"github.com/muster-hpc/muster/ops/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/pki/enroll"
 )
 
 func countVoters(h *Host) int {

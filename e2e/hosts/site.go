@@ -12,7 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/e2e/cluster"
 	"github.com/muster-hpc/muster/e2e/internal/poll"
-	"github.com/muster-hpc/muster/ops/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
 )
 
 // Site is a set of hosts that reach each other. Its methods are safe for concurrent use.

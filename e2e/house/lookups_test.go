@@ -13,7 +13,7 @@ import (
 func TestOnlyPackageNSSLooksUpUsersAndGroups(t *testing.T) {
 	lookup := regexp.MustCompile("^[\"`](os/user|/etc/(passwd|group|nsswitch.conf)|(/usr)?(/bin/)?(getent|whoami)|(/usr)?/bin/id)[\"`]$")
 	for path, p := range packages(t) {
-		if within(path, []string{"ops/nss", "e2e"}) {
+		if within(path, []string{"ops/host/nss", "e2e"}) {
 			continue
 		}
 		for _, file := range p.GoFiles {
@@ -25,7 +25,7 @@ func TestOnlyPackageNSSLooksUpUsersAndGroups(t *testing.T) {
 			s.Init(token.NewFileSet().AddFile(file, -1, len(text)), text, nil, 0)
 			for _, kind, literal := s.Scan(); kind != token.EOF; _, kind, literal = s.Scan() {
 				if kind == token.STRING && lookup.MatchString(literal) {
-					t.Errorf("%s/%s uses %s; look users and groups up with ops/nss", path, file, literal)
+					t.Errorf("%s/%s uses %s; look users and groups up with ops/host/nss", path, file, literal)
 				}
 			}
 		}

@@ -5,8 +5,8 @@ package inslurm
 import (
 	"testing"
 
+	"github.com/muster-hpc/muster/cmd/muster-bench/slurmpeer"
 	"github.com/muster-hpc/muster/e2e/cluster"
-	"github.com/muster-hpc/muster/ops/slurmpeer"
 )
 
 // evaluatedTraining saves step 1, waits for its score and for the next allocation, and then saves step 2.

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/cmd/muster-bench/slurmpeer"
 	"github.com/muster-hpc/muster/e2e/cluster"
-	"github.com/muster-hpc/muster/ops/slurmpeer"
 )
 
 // reportTask stands in for a training program. docs/user/inside-slurm-environment.md lists what it must leave out.

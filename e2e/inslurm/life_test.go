@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/cmd/muster-bench/slurmpeer"
 	"github.com/muster-hpc/muster/e2e/cluster"
-	"github.com/muster-hpc/muster/ops/slurmpeer"
 )
 
 func (s *site) expectCount(output, text string, count int) {

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/cmd/muster-bench/slurmpeer"
 	"github.com/muster-hpc/muster/e2e/cluster"
-	"github.com/muster-hpc/muster/ops/slurmpeer"
 )
 
 // onPage returns the code block of the migration guide that follows a comment.

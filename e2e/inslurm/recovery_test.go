@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/muster-hpc/muster/cmd/muster-bench/slurmpeer"
 	"github.com/muster-hpc/muster/e2e/cluster"
 	"github.com/muster-hpc/muster/e2e/internal/recoverycases"
-	"github.com/muster-hpc/muster/ops/slurmpeer"
 )
 
 // limitMemory stands in for the cgroup of a site's Slurm. It holds this process and all that it starts.

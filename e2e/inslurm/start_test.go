@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/muster-bench/slurmpeer"
 	"github.com/muster-hpc/muster/e2e/cluster"
-	"github.com/muster-hpc/muster/ops/slurmpeer"
 )
 
 func TestHeavyPyTorchSurvivesADeadControllerNodeAndTheTimeLimit(t *testing.T) {

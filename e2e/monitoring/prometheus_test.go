@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 )
 
 // prometheus is a running Prometheus server.

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/muster-hpc/muster/cmd/muster-bench/slurmpeer"
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
-	"github.com/muster-hpc/muster/ops/slurmpeer"
 )
 
 // nodes are the two that train, and the spare.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
 )
 
 func TestANodeThatComesBackSmallerIsDrained(t *testing.T) {

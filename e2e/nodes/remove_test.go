@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/muster-hpc/muster/ops/enroll"
+	"github.com/muster-hpc/muster/ops/pki/enroll"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

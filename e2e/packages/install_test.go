@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 )
 
 // portFlags gives `muster init` ports that are free.

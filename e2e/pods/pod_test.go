@@ -14,9 +14,9 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/e2e/hosts"
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/procstat"
 	"github.com/muster-hpc/muster/ops/pki"
-	"github.com/muster-hpc/muster/ops/procstat"
 )
 
 // release is what the chart installs: secrets, a cluster file and controllers.

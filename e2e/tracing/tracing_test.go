@@ -15,7 +15,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
-	"github.com/muster-hpc/muster/ops/jobtrace"
+	"github.com/muster-hpc/muster/ops/telemetry/jobtrace"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )

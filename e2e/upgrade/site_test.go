@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 	"github.com/muster-hpc/muster/ops/pki"
-	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 // stopScript and restartScript stand for a site's service manager. Each daemon has a directory with its flags and pid.

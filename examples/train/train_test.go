@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 )
 
 // together runs the program as several processes would, each in a goroutine, and returns rank 0's output.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/wake/waketest"
+	"github.com/muster-hpc/muster/ops/host/wake/waketest"
 )
 
 // tinyDisk mounts a file system of that size; the test is skipped where that is not allowed.

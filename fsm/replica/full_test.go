@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/wake/waketest"
+	"github.com/muster-hpc/muster/ops/host/wake/waketest"
 )
 
 // TestANewlyElectedLeaderWithAFullDiskHandsOverAtOnce: it has been full for a while as a follower; the pause between two tries belongs to

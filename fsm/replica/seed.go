@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
 )
 
 // A new member is built in DIR/seed.tmp. Renaming that to DIR/seed commits it. Its files then take the place of the old ones, which

@@ -9,11 +9,11 @@ import (
 
 	"github.com/muster-hpc/muster/node/bind"
 	"github.com/muster-hpc/muster/node/internal/siteoptions"
-	"github.com/muster-hpc/muster/ops/stepbinding"
 	"github.com/muster-hpc/muster/proto/jobmemory"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/stepbinding"
 	"github.com/muster-hpc/muster/proto/tracecontext"
 )
 

@@ -3,7 +3,7 @@ package environ
 import (
 	"path/filepath"
 
-	"github.com/muster-hpc/muster/ops/filepattern"
+	"github.com/muster-hpc/muster/proto/filepattern"
 )
 
 // Names are what the letters of a filename pattern stand for.

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 )
 
 // run is how a program ended.

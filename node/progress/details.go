@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/cgroup"
-	"github.com/muster-hpc/muster/ops/procstat/procstattest"
+	"github.com/muster-hpc/muster/ops/host/procstat/procstattest"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/internal/procowner"
 	"github.com/muster-hpc/muster/node/run/cgroup"
-	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/host/procstat"
 )
 
 // ErrUnkillable means that a process was still there when the time was over, though it was sent KILL.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/node/run/cgroup"
-	"github.com/muster-hpc/muster/ops/sysmon"
+	"github.com/muster-hpc/muster/ops/host/sysmon"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"golang.org/x/sys/unix"
 )

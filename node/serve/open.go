@@ -7,7 +7,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
 	"github.com/muster-hpc/muster/node/rights"
-	"github.com/muster-hpc/muster/ops/nss"
+	"github.com/muster-hpc/muster/ops/host/nss"
 )
 
 // open opens a file of output for reading. The agent's own spool is opened as it is; a file that the user named is

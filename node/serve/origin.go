@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"strconv"
 
-	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/host/procstat"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

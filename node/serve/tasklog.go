@@ -15,7 +15,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/logfile"
 	"github.com/muster-hpc/muster/node/rights"
 	"github.com/muster-hpc/muster/node/run"
-	"github.com/muster-hpc/muster/ops/nss"
+	"github.com/muster-hpc/muster/ops/host/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc"

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/membership"
 	"github.com/muster-hpc/muster/node/internal/peers"
 	"github.com/muster-hpc/muster/node/witness"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // Config describes a simulated node.

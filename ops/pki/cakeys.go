@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
 )
 
 // A controller keeps the key of the CA that signs in ca-key.pem. A CA that does not sign yet is staged in a file of its

@@ -12,7 +12,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 )
 
 // DefaultHostLifetime is the lifetime of a joined host's certificate unless the cluster sets another. Hosts renew after

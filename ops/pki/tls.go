@@ -3,7 +3,7 @@ package pki
 import (
 	"crypto/tls"
 
-	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/rpc"
 )
 

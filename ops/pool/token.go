@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/enroll"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/pki/enroll"
 	"github.com/muster-hpc/muster/ops/pool/provider"
 )
 

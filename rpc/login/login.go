@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/muster-hpc/muster/ops/hostlayout"
-	"github.com/muster-hpc/muster/ops/smallfile"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/smallfile"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
 	"github.com/muster-hpc/muster/rpc/internal/jwtform"
 	"github.com/muster-hpc/muster/rpc/tokentext"

@@ -20,8 +20,8 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
-	"github.com/muster-hpc/muster/ops/enroll"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/pki/enroll"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"

@@ -17,9 +17,9 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
+	"github.com/muster-hpc/muster/ops/host/wake/waketest"
 	"github.com/muster-hpc/muster/ops/pki"
-	"github.com/muster-hpc/muster/ops/subprocess"
-	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"

@@ -13,7 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/ops/archive"
-	"github.com/muster-hpc/muster/ops/wake/waketest"
+	"github.com/muster-hpc/muster/ops/host/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm/replica"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 

@@ -19,8 +19,8 @@ import (
 	"github.com/muster-hpc/muster/node/run/container/named"
 	"github.com/muster-hpc/muster/node/run/container/oci"
 	"github.com/muster-hpc/muster/node/run/container/taskenv"
+	"github.com/muster-hpc/muster/ops/host/nss"
 	"github.com/muster-hpc/muster/ops/imagespec"
-	"github.com/muster-hpc/muster/ops/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/container/oci"
 	"github.com/muster-hpc/muster/node/run/container/taskenv"
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 

@@ -35,8 +35,8 @@ var safetyBugs = map[string]safetyBug{
 		"rpc/server", "TestASecretReachesOnlyItsOwnerAndLivesAsLongAsItsJobNeedsIt",
 	},
 	"every rollback has the cost of the newest save": {
-		replacement{"ops/jobreport/restart.go", "checkpoint.Point(target)", "map[bool]*apiv1.ResumePoint{false: OLD, true: checkpoint.Point(ledger[len(ledger)-1])}[BUG]"},
-		"ops/jobreport", "TestEachRollbackCostsTheWorkOfThePresentBranchSinceItsSave",
+		replacement{"rpc/jobreport/restart.go", "checkpoint.Point(target)", "map[bool]*apiv1.ResumePoint{false: OLD, true: checkpoint.Point(ledger[len(ledger)-1])}[BUG]"},
+		"rpc/jobreport", "TestEachRollbackCostsTheWorkOfThePresentBranchSinceItsSave",
 	},
 	"an older log counts": {
 		replacement{"node/internal/trainlog/scanner.go", "mayBeQuoted := s.IsInDoubt()", "OLD && !BUG"},

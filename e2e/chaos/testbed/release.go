@@ -11,7 +11,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/muster-hpc/muster/ops/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/proto/notation"
 )

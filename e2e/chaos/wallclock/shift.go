@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/host/procstat"
 )
 
 const (

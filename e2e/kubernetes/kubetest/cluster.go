@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 )
 
 // waitLimit bounds every wait. An API server needs 5 seconds of a processor to start, and shares it with other tests.

@@ -10,7 +10,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // retryMin and retryMax bound the back-off between fetches. The caller's prepare timeout bounds their number.

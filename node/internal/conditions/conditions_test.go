@@ -16,7 +16,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/ops/procstat/procstattest"
+	"github.com/muster-hpc/muster/ops/host/procstat/procstattest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

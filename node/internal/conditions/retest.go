@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // Retest runs the node's checks after a failure was charged to it. The controllers repeat the request in each response until a

@@ -15,7 +15,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/internal/membership"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // movedRoute has one controller that answers, at new:2, once it has moved there. Calls to old addresses hang, unless they are refused.

@@ -5,7 +5,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // A node with witnesses loses nothing when its lease expires for a while. It can therefore sync less often, and need not hurry when

@@ -11,7 +11,7 @@ import (
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // restingRoute lets an agent rest for 4 s whenever it may.

@@ -9,7 +9,7 @@ import (
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // slowRoute answers each Sync a while after the end of its hold.

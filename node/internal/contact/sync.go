@@ -10,7 +10,7 @@ import (
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/run/container/oci"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/imagespec"
-	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // A job that has used an image before is not failed when a node cannot get that image. The node retries, or reports a storage

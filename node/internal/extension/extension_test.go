@@ -16,7 +16,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/node/witness"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 var instance = &apiv1.Instance{BootId: "boot", Nonce: "1"}

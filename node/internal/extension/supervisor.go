@@ -9,7 +9,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/witness"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // retryPause lies between two rounds of AskAfterDeadline. It matters only if a round fails at once, as on an unreadable file.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/muster-hpc/muster/node/gpu"
 	"github.com/muster-hpc/muster/node/internal/conditions"
-	"github.com/muster-hpc/muster/ops/clustertime"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

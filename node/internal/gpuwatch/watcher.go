@@ -13,8 +13,8 @@ import (
 	"github.com/muster-hpc/muster/node/gpu"
 	"github.com/muster-hpc/muster/node/internal/conditions"
 	"github.com/muster-hpc/muster/node/internal/usage"
-	"github.com/muster-hpc/muster/ops/clustertime"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // Owner owns the conditions of GPUs.

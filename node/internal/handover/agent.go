@@ -17,7 +17,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/protofile"
 	"github.com/muster-hpc/muster/node/run/cgroup"
 	"github.com/muster-hpc/muster/node/run/standby"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // ErrSuperseded ends an agent for which a keeper has acted.

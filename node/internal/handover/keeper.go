@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/node/run/standby"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // keeperLinger is how long a keeper stays after the node's last work and the last read of output.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/node/rights"
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
 	"github.com/muster-hpc/muster/ops/imagespec"
 	"github.com/muster-hpc/muster/proto/imageref"
 )

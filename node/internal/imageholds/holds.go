@@ -10,7 +10,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
 )
 
 // maxAsked bounds the jobs that one Sync asks about, as the controllers do.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/internal/trainlog"
 	"github.com/muster-hpc/muster/node/rights"
-	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 

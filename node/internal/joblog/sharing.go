@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 )
 
 // This file tells the job's lines from those that other nodes and other jobs write to the same file. The position of a

@@ -10,7 +10,7 @@ import (
 	"github.com/muster-hpc/muster/node/notice"
 	"github.com/muster-hpc/muster/node/progress"
 	"github.com/muster-hpc/muster/node/rights"
-	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/node/internal/conditions"
-	"github.com/muster-hpc/muster/ops/clustertime"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 const (

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/node/rights"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 const (

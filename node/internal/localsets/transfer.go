@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 

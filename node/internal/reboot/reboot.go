@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"unicode"
 
-	"github.com/muster-hpc/muster/ops/atomicfile"
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-hpc/muster/ops/wake/waketest"
+	"github.com/muster-hpc/muster/ops/host/wake/waketest"
 )
 
 func newRunner(dir, script string) *Runner {

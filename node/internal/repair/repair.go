@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/muster-hpc/muster/node/health"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

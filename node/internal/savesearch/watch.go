@@ -10,7 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint/store"
 	"github.com/muster-hpc/muster/node/internal/procowner"
-	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 )
 
 // Bounds of what is read and remembered.

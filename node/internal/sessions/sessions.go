@@ -15,7 +15,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/run/cgroup"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // checkInterval bounds the wait for the fencing deadline, because timers do not run on the boot-time clock.

@@ -19,7 +19,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/usage"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/container/oci"
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 )
 
 // runInside runs a command where a process of the job runs: as its user, and in its cgroup and its container.

@@ -13,8 +13,8 @@ import (
 	"github.com/muster-hpc/muster/node/internal/usage"
 	"github.com/muster-hpc/muster/node/rights"
 	"github.com/muster-hpc/muster/node/run/cgroup"
-	"github.com/muster-hpc/muster/ops/procstat"
-	"github.com/muster-hpc/muster/ops/wake/waketest"
+	"github.com/muster-hpc/muster/ops/host/procstat"
+	"github.com/muster-hpc/muster/ops/host/wake/waketest"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 

@@ -13,9 +13,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/ops/clustertime"
-	"github.com/muster-hpc/muster/ops/mounts"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
+	"github.com/muster-hpc/muster/ops/host/mounts"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/muster-hpc/muster/ops/mounts"
+	"github.com/muster-hpc/muster/ops/host/mounts"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
-	"github.com/muster-hpc/muster/ops/mounts"
+	"github.com/muster-hpc/muster/ops/host/mounts"
 )
 
 // maxSurveyed bounds the directories that are checked for one step, and so each list of a JobStorage, which is replicated.

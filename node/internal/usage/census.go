@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/muster-hpc/muster/node/run"
-	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/host/procstat"
 )
 
 // census says, by process id, which step each process of the machine was started in. It never changes once it is taken.

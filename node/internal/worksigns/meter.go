@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/host/procstat"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/private"
-	"github.com/muster-hpc/muster/ops/mounts"
+	"github.com/muster-hpc/muster/ops/host/mounts"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"golang.org/x/sys/unix"
 )

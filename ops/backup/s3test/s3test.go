@@ -16,8 +16,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/muster-hpc/muster/ops/backup/store"
-	"github.com/muster-hpc/muster/ops/subprocess"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 const (

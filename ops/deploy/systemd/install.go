@@ -10,8 +10,8 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/muster-hpc/muster/ops/atomicfile"
-	"github.com/muster-hpc/muster/ops/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
 )
 
 // JobsUnit holds the cgroup of a node's jobs. The agent's unit starts it, and it refuses to be stopped.

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/host/procstat"
+	"github.com/muster-hpc/muster/ops/host/wake/waketest"
 	"github.com/muster-hpc/muster/ops/pool/provider"
-	"github.com/muster-hpc/muster/ops/procstat"
-	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/muster-hpc/muster/ops/jobtrace"
+	"github.com/muster-hpc/muster/ops/telemetry/jobtrace"
 	"github.com/muster-hpc/muster/proto/tracecontext"
 )
 

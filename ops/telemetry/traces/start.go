@@ -11,8 +11,8 @@ import (
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 
-	"github.com/muster-hpc/muster/ops/jobtrace"
 	"github.com/muster-hpc/muster/ops/telemetry"
+	"github.com/muster-hpc/muster/ops/telemetry/jobtrace"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
-	"github.com/muster-hpc/muster/ops/jobtrace"
+	"github.com/muster-hpc/muster/ops/telemetry/jobtrace"
 	"github.com/muster-hpc/muster/proto/tracecontext"
 )
 

@@ -5,9 +5,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 // maxSteps is about what a person reads in one table. An attempt may have 40,000.

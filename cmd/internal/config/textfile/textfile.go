@@ -12,7 +12,7 @@ import (
 	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/unicode"
 
-	"github.com/muster-hpc/muster/ops/smallfile"
+	"github.com/muster-hpc/muster/ops/host/smallfile"
 )
 
 // MaxBytes bounds a file. It leaves room for the most accounts and users that a cluster can have.

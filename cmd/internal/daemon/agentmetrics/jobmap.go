@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
 )
 
 // jobMapRefresh is how soon the files follow a change without new orders: a failed write, a removed directory, renumbered GPUs.

@@ -8,7 +8,7 @@ import (
 	"os"
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/hostaddress"
-	"github.com/muster-hpc/muster/ops/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
 )
 
 // off is the value of --console-listen that turns the console off.

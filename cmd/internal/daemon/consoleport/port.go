@@ -15,7 +15,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/hostaddress"
-	"github.com/muster-hpc/muster/ops/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
 )
 
 // Bounds of the port, which anybody can connect to; see docs/limits.md.

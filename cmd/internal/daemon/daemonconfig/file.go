@@ -12,7 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/config/textfile"
 	"github.com/muster-hpc/muster/cmd/internal/config/yamlproto"
-	"github.com/muster-hpc/muster/ops/smallfile"
+	"github.com/muster-hpc/muster/ops/host/smallfile"
 )
 
 // maxFileBytes is far above a file with every option. It stops a path such as /dev/zero.

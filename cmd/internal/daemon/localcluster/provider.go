@@ -11,10 +11,10 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/muster-hpc/muster/ops/enroll"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
+	"github.com/muster-hpc/muster/ops/host/wake"
+	"github.com/muster-hpc/muster/ops/pki/enroll"
 	"github.com/muster-hpc/muster/ops/pool/provider"
-	"github.com/muster-hpc/muster/ops/subprocess"
-	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

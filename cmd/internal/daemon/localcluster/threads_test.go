@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/procstat"
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/host/procstat"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 )
 
 // A process by this name listens, says where, and then ends its first thread only.

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/pki"
-	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // closePause spreads the reconnections after a CA is retired: 10,000 agents return over ten seconds.

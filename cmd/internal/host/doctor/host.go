@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
-	"github.com/muster-hpc/muster/ops/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/rpc"
 )

@@ -16,9 +16,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/hostlayout"
-	"github.com/muster-hpc/muster/ops/procstat"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/procstat"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 const (

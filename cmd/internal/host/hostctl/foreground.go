@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/host/procstat"
 )
 
 // foreground stands for `muster host run`, whose children the daemons are. The exit of one ends the container, so no other

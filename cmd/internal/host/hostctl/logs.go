@@ -5,7 +5,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 )
 
 const (

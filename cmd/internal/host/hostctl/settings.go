@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/hostaddress"
-	"github.com/muster-hpc/muster/ops/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
 )
 
 // Settings are what goes into a host's configuration files when they are first written.

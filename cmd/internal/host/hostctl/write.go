@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonconfig"
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
 )
 
 // WriteConfig writes a daemon's configuration file. A file with which the daemon can start stays as it is. One that lacks

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
-	"github.com/muster-hpc/muster/ops/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
 )
 
 const fakeToolkit = `#!/bin/sh

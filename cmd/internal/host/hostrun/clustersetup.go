@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 
 	"github.com/muster-hpc/muster/cmd/internal/config/textfile"
-	"github.com/muster-hpc/muster/ops/atomicfile"
 	"github.com/muster-hpc/muster/ops/backup"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )

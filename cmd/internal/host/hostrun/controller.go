@@ -15,9 +15,9 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/config/clusterfile"
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
 	"github.com/muster-hpc/muster/cmd/internal/host/hostsetup"
-	"github.com/muster-hpc/muster/ops/atomicfile"
-	"github.com/muster-hpc/muster/ops/enroll"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/pki/enroll"
 )
 
 // defaultClusterName is for a cluster file that names no cluster.

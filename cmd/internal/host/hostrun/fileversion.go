@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/config/textfile"
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
 )
 
 // fileVersion is this controller's copy of the cluster file.

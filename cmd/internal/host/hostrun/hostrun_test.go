@@ -12,7 +12,7 @@ import (
 	"testing/fstest"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
-	"github.com/muster-hpc/muster/ops/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
-	"github.com/muster-hpc/muster/ops/enroll"
+	"github.com/muster-hpc/muster/ops/pki/enroll"
 	"github.com/muster-hpc/muster/rpc"
 )
 

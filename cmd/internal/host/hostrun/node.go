@@ -15,9 +15,9 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonconfig"
 	"github.com/muster-hpc/muster/cmd/internal/daemon/eviction"
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
-	"github.com/muster-hpc/muster/ops/enroll"
-	"github.com/muster-hpc/muster/ops/procstat"
-	"github.com/muster-hpc/muster/ops/smallfile"
+	"github.com/muster-hpc/muster/ops/host/procstat"
+	"github.com/muster-hpc/muster/ops/host/smallfile"
+	"github.com/muster-hpc/muster/ops/pki/enroll"
 	"github.com/muster-hpc/muster/rpc"
 )
 

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostsetup"
-	"github.com/muster-hpc/muster/ops/enroll"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/pki"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/pki/enroll"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"

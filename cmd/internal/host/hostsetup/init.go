@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
-	"github.com/muster-hpc/muster/ops/enroll"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/pki/enroll"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )

@@ -12,8 +12,8 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
 	"github.com/muster-hpc/muster/fsm/replica"
-	"github.com/muster-hpc/muster/ops/enroll"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/pki/enroll"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"

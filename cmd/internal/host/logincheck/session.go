@@ -9,8 +9,8 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/muster-hpc/muster/ops/nss"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/nss"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // maxRefusalBytes bounds what is read of the agent's answer, which is one line.

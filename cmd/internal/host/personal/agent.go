@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-hpc/muster/ops/enroll"
+	"github.com/muster-hpc/muster/ops/pki/enroll"
 )
 
 func (m *member) startNode(controllers []string) error {

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmlinks"
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
 )
 
 // These files are beside the cluster's commands. hook.sh names them too.

@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/startcheck"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/pki"
-	"github.com/muster-hpc/muster/ops/subprocess"
-	"github.com/muster-hpc/muster/ops/wake"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/atomicfile"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // An obstacle is reported once it has lasted for reportAfter, and again after each reportEvery.

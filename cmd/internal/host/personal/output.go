@@ -17,8 +17,8 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/job/joblogs"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
-	"github.com/muster-hpc/muster/ops/filepattern"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
+	"github.com/muster-hpc/muster/proto/filepattern"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"

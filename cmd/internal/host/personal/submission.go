@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
 )
 
 // queuedFile lists the Slurm jobs that were submitted for a run directory.

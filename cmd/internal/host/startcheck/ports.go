@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 )
 
 // minPorts is what a single node needs: three for each controller, one for the agent and one for its lease keeper.

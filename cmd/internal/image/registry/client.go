@@ -13,8 +13,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
 	"github.com/muster-hpc/muster/cmd/internal/image/credentials"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/imagespec"
-	"github.com/muster-hpc/muster/ops/wake"
 	"github.com/muster-hpc/muster/proto/imageref"
 )
 

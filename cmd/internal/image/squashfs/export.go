@@ -11,7 +11,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 )
 
 // Export writes the directory root as a squashfs file that enroot can use too. An existing file is replaced only by a complete one.

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/host/mounts"
 	"github.com/muster-hpc/muster/ops/imagespec"
-	"github.com/muster-hpc/muster/ops/mounts"
 	"github.com/muster-hpc/muster/proto/imageref"
 )
 

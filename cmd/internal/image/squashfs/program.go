@@ -6,8 +6,8 @@ import (
 	"os/exec"
 	"path/filepath"
 
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 	"github.com/muster-hpc/muster/ops/imagespec"
-	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 // apptainerPrograms is where Apptainer's packages keep their own squashfs-tools.

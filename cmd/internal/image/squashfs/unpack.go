@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/image/rootfs"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 	"github.com/muster-hpc/muster/ops/imagespec"
-	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 
 	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
-	"github.com/muster-hpc/muster/ops/mounts"
+	"github.com/muster-hpc/muster/ops/host/mounts"
 	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 

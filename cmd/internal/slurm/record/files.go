@@ -3,7 +3,7 @@ package record
 import (
 	"cmp"
 
-	"github.com/muster-hpc/muster/ops/filepattern"
+	"github.com/muster-hpc/muster/proto/filepattern"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/job/submission"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmnames"
-	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
 	"github.com/muster-hpc/muster/rpc/requestid"
 )

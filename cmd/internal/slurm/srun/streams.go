@@ -18,7 +18,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/job/launch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
-	"github.com/muster-hpc/muster/ops/filepattern"
+	"github.com/muster-hpc/muster/proto/filepattern"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

@@ -6,7 +6,7 @@ import (
 	"os"
 
 	"github.com/muster-hpc/muster/cmd/internal/job/launch"
-	"github.com/muster-hpc/muster/ops/filepattern"
+	"github.com/muster-hpc/muster/proto/filepattern"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
-	"github.com/muster-hpc/muster/ops/smallfile"
+	"github.com/muster-hpc/muster/ops/host/smallfile"
 	"github.com/muster-hpc/muster/proto/containerspec"
 )
 

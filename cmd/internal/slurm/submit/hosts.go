@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
-	"github.com/muster-hpc/muster/ops/smallfile"
+	"github.com/muster-hpc/muster/ops/host/smallfile"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 

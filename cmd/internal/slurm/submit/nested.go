@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-hpc/muster/ops/stepbinding"
+	"github.com/muster-hpc/muster/proto/stepbinding"
 )
 
 // ForNewJob returns the environment without the bindings and step defaults of the job in which the command was called. They describe

@@ -6,7 +6,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
 	"github.com/muster-hpc/muster/fsm/state"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

@@ -21,8 +21,8 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/renewal"
 	"github.com/muster-hpc/muster/node/simulated"
+	"github.com/muster-hpc/muster/ops/host/sysmon"
 	"github.com/muster-hpc/muster/ops/pki"
-	"github.com/muster-hpc/muster/ops/sysmon"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // longestTelemetryInterval is the time between scrapes and between exports: a third of the sample configuration's, so that a run of a

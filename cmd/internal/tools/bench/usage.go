@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/host/procstat"
 )
 
 // usage is what a process has used so far.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )

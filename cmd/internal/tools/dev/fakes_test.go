@@ -20,8 +20,8 @@ import (
 	"connectrpc.com/connect/v2/connecthttp"
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
+	"github.com/muster-hpc/muster/ops/host/procstat"
 	"github.com/muster-hpc/muster/ops/pki"
-	"github.com/muster-hpc/muster/ops/procstat"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 )

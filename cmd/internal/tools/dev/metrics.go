@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
 )
 
 // ScrapeConfiguration is the file in the cluster's directory with which Prometheus scrapes a cluster that has Options.Metrics.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/pki"
-	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )

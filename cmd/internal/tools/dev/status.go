@@ -13,8 +13,8 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmlinks"
-	"github.com/muster-hpc/muster/ops/procstat"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/procstat"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )

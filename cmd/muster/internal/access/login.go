@@ -20,9 +20,9 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/smallfile"
 	"github.com/muster-hpc/muster/ops/pki"
-	"github.com/muster-hpc/muster/ops/smallfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/roles"
 	"github.com/muster-hpc/muster/rpc/client"

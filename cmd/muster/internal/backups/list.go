@@ -16,7 +16,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/ops/backup"
 	"github.com/muster-hpc/muster/ops/backup/store"
-	"github.com/muster-hpc/muster/ops/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/hosts"
 	"github.com/muster-hpc/muster/ops/backup"
 	"github.com/muster-hpc/muster/ops/backup/store"
-	"github.com/muster-hpc/muster/ops/smallfile"
+	"github.com/muster-hpc/muster/ops/host/smallfile"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 

@@ -8,9 +8,9 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
-	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 // JobState is the state as people know it: "RUNNING", "COMPLETING" while an ended job is not accounted for.

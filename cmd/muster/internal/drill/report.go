@@ -10,9 +10,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 var kindNames = map[apiv1.Drill_Kind]string{apiv1.Drill_KIND_CRASH: "crash", apiv1.Drill_KIND_NOTICE: "notice"}

@@ -11,10 +11,10 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
-	"github.com/muster-hpc/muster/ops/clustertime"
-	"github.com/muster-hpc/muster/ops/jobreport"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 const (

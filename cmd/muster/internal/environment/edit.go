@@ -18,7 +18,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
-	"github.com/muster-hpc/muster/ops/nss"
+	"github.com/muster-hpc/muster/ops/host/nss"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
 	"github.com/muster-hpc/muster/rpc/client"

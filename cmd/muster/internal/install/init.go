@@ -17,9 +17,9 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/hosts"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/ops/backup"
-	"github.com/muster-hpc/muster/ops/enroll"
+	"github.com/muster-hpc/muster/ops/host/smallfile"
 	"github.com/muster-hpc/muster/ops/pki"
-	"github.com/muster-hpc/muster/ops/smallfile"
+	"github.com/muster-hpc/muster/ops/pki/enroll"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )

@@ -10,7 +10,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
 	"github.com/muster-hpc/muster/cmd/internal/host/hostsetup"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
-	"github.com/muster-hpc/muster/ops/enroll"
+	"github.com/muster-hpc/muster/ops/pki/enroll"
 )
 
 // maxTokenBytes is far above a token with the addresses of nine controllers.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/host/logincheck"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
-	"github.com/muster-hpc/muster/ops/hostlayout"
-	"github.com/muster-hpc/muster/ops/nss"
+	"github.com/muster-hpc/muster/ops/host/hostlayout"
+	"github.com/muster-hpc/muster/ops/host/nss"
 )
 
 const pamCheckHelp = `Admit a login only if the user has a job on this node. pam_exec runs this command with the user's name in $PAM_USER.

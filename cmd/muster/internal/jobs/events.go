@@ -14,11 +14,11 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/ops/jobreport"
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 // EventsCommand is `muster events`.

@@ -19,7 +19,6 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
 	"github.com/muster-hpc/muster/cmd/muster/internal/nodes"
-	"github.com/muster-hpc/muster/ops/jobreport"
 	"github.com/muster-hpc/muster/proto/containerspec"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -27,6 +26,7 @@ import (
 	"github.com/muster-hpc/muster/proto/suspension"
 	"github.com/muster-hpc/muster/proto/tracecontext"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 // ShowCommand is `muster show`.

@@ -9,11 +9,11 @@ import (
 	h "maragu.dev/gomponents/html"
 
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
-	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 	"github.com/muster-hpc/muster/proto/muster/query/v1/queryv1connect"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 // banner is what the person on call should know first: why the job does not train, its first error, and what helps.

@@ -11,9 +11,9 @@ import (
 	h "maragu.dev/gomponents/html"
 
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
-	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 // maxFileRows bounds the list of a job whose rollback has abandoned hundreds of checkpoints.

@@ -9,10 +9,10 @@ import (
 	h "maragu.dev/gomponents/html"
 
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
-	"github.com/muster-hpc/muster/ops/jobreport"
 	"github.com/muster-hpc/muster/proto/containerspec"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 func (v *view) steps() g.Node {

@@ -9,7 +9,7 @@ import (
 	h "maragu.dev/gomponents/html"
 
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
-	"github.com/muster-hpc/muster/ops/jobreport"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 var partTones = map[jobreport.PartKind]ui.Tone{

@@ -12,8 +12,8 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/ops/console/internal/page"
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
-	"github.com/muster-hpc/muster/ops/jobreport"
 	"github.com/muster-hpc/muster/proto/suspension"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 //go:embed jobdetail.css

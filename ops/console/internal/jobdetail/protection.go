@@ -5,8 +5,8 @@ import (
 	h "maragu.dev/gomponents/html"
 
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
-	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 var answerTones = map[apiv1.ProtectionCheck_Answer]ui.Tone{

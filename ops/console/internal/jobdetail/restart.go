@@ -12,9 +12,9 @@ import (
 
 	"github.com/muster-hpc/muster/ops/console/internal/page"
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
-	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 // The fields of the restart form. recordField has the id of an array element's own record.

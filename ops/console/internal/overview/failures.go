@@ -8,8 +8,8 @@ import (
 
 	"github.com/muster-hpc/muster/ops/console/internal/page"
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
-	"github.com/muster-hpc/muster/ops/jobreport"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 func renderJobCell(id uint32, name string) g.Node {

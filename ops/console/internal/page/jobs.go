@@ -3,9 +3,9 @@ package page
 import (
 	"fmt"
 
-	"github.com/muster-hpc/muster/ops/jobreport"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 // FindJob returns the id of the record that a viewer has named, and the index if that was an element of an array.

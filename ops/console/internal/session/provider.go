@@ -11,7 +11,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/ops/oidcclient"
+	"github.com/muster-hpc/muster/ops/pki/oidcclient"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/console/internal/page"
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
-	"github.com/muster-hpc/muster/ops/jobreport"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 const jumpPath = "/go"

@@ -5,8 +5,8 @@ import (
 
 	g "maragu.dev/gomponents"
 
-	"github.com/muster-hpc/muster/ops/jobreport"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 // ArrayURL returns the address of the list of an array's elements. JobURL of the same id shows only one record of the array.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/pki"
-	"github.com/muster-hpc/muster/ops/wake"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 

@@ -8,7 +8,7 @@ import (
 	_ "time/tzdata" // Every controller must know every zone, whatever its host has installed.
 
 	"github.com/muster-hpc/muster/checkpoint/usage"
-	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"

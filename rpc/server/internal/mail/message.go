@@ -9,7 +9,7 @@ import (
 	"unicode"
 
 	"github.com/muster-hpc/muster/fsm/state"
-	"github.com/muster-hpc/muster/ops/filepattern"
+	"github.com/muster-hpc/muster/proto/filepattern"
 	"github.com/muster-hpc/muster/proto/jobmail"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"

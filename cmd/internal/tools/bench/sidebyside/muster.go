@@ -12,7 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
-	"github.com/muster-hpc/muster/ops/slurmpeer"
+	"github.com/muster-hpc/muster/cmd/muster-bench/slurmpeer"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )

@@ -3,7 +3,7 @@ package sidebyside
 import (
 	"context"
 
-	"github.com/muster-hpc/muster/ops/slurmpeer"
+	"github.com/muster-hpc/muster/cmd/muster-bench/slurmpeer"
 )
 
 // slurmSettings leave the scheduler, its timers and the saving of state at their defaults. The job limit is above the long queue.

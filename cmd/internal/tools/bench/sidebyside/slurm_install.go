@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-hpc/muster/ops/slurmpeer"
+	"github.com/muster-hpc/muster/cmd/muster-bench/slurmpeer"
 )
 
 // systemPath has the directories into which Debian installs programs.

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/muster-hpc/muster/node/internal/procowner"
-	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/host/procstat"
 )
 
 // Process is a process as it was when it was read.

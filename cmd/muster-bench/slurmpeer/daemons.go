@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/host/subprocess"
 )
 
 // logTailBytes is how much of a daemon's log an error quotes.

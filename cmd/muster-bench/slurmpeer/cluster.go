@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 const (
