@@ -23,7 +23,7 @@ WITH_CGO := ./cmd/muster-gpu ./cmd/muster-pmix
 CC_FOUND = $(shell command -v $(firstword $(shell $(GO) env CC)) >/dev/null 2>&1 && echo 1 || echo 0)
 export CGO_CFLAGS  ?= -O2 -g -Wno-deprecated-declarations
 export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
-SLURM   := $(shell cat cmd/internal/slurm/slurmnames/names.txt)
+SLURM   := $(shell cat ops/deploy/slurmnames/names.txt)
 PKGS    := ./checkpoint/... ./cmd/... ./fsm/... ./rpc/... ./proto/... ./node/... ./sched/... ./ops/... ./examples/...
 # The newest release; the public Go packages and the protos stay compatible with it.
 RELEASE := 177df94687842e1bbd55adb3bbbdd2119012766d

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/muster-hpc/muster/node/internal/containers"
-	"github.com/muster-hpc/muster/ops/imagespec"
+	"github.com/muster-hpc/muster/node/container/containers"
+	"github.com/muster-hpc/muster/node/image/imagespec"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"

@@ -7,7 +7,7 @@ import (
 
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
-	"github.com/muster-hpc/muster/node/internal/handover"
+	"github.com/muster-hpc/muster/node/lease/handover"
 	"github.com/muster-hpc/muster/node/run"
 )
 

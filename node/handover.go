@@ -10,7 +10,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/internal/gpuwatch"
-	"github.com/muster-hpc/muster/node/internal/handover"
+	"github.com/muster-hpc/muster/node/lease/handover"
 	"github.com/muster-hpc/muster/node/run/cgroup"
 	"github.com/muster-hpc/muster/node/run/standby"
 )

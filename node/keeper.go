@@ -10,7 +10,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/environ"
-	"github.com/muster-hpc/muster/node/internal/handover"
+	"github.com/muster-hpc/muster/node/lease/handover"
 	"github.com/muster-hpc/muster/node/run/standby"
 	"github.com/muster-hpc/muster/ops/host/wake"
 )

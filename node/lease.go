@@ -9,7 +9,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
-	"github.com/muster-hpc/muster/node/internal/peers"
+	"github.com/muster-hpc/muster/node/lease/peers"
 )
 
 // This file connects the lease (package lease) and the poll of peers (package peers) to the steps that depend on them.

@@ -7,11 +7,11 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/muster-hpc/muster/node/internal/extension"
 	"github.com/muster-hpc/muster/node/internal/flock"
 	"github.com/muster-hpc/muster/node/internal/gpuwatch"
 	"github.com/muster-hpc/muster/node/internal/membership"
 	"github.com/muster-hpc/muster/node/internal/runlog"
+	"github.com/muster-hpc/muster/node/lease/extension"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
 )

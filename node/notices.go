@@ -10,9 +10,9 @@ import (
 
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/hook"
-	"github.com/muster-hpc/muster/node/internal/jobwatch"
 	"github.com/muster-hpc/muster/node/internal/members"
 	"github.com/muster-hpc/muster/node/notice"
+	"github.com/muster-hpc/muster/node/watch/jobwatch"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"

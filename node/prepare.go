@@ -13,10 +13,10 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/node/container/containers"
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/binding"
 	"github.com/muster-hpc/muster/node/internal/confine"
-	"github.com/muster-hpc/muster/node/internal/containers"
 	"github.com/muster-hpc/muster/node/internal/freeport"
 	"github.com/muster-hpc/muster/node/internal/mpi"
 	"github.com/muster-hpc/muster/node/internal/storage"

@@ -11,9 +11,9 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
-	"github.com/muster-hpc/muster/node/internal/containers"
-	"github.com/muster-hpc/muster/node/internal/joblog"
+	"github.com/muster-hpc/muster/node/container/containers"
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/node/watch/joblog"
 	"github.com/muster-hpc/muster/ops/host/wake"
 )
 

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/node/internal/contact"
-	"github.com/muster-hpc/muster/node/internal/lease"
 	"github.com/muster-hpc/muster/node/internal/membership"
+	"github.com/muster-hpc/muster/node/lease"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/muster-hpc/muster/node/internal/jobwatch"
 	"github.com/muster-hpc/muster/node/notice"
+	"github.com/muster-hpc/muster/node/watch/jobwatch"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"

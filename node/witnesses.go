@@ -9,10 +9,10 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 
-	"github.com/muster-hpc/muster/node/internal/extension"
 	"github.com/muster-hpc/muster/node/internal/protofile"
+	"github.com/muster-hpc/muster/node/lease/extension"
+	"github.com/muster-hpc/muster/node/lease/witness"
 	"github.com/muster-hpc/muster/node/run"
-	"github.com/muster-hpc/muster/node/witness"
 )
 
 // This file connects the witness protocol (package extension) to the lease.

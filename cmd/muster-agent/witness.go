@@ -16,8 +16,8 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node"
+	"github.com/muster-hpc/muster/node/lease/witness"
 	"github.com/muster-hpc/muster/node/run"
-	"github.com/muster-hpc/muster/node/witness"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/rpc/client"
 )

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/muster-hpc/muster/cmd/internal/container"
-	"github.com/muster-hpc/muster/cmd/internal/image"
+	"github.com/muster-hpc/muster/node/container"
+	"github.com/muster-hpc/muster/node/image"
 	"github.com/muster-hpc/muster/ops/version"
 )
 

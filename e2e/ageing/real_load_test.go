@@ -20,8 +20,8 @@ import (
 
 	"github.com/muster-hpc/muster/e2e/cluster"
 	"github.com/muster-hpc/muster/e2e/registry"
+	"github.com/muster-hpc/muster/node/image/imagespec"
 	"github.com/muster-hpc/muster/node/run/container/oci"
-	"github.com/muster-hpc/muster/ops/imagespec"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/e2e/registry"
-	"github.com/muster-hpc/muster/ops/imagespec"
+	"github.com/muster-hpc/muster/node/image/imagespec"
 )
 
 var withPath = imagespec.Config{Env: []string{"PATH=/usr/bin:/bin"}}

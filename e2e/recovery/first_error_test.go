@@ -23,7 +23,7 @@ func TestAProgramsFirstErrorIsShownAndDecidesWhatFollows(t *testing.T) {
 			}
 		}
 	}
-	recorded, err := filepath.Abs("../../node/internal/firsterror/testdata")
+	recorded, err := filepath.Abs("../../node/watch/firsterror/testdata")
 	if err != nil {
 		t.Fatal(err)
 	}

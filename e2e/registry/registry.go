@@ -29,7 +29,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
-	"github.com/muster-hpc/muster/ops/imagespec"
+	"github.com/muster-hpc/muster/node/image/imagespec"
 )
 
 // The registry's only login.

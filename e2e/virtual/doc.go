@@ -12,7 +12,7 @@
 // acknowledgements where they arrive, in the users' ledger, and neither asks the state machine. The state machine's own
 // CheckInvariants looks at everything and is therefore called at every checkEvery-th entry, after every restore, and at the end.
 // Jobs have spare nodes, recover in place and by rules of their own, are told of their end, and lose nodes while they train; now and then two
-// nodes in five lose the controllers. Nodes and witnesses follow the real rules of node/witness (witnesses_test.go); on every third day
+// nodes in five lose the controllers. Nodes and witnesses follow the real rules of node/lease/witness (witnesses_test.go); on every third day
 // some have older agents and poll their peers.
 // Some jobs hang; urgent ones have others suspended or queued again (standstill_test.go).
 // Agents are away for hours, alone or all at once, and lease keepers stand in on the busy nodes (outage_test.go).

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-hpc/muster/node/witness"
+	"github.com/muster-hpc/muster/node/lease/witness"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 

@@ -13,11 +13,11 @@ import (
 	"github.com/muster-hpc/muster/rpc/client"
 
 	"github.com/muster-hpc/muster/node/internal/contact"
-	"github.com/muster-hpc/muster/node/internal/extension"
-	"github.com/muster-hpc/muster/node/internal/lease"
 	"github.com/muster-hpc/muster/node/internal/membership"
-	"github.com/muster-hpc/muster/node/internal/peers"
-	"github.com/muster-hpc/muster/node/witness"
+	"github.com/muster-hpc/muster/node/lease"
+	"github.com/muster-hpc/muster/node/lease/extension"
+	"github.com/muster-hpc/muster/node/lease/peers"
+	"github.com/muster-hpc/muster/node/lease/witness"
 	"github.com/muster-hpc/muster/ops/host/wake"
 )
 

@@ -9,9 +9,9 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 
-	"github.com/muster-hpc/muster/node/internal/extension"
+	"github.com/muster-hpc/muster/node/lease/extension"
+	"github.com/muster-hpc/muster/node/lease/witness"
 	"github.com/muster-hpc/muster/node/serve"
-	"github.com/muster-hpc/muster/node/witness"
 )
 
 func (a *Agent) openWitnesses(caller extension.Caller, log *slog.Logger) {

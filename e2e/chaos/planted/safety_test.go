@@ -39,8 +39,8 @@ var safetyBugs = map[string]safetyBug{
 		"rpc/jobreport", "TestEachRollbackCostsTheWorkOfThePresentBranchSinceItsSave",
 	},
 	"an older log counts": {
-		replacement{"node/internal/trainlog/scanner.go", "mayBeQuoted := s.IsInDoubt()", "OLD && !BUG"},
-		"node/internal/joblog", "TestAnOlderLogDoesNotSpeakForTheTrainingThatFollows",
+		replacement{"node/watch/trainlog/scanner.go", "mayBeQuoted := s.IsInDoubt()", "OLD && !BUG"},
+		"node/watch/joblog", "TestAnOlderLogDoesNotSpeakForTheTrainingThatFollows",
 	},
 }
 

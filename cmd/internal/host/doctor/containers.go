@@ -8,7 +8,7 @@ import (
 	"os/exec"
 	"strings"
 
-	"github.com/muster-hpc/muster/cmd/internal/image/squashfs"
+	"github.com/muster-hpc/muster/node/image/squashfs"
 )
 
 // checkContainers asks the agent's program, which knows the options of its configuration file. A site need not run containers, so a

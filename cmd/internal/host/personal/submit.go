@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/startcheck"
-	"github.com/muster-hpc/muster/cmd/internal/image/squashfs"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/outer"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/node/image/squashfs"
 )
 
 // SubmitOptions are those that only Submit takes.

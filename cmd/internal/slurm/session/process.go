@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/muster-hpc/muster/cmd/internal/job/submission"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmnames"
+	"github.com/muster-hpc/muster/ops/deploy/slurmnames"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
 	"github.com/muster-hpc/muster/rpc/requestid"

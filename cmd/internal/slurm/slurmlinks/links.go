@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmnames"
+	"github.com/muster-hpc/muster/ops/deploy/slurmnames"
 )
 
 // Program is the file that the links point to, except srun's.

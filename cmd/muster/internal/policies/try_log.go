@@ -6,7 +6,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
-	"github.com/muster-hpc/muster/node/progress"
+	"github.com/muster-hpc/muster/node/watch/progress"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 )

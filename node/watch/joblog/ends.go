@@ -1,0 +1,70 @@
+package joblog
+
+import (
+	"context"
+
+	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/watch/trainlog"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// reportEnd tells how far the training of a step that has ended has come. isRead is unset if lines had to be left unread.
+func (r *reporter) reportEnd(ctx context.Context, sources []*file, step uint32, isRead bool) {
+	isScript := step == environ.BatchStep
+	var extents []trainlog.Extent
+	for _, f := range sources {
+		if !isScript && f.step() != step && !f.isForAllSteps {
+			continue
+		}
+		isQuote := f.isScripts() && f.scanner.IsInDoubt() && len(r.trainingSteps) > 0 // An srun has trained before it.
+		if extent, hasTrained := f.scanner.TakeExtent(); hasTrained && !isQuote {
+			extents = append(extents, extent)
+		}
+		isRead = isRead && f.failures == 0 && !f.sharing.isOn()
+	}
+	if len(extents) == 0 {
+		return
+	}
+	for _, f := range sources {
+		if f.isScripts() { // What it has shown so far is a copy of this training, or an earlier one.
+			f.scanner.TakeExtent()
+		}
+	}
+	var end trainlog.Extent
+	if isRead {
+		end = findFurthest(extents)
+	}
+	// The script may have filtered its copy of an srun's lines.
+	mayBeCopy := isScript && end.Total == r.toldEnd.Total && end.Step <= r.toldEnd.Step
+	if mayBeCopy && (end.Total > 0 || end.Logged <= r.toldEnd.Logged && r.toldEnd.Logged > 0) {
+		return
+	}
+	told := &apiv1.TrainingEnd{Step: end.Step, TotalSteps: end.Total}
+	if r.cfg.TellsEveryEnd != nil && r.cfg.TellsEveryEnd() {
+		told.LoggedStep, told.NanLines, told.StepId = end.Logged, uint32(end.NaNLines), step
+	} else if hasNothingToRevoke := end.Total == 0 && r.toldEnd.Total == 0; hasNothingToRevoke {
+		return
+	}
+	r.toldEnd = end
+	r.cfg.Ended(ctx, told)
+}
+
+// findFurthest returns the extent that is nearest to its total. If no total can be trusted, Step and Total are 0.
+func findFurthest(extents []trainlog.Extent) (furthest trainlog.Extent) {
+	share := func(x trainlog.Extent) float64 { return float64(x.Step) / float64(x.Total) }
+	var withoutTotal trainlog.Extent
+	for _, x := range extents {
+		switch {
+		case x.Total == 0:
+			if x.Logged >= withoutTotal.Logged {
+				withoutTotal.Logged, withoutTotal.NaNLines = x.Logged, x.NaNLines
+			}
+		case furthest.Total == 0 || share(x) > share(furthest):
+			furthest = x
+		}
+	}
+	if hasGoneOnElsewhere := withoutTotal.Logged > furthest.Step; hasGoneOnElsewhere || furthest.Total == 0 {
+		return withoutTotal
+	}
+	return furthest
+}
