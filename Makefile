@@ -99,14 +99,15 @@ CLUSTER_SIDE := $(shell echo $$((3 * $$(getconf _NPROCESSORS_ONLN) / 2)))
 CORE_PKGS := ./node ./fsm ./sched/control ./sched ./checkpoint/... ./cmd/internal/slurm/...
 GUIDE     := docs/user/run-jobs.md
 # The suites of e2e that `make test-unit` runs. `make test-integration` runs all others, so a new suite is never left out.
-QUICK_SUITES := $(wildcard ./e2e/manual ./e2e/api ./e2e/ettr ./e2e/house) $(addprefix ./e2e/chaos/,check history planted workload)
-QUICK_SUITES += ./e2e/internal/retest
+QUICK_SUITES := $(wildcard ./e2e/interfaces/manual ./e2e/interfaces/api ./e2e/models/ettr ./e2e/architecture) $(addprefix ./e2e/controllers/chaos/,check history planted workload)
+QUICK_SUITES += ./e2e/harness/retest
 # These suites only compute, and wait for no clock.
-MODEL_SUITES := ./e2e/virtual ./e2e/site ./e2e/replay ./e2e/leasemodel
-SLOW_SUITES  := $(filter-out $(QUICK_SUITES) $(MODEL_SUITES) ./e2e/cluster ./e2e/internal ./e2e/outage,$(patsubst %/,%,$(wildcard ./e2e/*/)))
-LONG_SUITES  := $(addprefix ./e2e/,pytorch recovery programs containers disaster kubernetes inslurm packages clients failover upgrade)
+MODEL_SUITES := ./e2e/models/virtual ./e2e/models/site ./e2e/models/replay ./e2e/models/leasemodel
+SLOW_SUITES  := $(filter-out $(QUICK_SUITES) $(MODEL_SUITES) ./e2e/harness/% ./e2e/architecture/% ./e2e/controllers/outage,$(patsubst %/,%,$(wildcard ./e2e/*/*/)))
+LONG_SUITES  := $(addprefix ./e2e/,training/pytorch training/recovery training/programs jobs/containers controllers/disaster)
+LONG_SUITES  += $(addprefix ./e2e/,deployment/kubernetes slurm/inslurm deployment/packages slurm/clients controllers/failover controllers/upgrade)
 # These tests assert tight bounds of time, so nothing else runs beside them.
-TIMED_SUITES := ./e2e/budgets ./e2e/recovery ./e2e/failover ./e2e/upgrade
+TIMED_SUITES := ./e2e/controllers/budgets ./e2e/training/recovery ./e2e/controllers/failover ./e2e/controllers/upgrade
 TIMED_TESTS  := ^Test(EverydayCommands|AGangRunsAgainWithinSeconds|KillingTheLeaderLosesNothing|APausedLeaderIsReplaced|AGracefulTransferFails|ShortPausesCost|TheUpgradePage)
 # These tests take the most processor time, and others try the same features with cheaper jobs. To end in 55 minutes, CI runs a share of them.
 # A new one only needs a name that begins with TestHeavy.
@@ -115,14 +116,14 @@ HEAVY_TESTS  := $(HEAVY_TESTS)|PyTorchTrainsInAnImage|TrainingRecipesResume|TheR
 HEAVY_TESTS  := $(HEAVY_TESTS)|EveryProgram|ATrainerThatRotates|TwoTrainersInOneScript|ANaNInTheLastSave)
 HEAVY_SUITES  = $(sort $(patsubst %/,%,$(dir $(shell grep -rlE --include='*_test.go' '$(subst ^,^func ,$(HEAVY_TESTS))' ./e2e))))
 # The heavy tests of these suites need the machine to themselves.
-ALONE_SUITES := ./e2e/outage $(TIMED_SUITES)
+ALONE_SUITES := ./e2e/controllers/outage $(TIMED_SUITES)
 # Packages outside e2e with tests that need other programs.
 TAGGED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build integration' $(PKGS:/...=))))
 
 .PHONY: test
 test: build-cluster $(GUIDE) ## the core packages' tests, and one user guide on a local cluster; needs only Go, runs as any user
 	$(UNIT_TEST) $(CORE_PKGS)
-	$(TEST) -run 'TestGuidesShowRealOutput/$(notdir $(GUIDE))' ./e2e/manual
+	$(TEST) -run 'TestGuidesShowRealOutput/$(notdir $(GUIDE))' ./e2e/interfaces/manual
 
 # The flags are those of `make test`, so that Go's test cache has the results of the core packages after it.
 .PHONY: test-unit
@@ -140,7 +141,7 @@ test-integration: build ## slow cluster tests, and tests that need root or other
 
 .PHONY: test-parallel
 test-parallel: ## the tests that mostly wait, side by side (part of test-integration)
-	$(CLUSTER_TEST) -timeout 45m -run TheReleasesUnderTestBuild ./e2e/upgrade
+	$(CLUSTER_TEST) -timeout 45m -run TheReleasesUnderTestBuild ./e2e/controllers/upgrade
 	$(CLUSTER_TEST) -p $(CLUSTER_SIDE) -parallel 2 -timeout 45m -skip '$(TIMED_TESTS)|$(HEAVY_TESTS)' $(LONG_SUITES) $(SLOW_SUITES) $(TAGGED)
 
 .PHONY: test-alone
@@ -149,13 +150,13 @@ test-alone: ## the tests with tight bounds of time, one at a time (part of test-
 
 .PHONY: test-outages
 test-outages: ## outages of the controllers and networks, and a mass failure among 100 agents (part of test-integration)
-	$(CLUSTER_TEST) -timeout 45m -skip '$(HEAVY_TESTS)' ./e2e/outage
+	$(CLUSTER_TEST) -timeout 45m -skip '$(HEAVY_TESTS)' ./e2e/controllers/outage
 
 .PHONY: test-heavy
-test-heavy: ## long real trainings, the table of e2e/programs, and outages under 100 agents (part of test-integration; CI runs a share)
-	$(CLUSTER_TEST) -p 1 -timeout 45m -run '$(HEAVY_TESTS)' $(filter-out ./e2e/programs,$(HEAVY_SUITES))
-	$(CLUSTER_TEST) -parallel $(SIDE) -timeout 45m -run '$(HEAVY_TESTS)' -skip FromAHang ./e2e/programs
-	$(CLUSTER_TEST) -parallel 8 -timeout 45m -run FromAHang ./e2e/programs
+test-heavy: ## long real trainings, the table of e2e/training/programs, and outages under 100 agents (part of test-integration; CI runs a share)
+	$(CLUSTER_TEST) -p 1 -timeout 45m -run '$(HEAVY_TESTS)' $(filter-out ./e2e/training/programs,$(HEAVY_SUITES))
+	$(CLUSTER_TEST) -parallel $(SIDE) -timeout 45m -run '$(HEAVY_TESTS)' -skip FromAHang ./e2e/training/programs
+	$(CLUSTER_TEST) -parallel 8 -timeout 45m -run FromAHang ./e2e/training/programs
 
 RUN_SHARE = TEST='$(TEST)' .ci/share '$(HEAVY_TESTS)' $(HEAVY_SUITES)
 
@@ -168,7 +169,7 @@ test-share-alone: ## the rest of that share
 
 .PHONY: test-quiet
 test-quiet: build ## a hang, and sound jobs that print nothing for up to an hour, at the default timeouts (needs root and .ci/install-frameworks)
-	MUSTER_TEST_QUIET=1 $(TEST) -tags integration -count 1 -parallel 8 -timeout 90m -v -run 'AnHourOfSilence|ByDefaultAStandstill' ./e2e/programs
+	MUSTER_TEST_QUIET=1 $(TEST) -tags integration -count 1 -parallel 8 -timeout 90m -v -run 'AnHourOfSilence|ByDefaultAStandstill' ./e2e/training/programs
 
 .PHONY: test-models
 test-models: ## the days in virtual time, the replay and the Spin model (part of test-integration)
@@ -176,23 +177,23 @@ test-models: ## the days in virtual time, the replay and the Spin model (part of
 
 .PHONY: test-planted
 test-planted: ## plant bugs with an overlay, and see the tests of the guarantees catch them (part of test-integration)
-	$(TEST) -tags integration -count 1 -timeout 45m -v -run 'TaggedTests|SettingAside|UnsafeDefaults' ./e2e/chaos/planted
+	$(TEST) -tags integration -count 1 -timeout 45m -v -run 'TaggedTests|SettingAside|UnsafeDefaults' ./e2e/controllers/chaos/planted
 
 .PHONY: test-hosts test-systemd
 test-hosts: ## run the debs in QEMU guests with systemd, cgroup v2, NFS, LDAP and arm64; STAGES=a,b selects (needs root and Debian)
 	.ci/install-guests
-	MUSTER_TEST_STAGES='$(or $(STAGES),all)' $(TEST) -tags integration -count 1 -timeout 90m -v ./e2e/guests
+	MUSTER_TEST_STAGES='$(or $(STAGES),all)' $(TEST) -tags integration -count 1 -timeout 90m -v ./e2e/deployment/guests
 
 test-systemd: test-hosts
 
 .PHONY: test-kubernetes
 test-kubernetes: ## install, use and upgrade the chart under real kubelets; RUN=/STEP selects (needs root, cgroup v1 and .ci/install-kubelet)
 	$(MAKE) --no-print-directory image IMAGE=localhost/muster:old PGO=off
-	$(TEST) -tags integration -count 1 -timeout 45m -v -run '$(RUN)' -exec $(CURDIR)/e2e/kubernetes/live/sandbox.sh ./e2e/kubernetes/live
+	$(TEST) -tags integration -count 1 -timeout 45m -v -run '$(RUN)' -exec $(CURDIR)/e2e/deployment/kubernetes/live/sandbox.sh ./e2e/deployment/kubernetes/live
 
 .PHONY: test-slurm
-test-slurm: build ## e2e/differential and e2e/inslurm against Slurm 24.11; RUN=NAME selects (needs root, mmdebstrap and .ci/install-slurm)
-	$(TEST) -tags integration -count 1 -p 1 -timeout 45m -run '$(RUN)' -exec $(CURDIR)/.ci/with-slurm-24.11 ./e2e/differential ./e2e/inslurm
+test-slurm: build ## e2e/slurm/differential and e2e/slurm/inslurm against Slurm 24.11; RUN=NAME selects (needs root, mmdebstrap and .ci/install-slurm)
+	$(TEST) -tags integration -count 1 -p 1 -timeout 45m -run '$(RUN)' -exec $(CURDIR)/.ci/with-slurm-24.11 ./e2e/slurm/differential ./e2e/slurm/inslurm
 
 # A program under the race detector sleeps for a second as it exits, and fsm/replica starts one to check each directory that it opens.
 test-race test-race-fsm: export GORACE ?= atexit_sleep_ms=0
@@ -215,11 +216,11 @@ test-gpu: ## GPU tests, also on this machine's own GPUs (needs a C compiler)
 .PHONY: test-airflow
 test-airflow: build ## the Airflow operator under a real scheduler (needs micromamba); not part of CI
 	.ci/install-frameworks airflow
-	MUSTER_TEST_AIRFLOW=1 $(GO) test -count 1 -v -run Airflow ./e2e/python
+	MUSTER_TEST_AIRFLOW=1 $(GO) test -count 1 -v -run Airflow ./e2e/interfaces/python
 
 .PHONY: ageing
 ageing: build ## check that memory, tables and files level off: six virtual weeks, and real processes for DURATION (30m); RUN=Virtual or Real selects
-	MUSTER_TEST_AGEING=1 $(TEST) -count 1 -timeout 0 -v -run '$(RUN)' ./e2e/ageing
+	MUSTER_TEST_AGEING=1 $(TEST) -count 1 -timeout 0 -v -run '$(RUN)' ./e2e/controllers/ageing
 
 SEED     ?= 1
 DURATION ?= 15m
@@ -227,19 +228,19 @@ DURATION ?= 15m
 .PHONY: chaos
 chaos: build ## check the guarantees under mixed faults, for a SEED (1) and a DURATION (15m); FAULTS=a,b selects faults (needs root)
 	CHAOS_SEED='$(SEED)' CHAOS_DURATION='$(DURATION)' CHAOS_FAULTS='$(FAULTS)' CHAOS_RELEASE_BIN='$(abspath $(RELEASE_BIN))' \
-		$(TEST) -count 1 -timeout 0 -v -run MixedFaults ./e2e/chaos
+		$(TEST) -count 1 -timeout 0 -v -run MixedFaults ./e2e/controllers/chaos
 
 .PHONY: rehearsal
 rehearsal: build ## a reserved training on 16 of 32 nodes meets every kind of interruption, in the order of a SEED (1); under an hour (needs root and .ci/install-frameworks)
-	REHEARSAL_SEED='$(SEED)' REHEARSAL_EVENTS='$(EVENTS)' $(TEST) -tags integration -count 1 -timeout 0 -v ./e2e/rehearsal
+	REHEARSAL_SEED='$(SEED)' REHEARSAL_EVENTS='$(EVENTS)' $(TEST) -tags integration -count 1 -timeout 0 -v ./e2e/training/rehearsal
 
 .PHONY: chaos-effects
 chaos-effects: build ## check that the disk, network and power faults of chaos take effect on this machine (needs root)
-	CHAOS_SEED=1 CHAOS_DURATION=1m $(TEST) -count 1 -v -run HaveTheirEffect ./e2e/chaos
+	CHAOS_SEED=1 CHAOS_DURATION=1m $(TEST) -count 1 -v -run HaveTheirEffect ./e2e/controllers/chaos
 
 .PHONY: chaos-planted
 chaos-planted: build ## plant a bug for each property of chaos, and see it caught with any SEED (1); BUGS=a,b selects bugs (needs root)
-	CHAOS_SEED='$(SEED)' CHAOS_BUGS='$(or $(BUGS),all)' $(TEST) -count 1 -timeout 0 -v ./e2e/chaos/planted
+	CHAOS_SEED='$(SEED)' CHAOS_BUGS='$(or $(BUGS),all)' $(TEST) -count 1 -timeout 0 -v ./e2e/controllers/chaos/planted
 
 .PHONY: fuzz
 fuzz: ## fuzz Apply and the parsers for a DURATION (15m) in total; RUN=Apply selects targets, PARALLEL=1 bounds the workers
@@ -259,11 +260,11 @@ bench-slurm: build ## compare with Debian's Slurm on this machine (needs root); 
 
 .PHONY: bench-recovery
 bench-recovery: build ## time from a failure to the next training step, beside torchrun and Slurm (needs root); CELLS='muster.*crash' selects
-	$(GO) test -tags integration -count 1 -timeout 1h -v ./e2e/nextstep -run '/($(CELLS))' -rounds 5
+	$(GO) test -tags integration -count 1 -timeout 1h -v ./e2e/training/nextstep -run '/($(CELLS))' -rounds 5
 
 .PHONY: bench-checkpoints
 bench-checkpoints: build-cluster ## cost of a restart at up to 16,384 ranks on slow storage (needs root); CELLS='megatron-1024' selects
-	$(GO) test -tags integration -count 1 -timeout 1h -v ./e2e/bigsaves -run 'CostOfARestart/($(CELLS))' -measure
+	$(GO) test -tags integration -count 1 -timeout 1h -v ./e2e/training/bigsaves -run 'CostOfARestart/($(CELLS))' -measure
 
 .PHONY: profile
 profile: build ## record the CPU profile for profile-guided builds anew (about 3 minutes); commit the result
@@ -292,8 +293,8 @@ lint: ## formatting, vet, staticcheck, protos, generated code, go.mod, compatibi
 	@$(MAKE) --no-print-directory compatibility
 
 # Older examples and test programs are checked for errors only.
-TYPED_PYTHON = $(wildcard examples/ray/*.py) examples/pytorch/groups.py rpc/python/muster_client e2e/pytorch/testdata/faulty.py $(addprefix ops/deploy/site/,power-fence check-dcgm check-nccl)
-TYPED_PYTHON += $(wildcard e2e/nextstep/testdata/*.py e2e/programs/testdata/*.py e2e/outage/testdata/*.py e2e/rehearsal/testdata/*.py)
+TYPED_PYTHON = $(wildcard examples/ray/*.py) examples/pytorch/groups.py rpc/python/muster_client e2e/training/pytorch/testdata/faulty.py $(addprefix ops/deploy/site/,power-fence check-dcgm check-nccl)
+TYPED_PYTHON += $(wildcard e2e/training/nextstep/testdata/*.py e2e/training/programs/testdata/*.py e2e/controllers/outage/testdata/*.py e2e/training/rehearsal/testdata/*.py)
 PYTHON_LINT = $(or $(MUSTER_FRAMEWORKS),/opt/muster-frameworks)/lint/bin
 
 .PHONY: lint-python

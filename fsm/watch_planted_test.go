@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// The bugs are in e2e/chaos/planted/switches_test.go.
+// The bugs are in e2e/controllers/chaos/planted/switches_test.go.
 func TestBugsInJudgingASilenceFailTheirTests(t *testing.T) {
 	const killed, missed = "a sound job is killed", "a hang is not found in time"
 	for bug, c := range map[string]struct{ test, failure string }{

@@ -1,4 +1,4 @@
-# Apptainer, for e2e/rootless and e2e/containers.
+# Apptainer, for e2e/jobs/rootless and e2e/jobs/containers.
 channels: [conda-forge, nodefaults]
 dependencies:
   - apptainer=1.4

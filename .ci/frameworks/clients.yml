@@ -1,4 +1,4 @@
-# Programs that submit jobs, for e2e/clients.
+# Programs that submit jobs, for e2e/slurm/clients.
 channels: [conda-forge, nodefaults]
 dependencies:
   - python=3.12

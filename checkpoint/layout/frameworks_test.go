@@ -254,7 +254,7 @@ func TestADeclaredCheckpointMayHaveEmptyFiles(t *testing.T) {
 	tree.wantVerdict(t, declare, "mine", complete, "")
 }
 
-// orbaxSample copies a checkpoint from testdata, which Orbax 0.11.39 wrote in the scenarios of e2e/frameworks.
+// orbaxSample copies a checkpoint from testdata, which Orbax 0.11.39 wrote in the scenarios of e2e/training/frameworks.
 func orbaxSample(t *testing.T, name, dir string) *tree {
 	t.Helper()
 	tree, sample := newTree(), os.DirFS("testdata/orbax/"+name)

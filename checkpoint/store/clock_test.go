@@ -31,7 +31,7 @@ func imitateNFS(t *testing.T, serverAhead time.Duration) {
 	}
 }
 
-// e2e/guests does the same with a real NFS server.
+// e2e/deployment/guests does the same with a real NFS server.
 func TestCheckpointsAreDatedByTheClustersTime(t *testing.T) {
 	for name, c := range map[string]struct {
 		isNFS       bool

@@ -9,7 +9,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Here another node's writes appear only when they are asked for. e2e/guests does the same with a real NFS client.
+// Here another node's writes appear only when they are asked for. e2e/deployment/guests does the same with a real NFS client.
 func TestScanAndVerifyLookPastAnNFSClientsCache(t *testing.T) {
 	header := fmt.Sprintf("\x60\x00\x00\x00\x00\x00\x00\x00%-96s", `{"optimizer.step":{"dtype":"U8","shape":[4],"data_offsets":[0,4]}}`)
 	realRevalidate, realIsNFS := revalidate, isNFS

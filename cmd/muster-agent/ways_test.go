@@ -13,7 +13,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/wake/waketest"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
-	"github.com/muster-hpc/muster/e2e/cluster"
+	"github.com/muster-hpc/muster/e2e/harness/cluster"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/rpc/client"
 )

@@ -10,7 +10,7 @@ import (
 )
 
 // hasLazyDescriptors saves a fifth of the program's start. In return, it must not read a File_ variable of the API or protobuf's
-// global registries, nor link other generated code that imports the API. e2e/house checks that.
+// global registries, nor link other generated code that imports the API. e2e/architecture checks that.
 //
 //go:linkname hasLazyDescriptors github.com/muster-hpc/muster/proto/internal/lazyproto.isEnabled
 var hasLazyDescriptors = true

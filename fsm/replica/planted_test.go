@@ -1,6 +1,6 @@
 //go:build planted
 
-// These tests need the overlay of e2e/chaos/planted: run `make test-planted`.
+// These tests need the overlay of e2e/controllers/chaos/planted: run `make test-planted`.
 
 package replica
 

@@ -17,7 +17,7 @@ type Costs struct {
 
 // Measured are the costs of this build, under the bounds that a cluster has if nobody sets any: what
 //
-//	MUSTER_CAMPAIGN=1 go test -v -run WhatAFailureCosts ./e2e/recovery
+//	MUSTER_CAMPAIGN=1 go test -v -run WhatAFailureCosts ./e2e/training/recovery
 //
 // prints, where two trainings over three nodes each lose one. Load and Save are those of examples/train; a large model has its own. docs/benchmarks.md has
 // the runs.

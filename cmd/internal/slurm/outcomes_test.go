@@ -16,7 +16,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 )
 
-// The expected answers in this file are those of a real Slurm in e2e/differential.
+// The expected answers in this file are those of a real Slurm in e2e/slurm/differential.
 
 // clusterWithJob answers GetJob with steps and attempts of the test's choice.
 type clusterWithJob struct {

@@ -17,7 +17,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// The expected answers in this file are those of a real Slurm in e2e/differential.
+// The expected answers in this file are those of a real Slurm in e2e/slurm/differential.
 
 func submitScript(t *testing.T, directives string) (*slurmtest.Cluster, string) {
 	c := slurmtest.Recorded(t)

@@ -1,5 +1,5 @@
 // Package slurmpeer runs a real Slurm cluster on one machine, to compare Muster with it. `muster bench slurm` and the tests
-// in e2e/differential use it.
+// in e2e/slurm/differential use it.
 //
 // Invariants:
 //   - The cluster has a private directory, munge key, database and ports. A Slurm that is configured on the machine is never contacted.

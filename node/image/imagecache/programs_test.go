@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-hpc/muster/e2e/registry"
+	"github.com/muster-hpc/muster/e2e/harness/registry"
 	"github.com/muster-hpc/muster/node/image/imagespec"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-hpc/muster/ops/pool/provider"
 )
 
-// e2e/kubernetes has the statuses that the API server and the scheduler write; these are the kubelet's.
+// e2e/deployment/kubernetes has the statuses that the API server and the scheduler write; these are the kubelet's.
 func TestKubeletStatusesBecomeReasons(t *testing.T) {
 	waiting := func(reason string) string {
 		return `{"phase": "Pending", "containerStatuses": [{"name": "node", "image": "i:1",

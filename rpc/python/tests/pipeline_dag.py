@@ -1,4 +1,4 @@
-"""Three stages that pass results along. e2e/python runs them in Airflow."""
+"""Three stages that pass results along. e2e/interfaces/python runs them in Airflow."""
 
 import os
 from datetime import timedelta

@@ -1,4 +1,4 @@
-"""Tests of the client against a real cluster. e2e/python starts one, and runs them."""
+"""Tests of the client against a real cluster. e2e/interfaces/python starts one, and runs them."""
 
 import os
 import subprocess

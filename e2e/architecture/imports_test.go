@@ -1,0 +1,348 @@
+package architecture
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const module = "github.com/muster-hpc/muster/"
+
+type pkg struct {
+	ImportPath string
+	Name       string
+	Dir        string
+	Standard   bool
+	GoFiles    []string
+	Imports    []string
+	Deps       []string
+}
+
+// packages returns ours by path without the module's prefix.
+func packages(t *testing.T) map[string]pkg {
+	t.Helper()
+	cmd := exec.Command("go", "list", "-json=ImportPath,Name,Dir,Standard,GoFiles,Imports,Deps", module+"...")
+	cmd.Dir = root(t)
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("go list: %v\n%s", err, stderr.String())
+	}
+	all := map[string]pkg{}
+	for dec := json.NewDecoder(bytes.NewReader(out)); ; {
+		var p pkg
+		if err := dec.Decode(&p); errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		all[strings.TrimPrefix(p.ImportPath, module)] = p
+	}
+	return all
+}
+
+func root(t *testing.T) string {
+	t.Helper()
+	dir, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// rule says what the packages under a path may import of ours. Patterns are path prefixes at a slash; the first match counts.
+type rule struct {
+	path string
+	ours []string
+}
+
+// rules are the layering that CONTRIBUTING.md describes.
+var rules = []rule{
+	{"proto/internal/lazyproto", nil},
+	{"proto/internal/copygen", []string{"proto/muster"}}, // It must run while its output in fsm/state does not compile.
+	{"proto/internal/openapigen", nil},
+	{"proto/notation", nil},
+	{"proto/wiring", nil},
+	{"proto/constraint", nil},
+	{"proto/fabric", []string{"proto/notation"}},
+	{"proto/indexes", nil},
+	{"proto/imageref", nil},
+	{"proto/tracecontext", nil},
+	{"proto/dependency", []string{"proto/muster/api"}},
+	{"proto/inventory", []string{"proto/muster/api", "proto/notation"}},
+	{"proto/roles", []string{"proto/muster/api"}},
+	{"proto/containerspec", []string{"proto/muster/api", "proto/imageref"}},
+	{"proto/advisory", []string{"proto/muster/api"}},
+	{"proto/jobmail", []string{"proto/muster/api"}},
+	{"proto/adoption", []string{"proto/muster/api", "proto/outage"}},
+	{"proto/outage", []string{"proto/muster/api"}},
+	{"proto/nodestatus", []string{"proto/muster", "proto/notation", "proto/outage"}},
+	{"proto/jobmemory", []string{"proto/muster/api"}},
+	{"proto/suspension", []string{"proto/muster/api"}},
+	{"proto/frameworks", []string{"proto/muster/api"}},
+	{"proto/policy", []string{"proto/muster/api"}},
+	{"proto/publication", []string{"proto/muster/api"}},
+	{"proto/dropped", []string{"proto/muster/api"}},
+	{"proto/losses", []string{"proto/muster/api"}},
+	{"proto/reserved", []string{"proto/muster/api"}},
+	{"proto/resumecheck", []string{"proto/muster/api", "proto/muster/log"}},
+	{"proto/muster/api", []string{"proto/muster/api", "proto/internal/lazyproto"}},
+	{"proto/muster", []string{"proto/muster"}},
+	{"fsm/replica", []string{"proto", "fsm", "ops/host/atomicfile", "ops/host/clustertime"}},
+	{"fsm/history", []string{"proto/muster/api"}},
+	{"fsm/internal/txn", []string{"proto", "fsm/state", "fsm/reserve"}},
+	{"fsm/internal/access", []string{"proto", "fsm/level", "fsm/state", "fsm/quota", "fsm/accounts", "fsm/internal/txn", "fsm/internal/records"}},
+	{"fsm", []string{"proto", "fsm", "checkpoint"}},
+	{"sched/control", []string{"proto", "fsm", "sched", "checkpoint", "ops/host/subprocess", "ops/host/wake", "ops/host/clustertime"}},
+	{"sched/simulate", []string{"proto", "fsm", "sched", "checkpoint", "ops/pool/lifecycle"}},
+	{"sched", []string{"sched", "proto/wiring", "proto/constraint", "proto/fabric", "proto/notation"}},
+	{"checkpoint/store", []string{"proto/muster/api", "proto/frameworks", "proto/indexes", "proto/notation", "proto/suspension", "checkpoint", "ops/host/subprocess", "ops/host/clustertime"}},
+	{"checkpoint", []string{"proto/muster/api", "proto/indexes", "proto/notation", "proto/policy", "proto/suspension", "checkpoint"}},
+	{"rpc/server/internal/core", []string{"proto", "fsm", "rpc", "ops/telemetry/jobtrace", "ops/host/wake"}},
+	{"rpc/server/internal/desired", []string{"proto", "fsm", "checkpoint"}},
+	{"rpc/server", []string{"proto", "rpc", "fsm", "checkpoint", "ops/archive", "proto/filepattern", "ops/telemetry/jobtrace", "ops/host/nss", "ops/pki", "ops/telemetry", "ops/version", "ops/host/wake", "ops/host/subprocess", "ops/host/clustertime"}},
+	{"rpc/internal/joblog", []string{"proto", "rpc", "fsm", "proto/filepattern"}},
+	{"rpc/internal/admission", []string{"ops/host/wake"}},
+	{"rpc/internal/budget", nil},
+	{"rpc/internal/explanations", []string{"proto/muster/api"}},
+	{"rpc/internal/privacy", []string{"proto", "fsm"}},
+	{"rpc/internal/nodeindex", []string{"proto", "fsm", "rpc/internal/privacy"}},
+	{"rpc/internal/summary", []string{"proto", "fsm", "rpc/internal/privacy"}},
+	{"rpc/internal/jobsearch", []string{"proto", "fsm", "rpc/internal/fairqueue", "ops/archive/store"}},
+	{"rpc/internal/auditquery", []string{"proto", "fsm"}},
+	{"rpc/internal/jobsteps", []string{"proto", "rpc/jobreport"}},
+	{"rpc/internal/jobwait", []string{"proto", "fsm/state"}},
+	{"rpc/client", []string{"proto", "rpc", "ops/host/hostlayout", "ops/host/clustertime"}},
+	{"rpc/login", []string{"rpc/agentsocket", "rpc/tokentext", "rpc/internal/jwtform", "ops/host/hostlayout", "ops/host/smallfile"}},
+	{"rpc/agentsocket", []string{"proto", "rpc/errdetail", "ops/host/hostlayout"}},
+	{"rpc/internal/oidcauth", []string{"proto", "ops/pki/oidcclient"}},
+	{"rpc", []string{"proto", "rpc", "ops/host/clustertime"}},
+	{"node/run", []string{"proto/muster/supervisor", "proto/muster/api", "proto/notation", "ops/host/mounts", "ops/host/procstat", "ops/host/atomicfile", "ops/host/sysmon", "node/run",
+		"node/internal/flock", "node/internal/procowner"}},
+	{"node/gpu", []string{"proto/muster/node", "proto/muster/api", "proto/notation", "proto/wiring", "ops/host/atomicfile", "ops/host/clustertime", "node/gpu"}},
+	{"node", []string{"proto", "checkpoint", "rpc", "node", "node/image/imagespec", "ops/telemetry/jobtrace", "ops/host/nss", "ops/host/mounts", "proto/filepattern", "proto/stepbinding", "ops/host/procstat", "ops/host/atomicfile", "ops/host/sysmon", "ops/host/wake", "ops/host/subprocess", "ops/host/clustertime"}},
+	{"ops/console/internal/session", []string{"proto", "rpc", "ops/console", "ops/pki/oidcclient"}},
+	{"ops/pki/oidcclient", nil},
+	// Pages get their data from the public API alone. fsm/reserve has the pure rule for recurring reservations.
+	{"ops/console/internal", []string{"proto", "ops/console/internal", "rpc/errdetail", "rpc/requestid", "checkpoint", "fsm/reserve", "rpc/jobreport"}},
+	{"rpc/jobreport", []string{"proto", "checkpoint", "proto/filepattern"}},
+	{"ops/host/hostlayout", nil},
+	{"ops/host/nss", nil},
+	{"ops/host/mounts", nil},
+	{"node/image/imagespec", []string{"proto/muster/api", "proto/muster/supervisor"}},
+	{"ops/host/procstat", []string{"ops/host/procstat"}},
+	{"proto/filepattern", []string{"proto/muster/api", "proto/notation"}},
+	{"proto/stepbinding", nil},
+	{"ops/host/atomicfile", nil},
+	{"ops/host/smallfile", nil},
+	{"ops/host/subprocess", nil},
+	{"ops/host/sysmon", nil},
+	{"ops/host/wake", nil},
+	{"ops/host/clustertime", nil},
+	{"ops/archive", []string{"proto", "fsm", "checkpoint", "ops/archive", "ops/host/atomicfile", "ops/host/wake", "ops/host/clustertime"}},
+	{"ops", []string{"proto", "rpc", "fsm", "ops"}},
+	{"cmd/muster-supervisor", []string{"proto/muster/supervisor", "proto/muster/api", "node/run", "ops/host/sysmon", "ops/version"}},
+	{"cmd/muster-pmix", []string{"proto/muster/supervisor", "proto/notation", "node/run/pmix", "ops/version"}},
+	{"cmd/muster-gpu", []string{"proto/muster/node", "ops/version"}},
+	{"cmd/muster-agent", []string{"proto", "node", "rpc", "ops", "cmd/internal", "checkpoint"}},
+	{"cmd/muster-controller", []string{"proto", "fsm", "sched", "rpc", "ops", "cmd/internal", "checkpoint"}},
+	// It checks its output with the state machine's own rules.
+	{"cmd/internal/slurm/slurmimport", []string{"proto", "rpc", "fsm", "node/gpu", "cmd/internal"}},
+	{"cmd/internal/slurm", []string{"proto", "rpc", "ops/version", "ops/host/nss", "ops/host/mounts", "proto/filepattern", "proto/stepbinding", "cmd/internal", "ops/host/clustertime", "ops/host/smallfile"}},
+	{"cmd/internal/job/launch", []string{"proto", "rpc/client", "rpc", "cmd/internal/job/launch", "cmd/internal/job/wholelines"}},
+	{"cmd/internal/tools/bench", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched", "node/simulated", "cmd"}},
+	{"node/container", []string{"proto/muster/api", "proto/muster/supervisor", "proto/containerspec", "node/run", "ops/host/nss", "node/image/imagespec", "cmd/internal", "ops/host/subprocess"}},
+	{"cmd/internal/daemon/controllermetrics", []string{"proto", "ops", "fsm", "checkpoint"}},
+	{"cmd/internal/host/qualify", []string{"proto", "rpc", "ops", "checkpoint", "fsm/recovery", "cmd"}},
+	{"cmd/internal/host/disaster", []string{"proto", "rpc", "ops", "fsm"}},
+	// These check files with the state machine's own rules, or write a controller's directory, while no cluster runs.
+	{"cmd/internal/config/clusterfile", []string{"proto", "rpc", "fsm", "cmd/internal"}},
+	{"cmd/internal/host/hostsetup", []string{"proto", "rpc", "ops", "fsm", "cmd/internal"}},
+	// What the commands of muster share imports no command.
+	{"cmd/muster/internal/cli", []string{"proto", "rpc", "cmd/internal/slurm/value", "cmd/internal/job/noanswer"}},
+	{"cmd/muster/internal/describe", []string{"proto", "rpc/jobreport", "cmd/internal/slurm"}},
+	{"cmd/muster/internal/jobselect", []string{"proto", "rpc", "ops/host/nss", "rpc/jobreport", "cmd/internal", "cmd/muster/internal/cli", "cmd/muster/internal/describe"}},
+	{"cmd/muster/internal/policies", []string{"proto", "rpc", "checkpoint", "node/watch/progress", "cmd/internal", "cmd/muster/internal"}},
+	{"cmd/muster", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched/simulate", "cmd/internal", "cmd/muster/internal"}},
+	{"cmd", []string{"proto", "rpc", "ops", "checkpoint", "sched/simulate", "cmd"}},
+	{"examples/submit", []string{"proto/muster/api", "rpc/client"}},
+	{"examples", []string{"examples"}},
+	{"e2e", []string{""}},
+}
+
+func within(path string, prefixes []string) bool {
+	return slices.ContainsFunc(prefixes, func(p string) bool {
+		return p == "" || path == p || strings.HasPrefix(path, p+"/")
+	})
+}
+
+func TestPackagesImportOnlyWhatTheRulesAllow(t *testing.T) {
+	for path, p := range packages(t) {
+		i := slices.IndexFunc(rules, func(r rule) bool { return within(path, []string{r.path}) })
+		if i < 0 {
+			t.Errorf("%s has no import rule; add one", path)
+			continue
+		}
+		for _, imp := range p.Imports {
+			if our, ok := strings.CutPrefix(imp, module); ok && !within(our, rules[i].ours) {
+				t.Errorf("%s imports %s; %s may import only %v", path, our, rules[i].path, rules[i].ours)
+			}
+		}
+	}
+}
+
+// outside lists libraries that only certain packages may import.
+var outside = []struct {
+	library string
+	allowed []string
+}{
+	{"github.com/hashicorp/raft", []string{"fsm/replica"}},
+	{"github.com/hashicorp/raft-boltdb", []string{"fsm/replica"}},
+	{"modernc.org/sqlite", []string{"ops/archive/store"}},
+	{"go.etcd.io/bbolt", []string{"fsm/replica", "fsm/history"}},
+	{"connectrpc.com/connect", []string{"rpc", "node/serve", "node/lease/extension", "ops/console", "proto/muster", "e2e", "cmd"}},
+	{"maragu.dev/gomponents", []string{"ops/console"}},
+	{"github.com/chromedp", []string{"e2e"}},
+	{"github.com/hanwen/go-fuse", []string{"e2e"}},
+	{"github.com/NVIDIA/go-nvml", []string{"node/gpu", "cmd/muster-gpu"}},
+	{"github.com/coreos/go-oidc", []string{"rpc/internal/oidcauth", "ops/console/internal/session", "e2e"}},
+	{"github.com/google/go-containerregistry", []string{"node/image", "ops/deploy/image", "e2e"}},
+	{"tags.cncf.io/container-device-interface", []string{"node/container"}},
+	{"github.com/google/renameio", []string{"ops/host/atomicfile"}},
+	{"github.com/spf13/cobra", []string{"cmd/muster", "cmd/internal", "cmd/muster-controller"}},
+}
+
+func TestLibrariesStayInTheirPackages(t *testing.T) {
+	for path, p := range packages(t) {
+		for _, o := range outside {
+			for _, imp := range p.Imports {
+				if within(imp, []string{o.library}) && !within(path, o.allowed) {
+					t.Errorf("%s imports %s; only %v may", path, imp, o.allowed)
+				}
+			}
+		}
+	}
+}
+
+func TestPurePackagesHaveNoClockNoRandomnessNoIO(t *testing.T) {
+	forbidden := []string{"os", "net", "net/http", "log", "log/slog", "context", "math/rand", "math/rand/v2", "crypto/rand", "sync", "io/fs", "syscall"}
+	pure := []string{"fsm", "sched", "checkpoint"}
+	except := []string{"fsm/replica", "fsm/history", "sched/control", "sched/simulate", "checkpoint/store"}
+	clock := regexp.MustCompile(`\btime\.(Now|Since|Until|After|Sleep|NewTimer|NewTicker|Tick|AfterFunc)\(`)
+	goroutine := regexp.MustCompile(`(?m)^\s*go (func|\w)`)
+	float := regexp.MustCompile(`\b(float32|float64)\b`)
+	for path, p := range packages(t) {
+		if !within(path, pure) || within(path, except) {
+			continue
+		}
+		for _, imp := range p.Imports {
+			// A lock is no clock: views and checkpoint's memo are read by many goroutines. Layouts of checkpoints are judged through io/fs's
+			// interfaces; who gives them the files does the I/O.
+			isAllowedLock := imp == "sync" && (within(path, []string{"fsm"}) || path == "checkpoint")
+			if slices.Contains(forbidden, imp) && !isAllowedLock && !(imp == "io/fs" && path == "checkpoint/layout") {
+				t.Errorf("%s imports %s; pure packages must not", path, imp)
+			}
+		}
+		for _, file := range p.GoFiles {
+			text, err := os.ReadFile(filepath.Join(p.Dir, file))
+			if err != nil {
+				t.Fatal(err)
+			}
+			for what, re := range map[string]*regexp.Regexp{"a clock": clock, "a goroutine": goroutine} {
+				if m := re.Find(text); m != nil {
+					t.Errorf("%s/%s uses %s (%s)", path, file, what, m)
+				}
+			}
+			if path == "checkpoint" && file != "memo.go" && strings.Contains(string(text), `"sync"`) {
+				t.Errorf("%s/%s imports sync; only the memo of pure results may", path, file)
+			}
+			if m := float.Find(text); m != nil && within(path, []string{"fsm"}) {
+				t.Errorf("%s/%s uses floating point (%s)", path, file, m)
+			}
+		}
+	}
+}
+
+func TestAgentAndControllerAreApart(t *testing.T) {
+	for path, p := range packages(t) {
+		for _, dep := range p.Deps {
+			our, ok := strings.CutPrefix(dep, module)
+			switch {
+			case !ok:
+			case within(path, []string{"node", "cmd/muster-agent", "cmd/muster-supervisor"}) && within(our, []string{"fsm", "sched"}):
+				t.Errorf("%s depends on %s: the agent never imports the state machine or the planner", path, our)
+			case within(path, []string{"cmd/muster-controller", "rpc/server", "sched", "fsm"}) && within(our, []string{"node"}):
+				t.Errorf("%s depends on %s: the controller never imports the agent", path, our)
+			case within(path, []string{"cmd/muster-controller", "cmd/muster-agent"}) && within(our, []string{"cmd/internal/tools"}):
+				t.Errorf("%s depends on %s: a daemon links no development tool", path, our)
+			}
+		}
+	}
+}
+
+func TestSmallProgramsStaySmall(t *testing.T) {
+	heavy := map[string][]string{
+		"cmd/muster":            {"modernc.org/sqlite"},
+		"cmd/muster-supervisor": {"net/http", "connectrpc.com/connect/v2", "github.com/spf13/cobra", "go.opentelemetry.io/otel"},
+		"cmd/muster-srun":       {"github.com/spf13/cobra", "go.opentelemetry.io/otel"},
+		"cmd/muster-slurm": {"net/http", "crypto/tls", "crypto/rand", "google.golang.org/protobuf/encoding/protojson",
+			"github.com/muster-hpc/muster/proto/muster/node", "github.com/spf13/cobra", "go.opentelemetry.io/otel"},
+	}
+	all := packages(t)
+	for path, libraries := range heavy {
+		for _, dep := range all[path].Deps {
+			if within(dep, libraries) {
+				t.Errorf("%s depends on %s, which makes it slow to start", path, dep)
+			}
+		}
+	}
+}
+
+func TestEveryPackageSaysWhatItIsFor(t *testing.T) {
+	for path, p := range packages(t) {
+		if within(path, []string{"proto/muster"}) || len(p.GoFiles) == 0 {
+			continue
+		}
+		found := false
+		for _, file := range p.GoFiles {
+			text, err := os.ReadFile(filepath.Join(p.Dir, file))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if regexp.MustCompile(`(?m)^//.*\npackage \w+`).Match(text) {
+				found = true
+			}
+		}
+		if !found {
+			t.Errorf("%s has no package documentation", path)
+		}
+		for _, bad := range []string{"util", "utils", "common", "helper", "helpers", "misc"} {
+			if filepath.Base(path) == bad {
+				t.Errorf("%s: a package is named after what it is about", path)
+			}
+		}
+	}
+}
+
+func TestTopLevelHasOnlyTheAgreedEntries(t *testing.T) {
+	allowed := strings.Fields("cmd fsm rpc proto node sched checkpoint ops e2e buf.yaml buf.gen.yaml go.mod go.sum tools.mod tools.sum " +
+		"Makefile docs examples README.md CHANGELOG.md CONTRIBUTING.md LICENSE bin")
+	entries, err := os.ReadDir(root(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), ".") && !slices.Contains(allowed, e.Name()) {
+			t.Errorf("%s does not belong at the top level; see CONTRIBUTING.md", e.Name())
+		}
+	}
+}

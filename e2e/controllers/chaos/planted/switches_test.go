@@ -1,0 +1,168 @@
+package planted
+
+// switches puts a bug behind each field of the Faults types of fsm, fsm/replica, rpc/server and sched/control.
+var switches = []replacement{
+	// These carry the switches to the code that reads them.
+	{"fsm/faults.go", "(Faults) Option { return func(*Machine) {} }", "(f Faults) Option { return func(m *Machine) { m.faults = f } }"},
+	{"fsm/machine.go", "type Machine struct {", "OLD faults Faults"},
+	{"rpc/server/server.go", "agents.New(agents.Config{", "OLD Faults: config.Faults,"},
+	{"rpc/server/internal/agents/service.go", "type Config struct {", "OLD Faults struct{ AnswerBelowSeen, GrantUncommitted bool }"},
+	{"rpc/server/internal/agents/service.go", "type Service struct {", "OLD faults struct{ AnswerBelowSeen, GrantUncommitted bool }"},
+	{"rpc/server/internal/agents/service.go", "s := &Service{", "OLD faults: config.Faults,"},
+	{"sched/control/manual.go", "_ Faults", "faults Faults"},
+	{"sched/control/manual.go", "New(Config{", "OLD Faults: faults,"},
+
+	// A sound job is killed, or a hang is missed. fsm/watch_planted_test.go selects these bugs by name.
+	{"fsm/internal/silence/doc.go", "package silence", `OLD; import "os"; var bug = os.Getenv("PLANTED_SILENCE")`},
+	{"fsm/internal/silence/machine.go", "stillS() int64 {", `OLD if bug == "one signal" { return m.watchedS() };`},
+	{"fsm/internal/silence/machine.go", "hasFinished() bool {", `OLD if bug == "never finished" { return false }`},
+	{"fsm/internal/silence/machine.go", "Excuse(until int64) {", `OLD if bug == "no excuse" { return }`},
+	{"fsm/internal/silence/machine.go", "HearSave(at int64, step uint64) {", `OLD if bug == "no saves" { return }`},
+	{"fsm/internal/silence/machine.go", `obstacle != ""`, `OLD && bug != "no obstacle"`},
+	{"fsm/internal/silence/machine.go", "before.GetPhase() == finished", `OLD || bug == "no memory"`},
+	{"fsm/internal/silence/work.go", "if answer == nil {", `if bug == "last node only" { sum = nil }; OLD`},
+	{"fsm/internal/silence/limits.go", "rememberVerdict(l limits) {", `OLD if bug == "no growth" { return }`},
+	{"fsm/internal/silence/limits.go", "var l limits", `OLD
+		if bug == "no rhythm" { toleratedS = 0 }
+		if bug == "longest pause" { toleratedS = 5 * usualQuietS }`},
+
+	// Each clause of G11 is broken. e2e/models/site/planted_test.go selects these bugs by name.
+	{"fsm/internal/runs/doc.go", "package runs", `OLD; import "os"; func has(bug string) bool { return os.Getenv("PLANTED_RUNS") == bug }`},
+	{"fsm/internal/runs/leeway.go", "job *apiv1.Job) reservations.Leeway {", `OLD if has("restart like a new job") { return reservations.Leeway{} }`},
+	{"fsm/internal/runs/stall.go", "isStalled bool) bool {", `OLD if has("nobody is told") { return false }`},
+	{"fsm/internal/runs/cap.go", "Show(s *apiv1.JobStatus) {", `OLD if has("hidden cap") && l.Cap != nil { l = Limit{Seconds: l.Cap.WholeLimitS} };`},
+
+	// A repeated request is executed again (G1).
+	{"fsm/gate.go", `if cmd.RequestId != "" {`, `if cmd.RequestId != "" && !m.faults.SkipRequestIDs {`},
+	{"fsm/gate.go", `cmd.RequestId != "" && m.s.Bootstrapped()`, "OLD && !m.faults.SkipRequestIDs"},
+
+	// Reports and commands of old placements and attempts count as current (G2).
+	{"fsm/attempt.go", "a := m.s.Attempt(job, f.GetAttempt())",
+		"if m.faults.IgnoreFence { return m.s.Attempt(job, m.s.Job(job).GetStatus().GetAttempt()) }; OLD"},
+	{"fsm/outputs.go", "p.Attempt != 0 && p.Attempt != a.Number", "OLD && !m.faults.IgnoreFence"},
+	{"fsm/report.go", "n.Epoch < r.Epoch || !sameInstance(n.Instance, r.Instance)", "(OLD) && !m.faults.IgnoreFence"},
+	{"fsm/report.go", "m.confirmCleanup(a, node)\n\t\treturn\n\t}\n\tif _, index := holding(a, node); index < 0", "OLD && !m.faults.IgnoreFence"},
+
+	// The next attempt is placed and started before the cleanup of an earlier one is confirmed (G2).
+	{"fsm/attempt.go", "before.Number < a.Number", "OLD && !m.faults.StartUnaccounted"},
+	{"fsm/place.go", "job.Status.State != jobPending && !early", "OLD && !m.faults.StartUnaccounted"},
+	{"fsm/place.go", "current.State != attemptEnded && !early", "OLD && !m.faults.StartUnaccounted"},
+	{"fsm/place.go", "if a.Number == p.Attempt", "OLD || c.m.faults.StartUnaccounted"},
+
+	// Devices that are kept for a job go to others (G2).
+	{"fsm/place.go", "switch {\n\tcase shape.Overlap(cpus, g.CpuMask):", `
+		if c.m.faults.GiveKept {
+			for _, o := range n.Owners {
+				if l := keptOn(c.m.s.Attempt(state.UnpackAttempt(o)), n.Number); l != nil {
+					cpus, gpus = shape.Without(cpus, l.CpuMask), shape.Without(gpus, l.GpuMask)
+				}
+			}
+		}
+		OLD`},
+
+	// A suspended attempt resumes while other jobs still have some of its CPUs (G2).
+	{"fsm/suspend.go", "m.suspend(a, left, a.Suspension.ByOperator)", "if m.faults.ResumeEarly { left = nil }; OLD"},
+
+	// The leader takes an ordinary job for dead before its fence delay is over, or although the witnesses have extended it (G2).
+	{"sched/control/internal/liveness/delayed.go", "due := deadline.Add(delay)", `if n.Spec.TaskAddress == "planted-no-delay" { delay = 0 }; OLD`},
+	{"sched/control/internal/liveness/delayed.go", "found := p.weigh(n.Node, i)",
+		`OLD; if n.Spec.TaskAddress == "planted-no-late-extension" { found.endsBy = time.Time{} }`},
+
+	// Everything on a silent node is ended (G3).
+	{"fsm/node.go", "case m.s.Job(a.JobId).Spec.AutomaticRecovery", "OLD || m.faults.EndOnSilence"},
+
+	// Checkpoints of attempts whose cleanup is confirmed are recorded (G4).
+	{"fsm/checkpoint.go", "case a.State == attemptEnded:", "case m.faults.AcceptAccounted: return a, nil; OLD"},
+	{"fsm/checkpoint.go", "index < 0 || !slices.Contains(a.Unaccounted, node)", "(OLD) && !m.faults.AcceptAccounted"},
+
+	// An attempt resumes from a torn checkpoint (G4).
+	{"fsm/checkpoint.go", "at < 0 || entries[at].Torn", "OLD || m.faults.ResumeTorn"},
+
+	// An unknown command is applied as a no-op (G8).
+	{"fsm/gate.go", "op := callOf(cmd)", "if m.faults.UnknownIsNoOp && cmd.Op == nil { return &logv1.Result{Revision: m.rev}, nil }; OLD"},
+	{"fsm/machine.go", "m.examine(batch, entry)\n\tif err != nil", "OLD && !m.faults.UnknownIsNoOp"},
+	{"fsm/machine.go", "m.known(cmd, needs[i]); err != nil", "OLD && !m.faults.UnknownIsNoOp"},
+
+	// A step gets devices that another step holds exclusively.
+	{"fsm/stepdevices.go", "m.holds(a, shares)", "if !m.faults.StepsShareDevices { OLD }"},
+
+	// Work is placed on devices that a node condition has taken out of use.
+	{"fsm/gres.go", "usable(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDetail {", "OLD if c.m.faults.PlaceUnusable { return nil }"},
+
+	// Health checks drain any number of nodes.
+	{"fsm/health.go", "case !repair.MayDrain(&m.s.View)", "OLD && !m.faults.DrainWithoutLimit"},
+
+	// Jobs are placed beyond their limits.
+	{"fsm/place.go", "m.s.Level() < level.Accounts", "OLD || m.faults.IgnoreQuotas"},
+
+	// An attempt is charged in full again when it ends.
+	{"fsm/charge.go", "charged := int64(tally.Charged(a))", "OLD; if over && m.faults.ChargeTwice { charged = 0 }"},
+
+	// Work is placed on nodes that are reserved for others.
+	{"fsm/place.go", "if check.reserved, refusal =", "if m.faults.IgnoreReservations {} else OLD"},
+
+	// The outputs of a failed attempt become the job's.
+	{"fsm/outputs.go", "forgetOutputs(a *apiv1.Attempt) {", "OLD if m.faults.KeepFailedOutputs { return }"},
+
+	// Victims are ended for jobs that no longer need their nodes, and before their time to save is over.
+	{"fsm/preemption.go", "checkMadeWay(a *apiv1.Attempt, c *logv1.EndAttempt) *apiv1.ErrorDetail {", "OLD if m.faults.PreemptInVain { return nil }"},
+
+	// An array element that gets its own record also stays in the old one, so it runs twice.
+	{"fsm/array.go", "var high indexes.Set", "if m.faults.KeepPlacedElements { return }; OLD"},
+
+	// An array's throttle is exceeded.
+	{"fsm/array.go", "placed >= most", "OLD && !m.faults.IgnoreThrottle"},
+
+	// Every dependency counts as fulfilled.
+	{"fsm/depend.go", "if result == fulfilled {", "if result == fulfilled || m.faults.IgnoreDependencies {"},
+
+	// ReadIndex trusts hashicorp/raft's VerifyLeader.
+	{"fsm/replica/read.go", "if !m.isLogApplied(check) || !m.isTermCurrent(check)",
+		"if m.cfg.Faults.ReadThroughVerifyLeader { err = m.raft.VerifyLeader().Error() } else OLD"},
+
+	// A Sync is answered from a state older than the agent has seen.
+	{"rpc/server/internal/agents/history.go", "err == nil && fsm.HasReached(view, request.Position)", "OLD || err == nil && s.faults.AnswerBelowSeen"},
+	{"rpc/server/internal/agents/sync.go", "fsm.CompareRevisions(view.Revision(), seen) >= 0", "s.faults.AnswerBelowSeen || OLD"},
+
+	// A grant is passed on before the leader's entry is applied here.
+	{"rpc/server/internal/agents/liveness.go", "if _, err := s.core.Replica.WaitIndex(ctx, response.Index)", "if s.faults.GrantUncommitted {} else OLD"},
+
+	// The leader acknowledges liveness without a commit.
+	{"sched/control/liveness.go", "if response.Index, err = r.committed(",
+		"if c.cfg.Faults.GrantWithoutCommit { response.Index = v.Revision().GetIndex() } else OLD"},
+
+	// A gang starts without waiting for its nodes (G5).
+	{"sched/control/barrier.go", "case missing == 0:", "case missing == 0 || g.r.cfg.Faults.StartUnprepared:"},
+
+	// These need no switch: a job's comment or a step's name sets them off. A group restarts while its lost node may still run (G2), and
+	// a job resumes from a local checkpoint that it has abandoned.
+	{"fsm/groups.go", "func AwaitsFormerHolder(a *apiv1.Attempt, step *apiv1.Step) bool {",
+		`OLD if name := step.Spec.GetName(); len(name) > 19 && name[:19] == "planted-early-group" { return false }`},
+	{"fsm/local_resume.go", "last.Number && !wasResumedFrom", `OLD && v.Job(last.JobId).Spec.Comment != "planted-any-local-set"`},
+
+	// Likewise, a job resumes from a shared or a local checkpoint that a rollback has abandoned (G4).
+	{"fsm/restart.go", "if requested.FromStep != nil", `OLD && job.Spec.Comment != "planted-no-rollback"`},
+	{"fsm/local_resume.go", "a.Restart.FromStep != nil", `OLD && v.Job(a.JobId).Spec.Comment != "planted-local-undoes-rollback"`},
+
+	// Likewise, retention removes the newest sound checkpoint, or takes a diverged one for sound because of an old loss (G9).
+	{"checkpoint/retention.go", "keepNewestSound(steps)", `if policy.Job.GetSpec().GetComment() != "planted-prune-sound" { OLD }`},
+	{"fsm/internal/ledger/weights.go", "precedesFiniteLoss(a, c)", `(OLD || tx.State.Job(a.JobId).Spec.Comment == "planted-stale-loss")`},
+
+	// Likewise, a suspicion counts against its node before the job has got further without it (G10).
+	{"fsm/suspicions.go", "if m.s.Level() < level.ConfirmedSuspects", `OLD || c.Spec.Comment == "planted-hasty-suspicion"`},
+
+	// Panics. They need no switch: only jobs, partitions and nodes with these names and numbers set them off.
+	{"fsm/submit.go", "func (m *Machine) submitJobs(c *logv1.SubmitJobs) *logv1.Result {",
+		`OLD defer func() { if len(c.Specs) > 0 && c.Specs[0].GetName() == "panic-in-apply" { panic("planted") } }()`},
+	{"sched/pass.go", "func (p *pass) consider(c *class) outcome {", `OLD if c.limitS == 4242 || p.view.partitions["panic-for-all"] != nil { panic("planted") }`},
+	{"sched/control/internal/mirror/jobs.go", "func PlainJob(v *fsm.View, j *apiv1.Job) sched.Job {", `OLD if j.Spec.Name == "panic-in-mirror" { panic("planted") }`},
+	{"sched/control/internal/mirror/claims.go", "m.view.SetClaim(c)", `OLD; if j.Spec.Name == "panic-in-claim" { panic("planted") }`},
+	{"sched/control/internal/fit/cache.go", "verdict.refusal = f.cluster.judge(q)", `if q.resources.GetNtasks() == 4242 { *f.cluster = idleCluster{}; panic("planted") }; OLD`},
+	{"sched/control/barrier.go", "missing := g.countUnprepared(key, w, nodes)", `if v.Job(key.job).Spec.Name == "panic-in-barrier" { panic("planted") }; OLD`},
+	{"sched/control/limits.go", "func overLimit(v *fsm.View, a *apiv1.Attempt, at time.Time) *logv1.Command {",
+		`OLD if v.Job(a.JobId).Spec.Name == "panic-in-limits" { panic("planted") }`},
+	{"sched/control/internal/liveness/tracker.go", "r.takeBeat(b, at)", `OLD; if b.Instance.GetBootId() == "panic-in-sync" { panic("planted") }`},
+
+	// The leader proposes every placement twice.
+	{"sched/control/planner.go", "commands, jobs = append(commands, placing(v, w)), append(jobs, w.Job)", "OLD; if p.r.cfg.Faults.PlaceTwice { OLD }"},
+}

@@ -1,0 +1,100 @@
+package manual
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/muster-hpc/muster/e2e/harness/cluster"
+)
+
+const updateReferences = "make build && go test ./e2e/interfaces/manual -run TestReferences -update"
+
+// references are the pages that consist of the programs' help. In an introduction, ~ stands for a backquote.
+var references = []struct {
+	page, title, introduction string
+	programs                  []string
+}{
+	{
+		page: "docs/reference/muster.md", title: "The muster command", programs: []string{"muster"},
+		introduction: `This page has the help of every subcommand of ~muster~.
+A subcommand also takes the global flags ~--json~, ~--socket~ and ~--timeout~, which the first section describes.
+For the Slurm commands, see [job options](job-options.md) and [the other options](slurm-options.md).`,
+	},
+	{
+		page: "docs/reference/daemons.md", title: "The daemons", programs: []string{"muster-controller", "muster-agent"},
+		introduction: `This page has the help of [the controller](#muster-controller) and [the agent](#muster-agent).
+~muster init~ and ~muster join~ [set both up](../operator/install.md), so you seldom run them by hand.
+The names of a daemon's options are also the keys of its configuration file.
+Settings of the whole cluster are in the [cluster file](../operator/configuration.md) instead.`,
+	},
+}
+
+var (
+	// listedCommand matches a subcommand and its summary in a help text.
+	listedCommand = regexp.MustCompile(`(?m)^  ([a-z][a-z-]*) +[A-Z][a-z]`)
+	// commonFlag matches the flags that every subcommand of muster inherits or gets from cobra.
+	commonFlag = regexp.MustCompile(`(?m)^ +(-h, --help|--json +print JSON$|--socket socket|--timeout .*MUSTER_TIMEOUT).*\n`)
+	// leftOver matches the headings that are empty without those flags, and cobra's last line.
+	leftOver = regexp.MustCompile(`(?m)^(Global )?Flags:\n(\n|\z)|^Use ".* for more information about a command\.`)
+)
+
+func TestReferencesShowTheProgramsHelp(t *testing.T) {
+	for _, reference := range references {
+		want := fmt.Sprintf("# %s\n\n<!-- Generated: %s -->\n\n%s\n",
+			reference.title, updateReferences, strings.ReplaceAll(reference.introduction, "~", "`"))
+		for _, program := range reference.programs {
+			// `muster cluster upgrade` has the program's version as a default.
+			version := strings.Fields(runIsolated(t, program+" version"))[1]
+			want += strings.ReplaceAll(describeCommand(t, program),
+				"(default "+strconv.Quote(version)+")", "(default: the version of this program)")
+		}
+		path := filepath.Join(repository, reference.page)
+		if *update {
+			must(t, os.WriteFile(path, []byte(want), 0o644))
+		}
+		got, err := os.ReadFile(path)
+		must(t, err)
+		if string(got) != want {
+			t.Errorf("%s is stale; run: %s", reference.page, updateReferences)
+		}
+	}
+}
+
+// describeCommand returns a section with a command's help, and one for each subcommand that the help lists.
+func describeCommand(t *testing.T, command string) string {
+	help := runIsolated(t, command+" --help")
+	_, usage, _ := strings.Cut(help, "Usage:")
+	if !strings.Contains(usage, command) {
+		t.Fatalf("%s has no help of its own:\n%s", command, help)
+	}
+	depth := strings.Count(command, " ")
+	if depth > 0 {
+		help = leftOver.ReplaceAllString(commonFlag.ReplaceAllString(help, ""), "")
+	}
+	section := fmt.Sprintf("\n##%s %s\n\n```text\n%s\n```\n", strings.Repeat("#", depth), command, strings.TrimSpace(help))
+	for _, match := range listedCommand.FindAllStringSubmatch(usage, -1) {
+		if name := match[1]; name != "help" {
+			section += describeCommand(t, command+" "+name)
+		}
+	}
+	return section
+}
+
+// runIsolated runs a program of bin without the caller's variables, home or agent, which would change its defaults.
+func runIsolated(t *testing.T, command string) string {
+	words := strings.Fields(command)
+	process := exec.Command(filepath.Join(cluster.Bin(t), words[0]), words[1:]...)
+	process.Dir = t.TempDir()
+	process.Env = []string{"HOME=" + process.Dir, "MUSTER_AGENT_SOCKET=" + filepath.Join(process.Dir, "no-agent")}
+	output, err := process.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", command, err, output)
+	}
+	return string(output)
+}
