@@ -7,10 +7,12 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
-	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/fsm/tally"
@@ -213,7 +215,7 @@ func TestAccountsChangeAsAWholeOrNotAtAll(t *testing.T) {
 	r.boot()
 	r.enforce(nil)
 	job := r.submit(alice, batchSpec())
-	before := AccountsChanged(&r.m.s.View)
+	before := clusterconfig.AccountsChanged(&r.m.s.View)
 	for name, c := range map[string]struct {
 		request *apiv1.ChangeAccountsRequest
 		reason  string
@@ -232,14 +234,14 @@ func TestAccountsChangeAsAWholeOrNotAtAll(t *testing.T) {
 	} {
 		t.Logf("%s: %s", name, r.refusedWith(c.reason, r.do(root, &logv1.ChangeAccounts{Request: c.request})))
 	}
-	if r.m.s.Entry("account/bio") != nil || CompareRevisions(before, AccountsChanged(&r.m.s.View)) != 0 {
+	if r.m.s.Entry("account/bio") != nil || records.CompareRevisions(before, clusterconfig.AccountsChanged(&r.m.s.View)) != 0 {
 		t.Error("a refused change left something")
 	}
 	r.refusedWith("PERMISSION_DENIED", r.do(alice, &logv1.ChangeAccounts{Request: &apiv1.ChangeAccountsRequest{}}))
 	r.must(root, &logv1.ChangeAccounts{Request: &apiv1.ChangeAccountsRequest{
 		Users: []*apiv1.User{{Name: "alice", AdminLevel: apiv1.AdminLevel_ADMIN_LEVEL_OPERATOR}}, Expected: before,
 	}})
-	if u := r.m.s.Entry("user/alice").GetUser(); u.DefaultAccount != "lab" || !IsOperator(&r.m.s.View, alice) {
+	if u := r.m.s.Entry("user/alice").GetUser(); u.DefaultAccount != "lab" || !access.IsOperator(&r.m.s.View, alice) {
 		t.Errorf("alice is %v", u)
 	}
 	// The sums follow when an account moves.

@@ -1,7 +1,7 @@
 package fsm
 
 import (
-	"github.com/muster-hpc/muster/fsm/internal/archive"
+	"github.com/muster-hpc/muster/fsm/archive"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/dependency"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"

@@ -7,7 +7,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/fsm/internal/blobs"
+	"github.com/muster-hpc/muster/fsm/archive"
+	"github.com/muster-hpc/muster/fsm/blobs"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -152,7 +153,7 @@ func TestOutdatedLookupIsRefusedAndTheRequestCanBeRepeated(t *testing.T) {
 	early := submissionAfterOK(id, &logv1.ArchiveLookup{})
 	early.RequestId = mint(r.ms, "lookup")
 	r.archiveJobs(id)
-	if refusal := r.entry(early)[0].Refusal; refusal.GetReason() != ReasonArchiveMoved {
+	if refusal := r.entry(early)[0].Refusal; refusal.GetReason() != archive.ReasonArchiveMoved {
 		t.Fatalf("a lookup from before the release gives %v", refusal)
 	}
 	early.ArchiveLookup = &logv1.ArchiveLookup{Moves: 1, Outcomes: []*logv1.JobOutcome{{JobId: id, Uid: alice.Uid, State: jobCompleted}}}

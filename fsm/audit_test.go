@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/fsm/internal/audit"
+	"github.com/muster-hpc/muster/fsm/audit"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -96,7 +96,7 @@ func TestAUsersFloodDisplacesNoAuditRecord(t *testing.T) {
 func TestOnlyAControllerWritesAnAuditRecordOfItsOwn(t *testing.T) {
 	r := twoNodes(t)
 	before := r.m.s.LastAuditNumber()
-	record := DescribeCall(root, "create_backup", &apiv1.CreateBackupRequest{Key: &apiv1.BackupKey{Recipient: "age1", AuthenticationKey: []byte("k")}}, "")
+	record := audit.DescribeCall(root, "create_backup", &apiv1.CreateBackupRequest{Key: &apiv1.BackupKey{Recipient: "age1", AuthenticationKey: []byte("k")}}, "")
 	if got := firstReason(r.do(root, proto.Clone(record))); got != "PERMISSION_DENIED" {
 		t.Errorf("an admin forges a record: %q", got)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/blobs"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -44,7 +45,7 @@ func TestBlobsComeInPiecesAndAreVerified(t *testing.T) {
 	if v := r.check(); v.Uploads() != 0 || v.Blob(wrong) != nil {
 		t.Error("the wrong contents were kept")
 	}
-	big := &logv1.PutBlob{Piece: &apiv1.PutBlobRequest{Sha256: sha, Size: MaxBlobBytes + 1}}
+	big := &logv1.PutBlob{Piece: &apiv1.PutBlobRequest{Sha256: sha, Size: blobs.MaxBlobBytes + 1}}
 	if got := r.do(alice, big).Refusal.GetReason(); got != "BLOB_TOO_LARGE" {
 		t.Errorf("too large: %q", got)
 	}
@@ -112,9 +113,9 @@ func TestPruneTakesOnlyWhatNobodyNeeds(t *testing.T) {
 func TestLargeScriptsAndEnvironmentsAreRefused(t *testing.T) {
 	r := newRig(t)
 	r.boot()
-	environment := []byte(strings.Repeat("x", MaxEnvironmentBytes+1))
-	for from := 0; from < len(environment); from += MaxPieceBytes {
-		r.must(alice, piece(environment, hashOf(environment), from, min(len(environment), from+MaxPieceBytes)))
+	environment := []byte(strings.Repeat("x", blobs.MaxEnvironmentBytes+1))
+	for from := 0; from < len(environment); from += blobs.MaxPieceBytes {
+		r.must(alice, piece(environment, hashOf(environment), from, min(len(environment), from+blobs.MaxPieceBytes)))
 	}
 	spec := runSpec()
 	spec.EnvironmentBlob = hashOf(environment)

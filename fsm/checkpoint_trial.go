@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
-	"github.com/muster-hpc/muster/fsm/internal/ledger"
+	"github.com/muster-hpc/muster/fsm/ledger"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/suspension"

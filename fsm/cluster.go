@@ -6,13 +6,13 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
-	"github.com/muster-hpc/muster/fsm/internal/archive"
-	"github.com/muster-hpc/muster/fsm/internal/blobs"
-	"github.com/muster-hpc/muster/fsm/internal/clusterconfig"
-	"github.com/muster-hpc/muster/fsm/internal/notify"
-	"github.com/muster-hpc/muster/fsm/internal/outputs"
+	"github.com/muster-hpc/muster/fsm/archive"
+	"github.com/muster-hpc/muster/fsm/blobs"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/notify"
+	"github.com/muster-hpc/muster/fsm/outputs"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 

@@ -1,7 +1,7 @@
 package fsm
 
 import (
-	"github.com/muster-hpc/muster/fsm/internal/clusterconfig"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"

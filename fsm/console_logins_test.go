@@ -9,7 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/fsm/internal/identity"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -27,7 +28,7 @@ func (r *rig) newSecretHash() []byte {
 }
 
 func (r *rig) callerByHash(hash []byte) *apiv1.Principal {
-	return PrincipalOfToken(ServiceToken(&r.m.s.View, ServiceTokenID([sha256.Size]byte(hash))))
+	return access.PrincipalOfToken(access.ServiceToken(&r.m.s.View, access.ServiceTokenID([sha256.Size]byte(hash))))
 }
 
 // linkRequest is the command of a caller whose own token lasts for ten minutes.
@@ -119,9 +120,9 @@ func TestALoginDoesNotOutrankItsCredential(t *testing.T) {
 	r.wantSubmission("after the logout", reader, "", "TOKEN_REVOKED")
 
 	operator := r.logIn(userOn("n3", 700, "olga"))
-	wasOperator := IsOperator(&r.m.s.View, operator)
+	wasOperator := access.IsOperator(&r.m.s.View, operator)
 	r.must(member, &logv1.ChangeHosts{Request: &apiv1.ChangeHostsRequest{Names: []string{"n3"}, Change: &apiv1.ChangeHostsRequest_Trusted{}}})
-	if !wasOperator || IsOperator(&r.m.s.View, operator) {
+	if !wasOperator || access.IsOperator(&r.m.s.View, operator) {
 		t.Error("an operator's login does not follow the trust in its host")
 	}
 }
@@ -210,7 +211,7 @@ func TestALoginRemembersThatAControllerKnewItsUser(t *testing.T) {
 	r.must(alice, request)
 	redemption := r.redemption()
 	r.must(r.callerByHash(request.GetCreateLink().SecretSha256), redemption)
-	if login := ServiceToken(&r.m.s.View, r.callerByHash(redemption.GetRedeemLink()).TokenId); !login.UserResolved {
+	if login := access.ServiceToken(&r.m.s.View, r.callerByHash(redemption.GetRedeemLink()).TokenId); !login.UserResolved {
 		t.Errorf("the login would outlive its user's account: %v", login)
 	}
 }

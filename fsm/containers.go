@@ -7,7 +7,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
-	"github.com/muster-hpc/muster/fsm/internal/containers"
+	"github.com/muster-hpc/muster/fsm/containers"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/state"
 )

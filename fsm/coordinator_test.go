@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/quota"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -52,7 +53,7 @@ func TestACoordinatorManagesTheJobsOfTheAccountOnly(t *testing.T) {
 	} {
 		r.wantRefusal(what, carol, op, permissionDenied)
 	}
-	if v := r.check(); MayReadJobData(v, carol, v.Job(inside)) {
+	if v := r.check(); access.MayReadJobData(v, carol, v.Job(inside)) {
 		t.Error("a coordinator reads a job's script and environment")
 	}
 	r.wantRefusal("cancelling from an untrusted host", userOn("n1", 1002, "carol"), cancel, permissionDenied)

@@ -6,17 +6,17 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/fsm/internal/access"
-	"github.com/muster-hpc/muster/fsm/internal/admission"
-	"github.com/muster-hpc/muster/fsm/internal/outputs"
-	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/admission"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/outputs"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/proto/dependency"
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
-	"github.com/muster-hpc/muster/fsm/internal/ledger"
+	"github.com/muster-hpc/muster/fsm/ledger"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 

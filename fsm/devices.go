@@ -6,7 +6,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/firsterrors"
 	"github.com/muster-hpc/muster/fsm/internal/incidents"
 	"github.com/muster-hpc/muster/fsm/internal/nodeevents"
-	"github.com/muster-hpc/muster/fsm/internal/notify"
+	"github.com/muster-hpc/muster/fsm/notify"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"

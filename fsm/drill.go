@@ -11,9 +11,9 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/drills"
 	"github.com/muster-hpc/muster/fsm/internal/permit"
 	"github.com/muster-hpc/muster/fsm/internal/protection"
-	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

@@ -3,6 +3,7 @@ package fsm
 import (
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -23,7 +24,7 @@ func TestTheFollowedFileIsRecordedOnlyWithItsChange(t *testing.T) {
 	concurrent.Expected = r.check().ConfigurationRevision()
 	r.must(root, &logv1.Configure{Configuration: configurationWith()})
 	r.wantRefusal(r.do(root, concurrent), "CONFIGURATION_CHANGED")
-	if history := ConfigurationHistory(r.check()); history.FollowedFile.GetDigest() != "first" || len(history.Changes) != 2 {
+	if history := clusterconfig.ConfigurationHistory(r.check()); history.FollowedFile.GetDigest() != "first" || len(history.Changes) != 2 {
 		t.Errorf("want two changes and the first file; the history is %v", history)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/admission"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -153,7 +154,7 @@ func TestWhatCanNeverBeHadIsRefusedWithNumbers(t *testing.T) {
 		spec.Resources = c.asks
 		refusal, _ := ValidateSpec(&r.m.s.View, spec, alice)
 		if refusal == nil {
-			refusal = CheckReach(&r.m.s.View, spec)
+			refusal = admission.CheckReach(&r.m.s.View, spec)
 		}
 		if (refusal == nil) != (c.want == "") || !strings.Contains(refusal.GetSentence(), c.want) {
 			t.Errorf("%v: %v; want %q", c.asks, refusal, c.want)
@@ -180,7 +181,7 @@ func TestWhatNeverFitsWithItsSparesOrInItsReservationIsRefused(t *testing.T) {
 		spec := batchSpec()
 		spec.Reservation, spec.TimeLimitS, spec.Recovery = c.in, c.hours*3600, &apiv1.RecoveryPolicy{Spares: c.spares}
 		spec.Resources = &apiv1.ResourceRequest{NodesMin: c.nodes, NodeList: c.named}
-		if refusal := CheckReach(&r.m.s.View, spec); (refusal == nil) != (c.want == "") || !strings.Contains(refusal.GetSentence(), c.want) {
+		if refusal := admission.CheckReach(&r.m.s.View, spec); (refusal == nil) != (c.want == "") || !strings.Contains(refusal.GetSentence(), c.want) {
 			t.Errorf("%+v: %v", c, refusal)
 		}
 	}

@@ -8,12 +8,12 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
-	"github.com/muster-hpc/muster/fsm/internal/access"
-	"github.com/muster-hpc/muster/fsm/internal/archive"
-	"github.com/muster-hpc/muster/fsm/internal/audit"
-	"github.com/muster-hpc/muster/fsm/internal/requests"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/archive"
+	"github.com/muster-hpc/muster/fsm/audit"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/requests"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 

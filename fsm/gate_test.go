@@ -10,11 +10,12 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
-	"github.com/muster-hpc/muster/fsm/internal/requests"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/requests"
 )
 
 func encode(t testing.TB, b *logv1.Batch) []byte {
@@ -157,7 +158,7 @@ func TestRequestIDs(t *testing.T) {
 	r.ms += 60_000
 	again := send(id, alice, "x", "y")
 	if !again.RepeatedRequest || len(again.Submitted) != 2 || again.Submitted[1].JobId != first.Submitted[1].JobId ||
-		CompareRevisions(again.Revision, first.Revision) != 0 {
+		records.CompareRevisions(again.Revision, first.Revision) != 0 {
 		t.Errorf("first %v, again %v", first, again)
 	}
 	for name, result := range map[string]*logv1.Result{
@@ -353,7 +354,7 @@ func TestBootstrapBeginsIncarnations(t *testing.T) {
 	r.index = 2
 	r.must(member, &logv1.Bootstrap{Incarnation: 2, JobIdsAbove: 500})
 	v := r.check()
-	if v.Incarnation() != 2 || v.Job(job) == nil || v.ClusterID() != "cluster-1" || CompareRevisions(old, v.Revision()) >= 0 {
+	if v.Incarnation() != 2 || v.Job(job) == nil || v.ClusterID() != "cluster-1" || records.CompareRevisions(old, v.Revision()) >= 0 {
 		t.Errorf("incarnation %d, cluster %s, revision %v after %v", v.Incarnation(), v.ClusterID(), v.Revision(), old)
 	}
 	if _, ok := v.ChangedSince(old); ok {

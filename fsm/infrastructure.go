@@ -11,9 +11,9 @@ import (
 	"github.com/muster-hpc/muster/proto/outage"
 
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
-	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 

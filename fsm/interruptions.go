@@ -1,7 +1,7 @@
 package fsm
 
 import (
-	"github.com/muster-hpc/muster/fsm/internal/notify"
+	"github.com/muster-hpc/muster/fsm/notify"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

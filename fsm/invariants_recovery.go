@@ -7,7 +7,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
-	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
 )

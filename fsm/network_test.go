@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -129,7 +131,7 @@ func TestAReservationOfANumberOfNodesObeysTheRules(t *testing.T) {
 			r.drainForRepair("n1")
 			asked := r.reservation("run", 0, 10, "", "alice")
 			asked.NodeCount = c.count
-			nodes, refusal := ChooseNodes(r.check(), asked)
+			nodes, refusal := reservations.ChooseNodes(r.check(), asked)
 			if got := fmt.Sprint(nodes, refusal.GetSentence()); !strings.Contains(got, c.want) {
 				t.Errorf("got %s, want %s", got, c.want)
 			}
@@ -169,7 +171,7 @@ func TestInvalidNetworkRulesAreRefusedWithARemedy(t *testing.T) {
 	} {
 		c := testConfiguration()
 		c.Settings = settings
-		if got := CheckConfiguration(c).GetSentence(); !strings.Contains(got, want) {
+		if got := clusterconfig.CheckConfiguration(c).GetSentence(); !strings.Contains(got, want) {
 			t.Errorf("%v: %q, want %q", settings, got, want)
 		}
 	}

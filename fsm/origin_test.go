@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/ledger"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
@@ -52,7 +53,7 @@ func (s saver) expect(resume string, removed ...string) {
 		s.r.t.Errorf("job %d resumes from %q, want %q", s.job, got, resume)
 	}
 	var got []string
-	for _, c := range checkpoint.Removed(checkpoint.Plan(AttributedLedger(v, v.Job(s.job)), checkpoint.Policy{Keep: 1, Job: v.Job(s.job)})) {
+	for _, c := range checkpoint.Removed(checkpoint.Plan(ledger.AttributedLedger(v, v.Job(s.job)), checkpoint.Policy{Keep: 1, Job: v.Job(s.job)})) {
 		got = append(got, c.Path)
 	}
 	if fmt.Sprint(got) != fmt.Sprint(removed) {

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/pools"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -41,7 +43,7 @@ func TestAnInvalidPoolIsRefusedWithItsCause(t *testing.T) {
 		other, config := testPool(), testPool()
 		other.Name, other.Nodes = "other", "o[1-4]"
 		change(config)
-		refusal := CheckConfiguration(configurationWith(other, config))
+		refusal := clusterconfig.CheckConfiguration(configurationWith(other, config))
 		if !strings.Contains(refusal.GetSentence(), want) || refusal.Subject != "pool "+config.Name {
 			t.Errorf("got %v, want %q", refusal, want)
 		}
@@ -71,7 +73,7 @@ func TestEveryNameOfAPoolIsANodeFromTheStart(t *testing.T) {
 	if got := slices.Collect(v.PartitionNodes("alone").All()); !slices.Equal(got, []uint32{3, 4}) || v.NodeCount() != 4 {
 		t.Errorf("the partition has %v of %d nodes", got, v.NodeCount())
 	}
-	if v.PoweredNodeCount() != 0 || len(slices.Collect(Hosts(v))) != 0 || len(DaemonCertificates(v)) != 0 {
+	if v.PoweredNodeCount() != 0 || len(slices.Collect(identity.Hosts(v))) != 0 || len(identity.DaemonCertificates(v)) != 0 {
 		t.Error("nodes that are powered down count as machines")
 	}
 	spec := batchSpec()
@@ -103,7 +105,7 @@ func TestANewShapeReachesAKeptNodeOnlyAfterItsRelease(t *testing.T) {
 	if r.node(1).Spec.Cpus != 8 || r.node(2).Spec.Cpus != 16 {
 		t.Errorf("p1 has %d CPUs, p2 %d", r.node(1).Spec.Cpus, r.node(2).Spec.Cpus)
 	}
-	changes := ConfigurationHistory(r.check()).Changes
+	changes := clusterconfig.ConfigurationHistory(r.check()).Changes
 	if !slices.Equal(changes[0].Added, []string{"pool/p"}) || !slices.Equal(changes[1].Changed, []string{"pool/p"}) {
 		t.Errorf("the history is %v", changes)
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/muster-hpc/muster/fsm/internal/identity"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -17,7 +17,7 @@ func (r poolRig) createToken(secret string) string {
 	r.t.Helper()
 	hash := sha256.Sum256([]byte(secret))
 	r.must(root, &logv1.ChangeJoinToken{Change: &logv1.ChangeJoinToken_Create{Create: &apiv1.CreateJoinTokenRequest{SecretSha256: hash[:], Role: roleNode}}})
-	return JoinTokenID(hash)
+	return identity.JoinTokenID(hash)
 }
 
 func TestAPoolsTokenAdmitsOneMachineAsOneNode(t *testing.T) {
@@ -49,7 +49,7 @@ func TestAMachineOfAnOldRequestNeverJoins(t *testing.T) {
 	r.wantRefusal(r.do(member, enrolmentOf("p1", r.node(1).Power.JoinTokenId, "old")), "HOST_KEY_REVOKED")
 	r.joinAll(1)
 	v := r.check()
-	if CheckCertificate(v, "p1", false, hashOf([]byte("old"))) == nil || CheckCertificate(v, "p1", false, hashOf([]byte(r.machineOf(1)))) != nil {
+	if identity.CheckCertificate(v, "p1", false, hashOf([]byte("old"))) == nil || identity.CheckCertificate(v, "p1", false, hashOf([]byte(r.machineOf(1)))) != nil {
 		t.Error("the name does not have the new key alone")
 	}
 }
@@ -91,7 +91,7 @@ func TestAPersistentMachineKeepsItsCertificateAndIsAdoptedIfItJoinsUnasked(t *te
 	r.must(member, releaseOf(causeIdle, 1))
 	r.wantRefusal(r.do(member, join), "NODE_POWER_STATE", "being released")
 	r.must(member, r.finishOf(false, 1))
-	if daemons := DaemonCertificates(r.check()); len(daemons) != 0 {
+	if daemons := identity.DaemonCertificates(r.check()); len(daemons) != 0 {
 		t.Errorf("a rotation of the CA would wait for %v", daemons)
 	}
 	r.request(causeJob, 1)

@@ -5,9 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/pools"
+	"github.com/muster-hpc/muster/fsm/records"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -104,11 +105,11 @@ func TestAReservationChoosesNodesThatAreUpFirstAndStaysWithinTheMaximum(t *testi
 	r.bringUp(6)
 	reservation := r.reservationIn(1000)
 	reservation.NodeCount = 2
-	if chosen, refusal := ChooseNodes(r.check(), reservation); !slices.Equal(chosen, []uint32{1, 6}) {
+	if chosen, refusal := reservations.ChooseNodes(r.check(), reservation); !slices.Equal(chosen, []uint32{1, 6}) {
 		t.Errorf("chose %v: %v", chosen, refusal)
 	}
 	reservation.NodeCount = 5
-	_, refusal := ChooseNodes(r.check(), reservation)
+	_, refusal := reservations.ChooseNodes(r.check(), reservation)
 	r.wantRefusal(txn.Refused(refusal), "RESERVATION_IMPOSSIBLE", "2 are above their pool's max_nodes")
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/pools"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -41,7 +42,7 @@ func (w poolWalk) powering() proto.Message {
 		return w.pool.failOf(number)
 	case power == pools.Starting && n.Power.JoinTokenId == "":
 		return w.pool.issueOf(number)
-	case power == pools.Starting && HostRemoved(&w.m.s.View, n.Spec.Name):
+	case power == pools.Starting && identity.HostRemoved(&w.m.s.View, n.Spec.Name):
 		return enrolmentOf(n.Spec.Name, n.Power.JoinTokenId, w.pool.machineOf(number))
 	case power == pools.Starting:
 		return joinOf(nodeSpec(n.Spec.Name, 8, 4), w.pool.machineOf(number))

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/pools"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/proto/adoption"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )

@@ -6,6 +6,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/proto/adoption"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -53,7 +55,7 @@ func TestARestoreLeavesUnknownMachinesAloneUntilTheyHadTimeToReport(t *testing.T
 func TestAMachineThatEnrolledAfterTheBackupIsAcceptedAndReleasedOnesAreNot(t *testing.T) {
 	lost := newPoolRig(t)
 	lost.bringUp(1, 2)
-	released := HostRecord(&lost.m.s.View, "p1").AgentKey
+	released := access.HostRecord(&lost.m.s.View, "p1").AgentKey
 	lost.takeDown(causeIdle, 1, 2)
 	histories := &twoHistories{lost: lost.rig}
 	histories.takeBackup()
@@ -70,7 +72,7 @@ func TestAMachineThatEnrolledAfterTheBackupIsAcceptedAndReleasedOnesAreNot(t *te
 	r.wantRefusal(enrol("p1", key, afterBackup.Add(-time.Hour)), "HOST_REMOVED")
 	r.must(member, releaseOf(causeOperator, 2))
 	r.wantRefusal(enrol("p2", key, afterBackup), "HOST_REMOVED")
-	if refusal := enrol("p1", key, afterBackup).Refusal; refusal != nil || CheckCertificate(&r.m.s.View, "p1", false, key) != nil {
+	if refusal := enrol("p1", key, afterBackup).Refusal; refusal != nil || identity.CheckCertificate(&r.m.s.View, "p1", false, key) != nil {
 		t.Fatalf("the machine is refused: %v", refusal)
 	}
 }

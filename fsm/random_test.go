@@ -13,8 +13,8 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
-	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
@@ -565,7 +565,7 @@ func TestChangesLeadFromAnyRevisionToThePresent(t *testing.T) {
 		}
 		before := v.Revision()
 		for c := range sequence {
-			if CompareRevisions(before, c.Revision) > 0 {
+			if records.CompareRevisions(before, c.Revision) > 0 {
 				t.Fatalf("a change at %v follows one at %v", c.Revision, before)
 			}
 			before = c.Revision

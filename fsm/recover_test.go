@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -342,7 +342,7 @@ func TestWhatALostNodeSavedLastIsFoundByTheNextAttempt(t *testing.T) {
 	seen(3, job, next, 100)
 	before := r.check().Revision()
 	r.must(member, &logv1.FenceNode{Node: 2, Epoch: 1, JobId: job, Attempt: 1})
-	if CompareRevisions(r.check().NodeTouched(3), before) <= 0 {
+	if records.CompareRevisions(r.check().NodeTouched(3), before) <= 0 {
 		t.Error("the first node does not learn that nobody writes checkpoints any more")
 	}
 	r.must(member, &logv1.StartAttempt{JobId: job, Fence: next, Prepared: prepared(p)})
@@ -626,7 +626,7 @@ func TestTheFirstNodeLearnsOfProgressElsewhere(t *testing.T) {
 	r.must(agentOf("n2"), &logv1.ReportTasks{Node: 2, Epoch: 1, Instance: n.Instance, Reports: []*logv1.TaskReport{
 		{JobId: job, Fence: fence, Event: &logv1.TaskReport_Progressed{Progressed: &logv1.Progressed{Step: 7}}},
 	}})
-	if CompareRevisions(r.check().NodeTouched(1), before) <= 0 {
+	if records.CompareRevisions(r.check().NodeTouched(1), before) <= 0 {
 		t.Error("node 1 is not told that node 2 heard of progress")
 	}
 }

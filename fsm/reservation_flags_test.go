@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/reservations"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -21,7 +22,7 @@ func TestAFloatingReservationKeepsItsDistanceAndItsLength(t *testing.T) {
 	if refusal := r.put(r.submit(bob, timed(2, "")), "", 1); refusal != nil {
 		t.Errorf("a job that is not: %v", refusal)
 	}
-	moved := BookOf(r.check()).Named("soon")
+	moved := reservations.BookOf(r.check()).Named("soon")
 	if length := moved.EndTime.Seconds - moved.StartTime.Seconds; length != 3600 {
 		t.Errorf("it lasts %d s", length)
 	}
@@ -36,7 +37,7 @@ func TestAStaticReservationKeepsADrainedNode(t *testing.T) {
 		create.Nodes = []uint32{1}
 		r.must(root, create)
 		r.must(root, &logv1.UpdateNodes{Request: &apiv1.UpdateNodesRequest{Names: []string{"n1"}, Change: &apiv1.UpdateNodesRequest_Drain{Drain: true}, Reason: "fan"}})
-		if nodes, refusal := ChooseNodes(r.check(), BookOf(r.check()).Named("one")); !slices.Equal(nodes, []uint32{want}) {
+		if nodes, refusal := reservations.ChooseNodes(r.check(), reservations.BookOf(r.check()).Named("one")); !slices.Equal(nodes, []uint32{want}) {
 			t.Errorf("static %v: nodes %v, %v", isStatic, nodes, refusal)
 		}
 	}

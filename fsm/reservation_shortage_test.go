@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/reservations"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -35,7 +36,7 @@ func (r *rig) drainForRepair(names ...string) {
 // claims lists each short reservation with its claimed nodes.
 func (r *rig) claims() (claims []string) {
 	v := r.check()
-	for _, s := range ReservationShortages(v, r.ms/1000) {
+	for _, s := range reservations.Shortages(v, r.ms/1000) {
 		claims = append(claims, s.Reservation.Name+":"+s.Describe(v).ClaimedNodeList)
 	}
 	return claims
@@ -140,7 +141,7 @@ func TestAReservationOfGPUsTakesReplacementsOneByOne(t *testing.T) {
 		t.Fatal(refusal)
 	}
 	r.drainForRepair("n1", "n2")
-	if claims := ReservationShortages(r.check(), r.ms/1000)[0].Claims; len(claims) != 1 || !claims[0].IsFree || claims[0].Node != 3 {
+	if claims := reservations.Shortages(r.check(), r.ms/1000)[0].Claims; len(claims) != 1 || !claims[0].IsFree || claims[0].Node != 3 {
 		t.Fatalf("the claims are %+v", claims)
 	}
 	change := changing(demo)
@@ -159,7 +160,7 @@ func TestAReservationIsChosenWithinOneFabric(t *testing.T) {
 	for count, want := range map[uint32][]uint32{2: {2, 3}, 3: nil} { // No fabric has three.
 		run := r.reservation("run", 0, 100, "", "alice")
 		run.NodeCount = count
-		if nodes, refusal := ChooseNodes(r.check(), run); !slices.Equal(nodes, want) {
+		if nodes, refusal := reservations.ChooseNodes(r.check(), run); !slices.Equal(nodes, want) {
 			t.Errorf("%d nodes: %v, %v", count, nodes, refusal)
 		}
 	}
@@ -187,7 +188,7 @@ func TestANodeThatTheRunAvoidsIsExchangedOnlyForABetterOne(t *testing.T) {
 			status.AvoidedNodes = append(status.AvoidedNodes, &apiv1.AvoidedNode{Node: node})
 		}
 		var got []string
-		for _, s := range ReservationShortages(&r.m.s.View, r.ms/1000) {
+		for _, s := range reservations.Shortages(&r.m.s.View, r.ms/1000) {
 			got = append(got, s.Describe(&r.m.s.View).ClaimedNodeList)
 		}
 		if !slices.Equal(got, c.want) {

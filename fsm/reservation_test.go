@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/reservations"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
@@ -119,12 +120,12 @@ func TestReservationsThatCannotBeHonouredAreRefusedWithNumbers(t *testing.T) {
 	}
 	choose := r.reservation("some", 7, 8, "", "alice")
 	choose.NodeCount = 3
-	if _, d := ChooseNodes(r.check(), choose); reasonOf(d) != "RESERVATION_IMPOSSIBLE" || !strings.Contains(d.Sentence, "0 of 4 can be had") {
+	if _, d := reservations.ChooseNodes(r.check(), choose); reasonOf(d) != "RESERVATION_IMPOSSIBLE" || !strings.Contains(d.Sentence, "0 of 4 can be had") {
 		t.Errorf("nodes were chosen where none is free: %v", d)
 	}
 	choose = r.reservation("some", 10, 12, "", "alice")
 	choose.NodeCount = 3
-	nodes, d := ChooseNodes(r.check(), choose)
+	nodes, d := reservations.ChooseNodes(r.check(), choose)
 	if d != nil || !slices.Equal(nodes, []uint32{1, 3, 4}) && !slices.Equal(nodes, []uint32{3, 4, 1}) {
 		t.Errorf("chosen: %v %v", nodes, d)
 	}

@@ -2,14 +2,15 @@ package fsm
 
 import (
 	"fmt"
-	"github.com/muster-hpc/muster/fsm/internal/blobs"
+	"github.com/muster-hpc/muster/fsm/blobs"
+	"github.com/muster-hpc/muster/fsm/ledger"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/muster-hpc/muster/checkpoint"
-	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -189,7 +190,7 @@ func TestARestartNeedsItsFeatureLevel(t *testing.T) {
 // branches describes a job's ledger: abandoned steps are in brackets, and those that keeping two would remove have a minus.
 func (r *rig) branches(job uint32) string {
 	v := r.check()
-	removed := checkpoint.Removed(checkpoint.Plan(AttributedLedger(v, v.Job(job)), checkpoint.Policy{Keep: 2, Job: v.Job(job)}))
+	removed := checkpoint.Removed(checkpoint.Plan(ledger.AttributedLedger(v, v.Job(job)), checkpoint.Policy{Keep: 2, Job: v.Job(job)}))
 	var words []string
 	for _, c := range v.Ledger(job) {
 		format := "%d"

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -50,7 +51,7 @@ func TestAJobResumesFromACommitThatARestoreHadLost(t *testing.T) {
 			if got := recovery.Newest(r.m.s.Ledger(job)).GetStep(); got != c.wantStep {
 				t.Errorf("the job would resume from step %d, want %d", got, c.wantStep)
 			}
-			if v := r.check(); IsLostCommit(v, LastRestore(v), past) {
+			if v := r.check(); IsLostCommit(v, records.LastRestore(v), past) {
 				t.Error("the leader would propose the commit for ever")
 			}
 		})

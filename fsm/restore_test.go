@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -503,8 +503,8 @@ func TestALaterRollbackKeepsTheRestore(t *testing.T) {
 	r := h.restore()
 	r.finishRestore(true)
 	r.must(member, &logv1.Bootstrap{Incarnation: restoredIncarnation + 1, Rollback: &logv1.Rollback{Time: r.stamp(), Node: "n1"}})
-	if v := r.check(); PositionOf(v).RestoredIncarnation != restoredIncarnation || OpenRestore(v) != nil {
-		t.Fatalf("after a rollback the restore is %v", LastRestore(v))
+	if v := r.check(); PositionOf(v).RestoredIncarnation != restoredIncarnation || records.OpenRestore(v) != nil {
+		t.Fatalf("after a rollback the restore is %v", records.LastRestore(v))
 	}
 }
 

@@ -1,7 +1,7 @@
 package fsm
 
 import (
-	"github.com/muster-hpc/muster/fsm/internal/identity"
+	"github.com/muster-hpc/muster/fsm/identity"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 

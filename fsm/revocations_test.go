@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -20,8 +22,8 @@ func TestARestoreSuspendsJoinTokensFromItsLevelOn(t *testing.T) {
 		r := h.restore()
 		r.must(root, after)
 		for token, want := range map[*logv1.ChangeJoinToken]string{before: want, after: ""} {
-			stored := JoinToken(r.check(), JoinTokenID([sha256.Size]byte(token.GetCreate().SecretSha256)))
-			if refusal := CheckJoinToken(stored, stored.Role, r.stamp()); refusal.GetReason() != want {
+			stored := identity.JoinToken(r.check(), identity.JoinTokenID([sha256.Size]byte(token.GetCreate().SecretSha256)))
+			if refusal := identity.CheckJoinToken(stored, stored.Role, r.stamp()); refusal.GetReason() != want {
 				t.Errorf("at level %d a token gets %v, want [%s]", featureLevel, refusal, want)
 			}
 		}
@@ -46,10 +48,10 @@ func TestLostRevocationsSpareWhatWasGrantedAfterTheRestore(t *testing.T) {
 	}
 
 	v := r.check()
-	if HostRecord(v, "n1").GetRemoveTime() == nil || HostRecord(v, "n3").Trusted || RoleOfUser(v, 700, "olga") != roleUser {
+	if access.HostRecord(v, "n1").GetRemoveTime() == nil || access.HostRecord(v, "n3").Trusted || access.RoleOfUser(v, 700, "olga") != roleUser {
 		t.Error("access of the restored state was not revoked")
 	}
-	if !HostRecord(v, "n2").Trusted || RoleOfUser(v, 701, "otto") != roleOperator || !slices.Contains(v.Settings().OperatorUids, 500) {
+	if !access.HostRecord(v, "n2").Trusted || access.RoleOfUser(v, 701, "otto") != roleOperator || !slices.Contains(v.Settings().OperatorUids, 500) {
 		t.Error("access that was granted after the restore was revoked")
 	}
 	if left := StillGranted(v, lost); left.String() != "" {
@@ -71,8 +73,8 @@ func TestTrustIsRequiredAgainUnlessAnAdminHasDecidedSinceTheRestore(t *testing.T
 		if refusal := r.settle(&logv1.SettleRestore{Step: &logv1.SettleRestore_Revoke{Revoke: lost}}); refusal != nil {
 			t.Fatal(refusal)
 		}
-		if v := r.check(); RequiresTrust(v) == hasDecided || StillGranted(v, lost).RequireTrust {
-			t.Errorf("decided anew: %v; trust is required: %v; left to repeat: %v", hasDecided, RequiresTrust(v), StillGranted(v, lost))
+		if v := r.check(); access.RequiresTrust(v) == hasDecided || StillGranted(v, lost).RequireTrust {
+			t.Errorf("decided anew: %v; trust is required: %v; left to repeat: %v", hasDecided, access.RequiresTrust(v), StillGranted(v, lost))
 		}
 	}
 }

@@ -8,7 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/fsm/internal/clusterconfig"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -64,7 +65,7 @@ func (r *rig) wantCertificateRefusal(who *apiv1.Principal, op proto.Message, rea
 func (r *rig) wantTrustedCAs(want ...string) {
 	r.t.Helper()
 	var got []string
-	for _, ca := range TrustedCAs(Rotation(r.check())) {
+	for _, ca := range identity.TrustedCAs(identity.Rotation(r.check())) {
 		got = append(got, string(ca))
 	}
 	if !slices.Equal(got, want) {
@@ -104,7 +105,7 @@ func TestEachPhaseOfARotationWaitsForEveryDaemon(t *testing.T) {
 	r.wantCertificateRefusal(root, startRotationOp("new", "new"), "CA_IN_USE", "")
 	r.must(root, startRotationOp("new old", "third")) // from a controller whose ca.pem lags
 	r.wantTrustedCAs("new", "third")
-	if skipped := Rotation(r.check()).SkippedHosts; len(skipped) > 0 {
+	if skipped := identity.Rotation(r.check()).SkippedHosts; len(skipped) > 0 {
 		t.Errorf("the next rotation skips %v too", skipped)
 	}
 	r.must(root, abortOp)
@@ -128,7 +129,7 @@ func TestRotationWaitsForLoginHostsButNotForRemovedHosts(t *testing.T) {
 
 func TestRequestedRenewalLastsUntilAnotherCertificateIsReported(t *testing.T) {
 	r := newRotationRig(t)
-	requested := func(name string) bool { return ReportedCertificate(r.check(), name, false).RenewalRequested }
+	requested := func(name string) bool { return identity.ReportedCertificate(r.check(), name, false).RenewalRequested }
 	r.wantCertificateRefusal(root, renewOp("n1", "n9"), "HOST_UNKNOWN", "n9")
 	if requested("n1") {
 		t.Error("a refused request had an effect")
@@ -157,7 +158,7 @@ func TestCertificateLifetimeIsBounded(t *testing.T) {
 	for seconds, valid := range map[uint32]bool{0: true, 9: false, 10: true, clusterconfig.MaxCertificateLifetimeS + 1: false} {
 		configuration := testConfiguration()
 		configuration.Settings.CertificateLifetimeS = seconds
-		if refusal := CheckConfiguration(configuration); (refusal == nil) != valid {
+		if refusal := clusterconfig.CheckConfiguration(configuration); (refusal == nil) != valid {
 			t.Errorf("a lifetime of %d s: %v", seconds, refusal)
 		}
 	}

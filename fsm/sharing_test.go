@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -68,10 +69,10 @@ func TestCoresAndGPUsAreDividedAmongNodes(t *testing.T) {
 		proto.Merge(asked, c.asked)
 		create := creating(asked)
 		var refusal *apiv1.ErrorDetail
-		if create.Nodes, refusal = ChooseNodes(r.check(), asked); refusal == nil {
+		if create.Nodes, refusal = reservations.ChooseNodes(r.check(), asked); refusal == nil {
 			refusal = r.do(root, create).Refusal
 		}
-		stored := BookOf(r.check()).Named("part")
+		stored := reservations.BookOf(r.check()).Named("part")
 		got := refusal.GetSentence() + stored.GetNodeList()
 		for _, share := range stored.GetShares() {
 			got += fmt.Sprintf(" %d+%d", share.Cpus, share.Gpus)
@@ -159,7 +160,7 @@ func TestUsageOfAReservationIsUsedLentOrIdle(t *testing.T) {
 	r.must(member, &logv1.StartAttempt{JobId: own, Fence: r.m.s.Attempt(own, 1).Fence, Prepared: prepared(onFirst)})
 	r.start(borrower, r.placement(1, 3, 2))
 	gpuHours := func() string {
-		u := ReservationUsage(r.check(), reserve.Span{End: reserve.Ever}, r.ms/1000)[0]
+		u := reservations.Usage(r.check(), reserve.Span{End: reserve.Ever}, r.ms/1000)[0]
 		round := func(t *apiv1.DeviceTime) uint64 { return (t.GpuS + 60) / 3600 }
 		return fmt.Sprintf("%d reserved, %d used, %d lent", round(u.Reserved), round(u.Used), round(u.Lent))
 	}
@@ -181,7 +182,7 @@ func TestUsageOfAReservationIsUsedLentOrIdle(t *testing.T) {
 			t.Errorf("%s before the charge and %s after it, want %s", uncharged, charged, step.want)
 		}
 	}
-	if BookOf(r.check()).Len() != 0 {
+	if reservations.BookOf(r.check()).Len() != 0 {
 		t.Error("the reservation is still there")
 	}
 }

@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/muster-hpc/muster/fsm/internal/admission"
+	"github.com/muster-hpc/muster/fsm/admission"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/dependency"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"

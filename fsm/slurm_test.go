@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -79,13 +80,13 @@ func TestSettingsHaveBounds(t *testing.T) {
 	} {
 		c := testConfiguration()
 		c.Settings = settings
-		if refusal := CheckConfiguration(c); refusal.GetSubject() != "settings."+field || !strings.Contains(refusal.Sentence, field) {
+		if refusal := clusterconfig.CheckConfiguration(c); refusal.GetSubject() != "settings."+field || !strings.Contains(refusal.Sentence, field) {
 			t.Errorf("%s: got %v", field, refusal)
 		}
 	}
 	c := testConfiguration()
 	c.Settings = &apiv1.Settings{LeaseMs: 2000, LostAfterMs: 4000, FenceWindowMs: 1000}
-	if refusal := CheckConfiguration(c); refusal != nil {
+	if refusal := clusterconfig.CheckConfiguration(c); refusal != nil {
 		t.Errorf("what muster dev uses is refused: %v", refusal)
 	}
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/fsm/internal/identity"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -29,7 +30,7 @@ func (r *rig) tokenFor(user *apiv1.Principal, request *apiv1.CreateTokenRequest)
 func (r *rig) mint(creator, user *apiv1.Principal, request *apiv1.CreateTokenRequest) *apiv1.Principal {
 	r.t.Helper()
 	r.must(creator, r.tokenFor(user, request))
-	return PrincipalOfToken(ServiceToken(&r.m.s.View, ServiceTokenID([sha256.Size]byte(request.SecretSha256))))
+	return access.PrincipalOfToken(access.ServiceToken(&r.m.s.View, access.ServiceTokenID([sha256.Size]byte(request.SecretSha256))))
 }
 
 func revocationOf(token *apiv1.Principal) *logv1.ChangeTokens {
@@ -116,8 +117,8 @@ func TestATokenCreatesNoWiderOrLongerToken(t *testing.T) {
 		r.wantRefusal(c.what, c.creator, r.tokenFor(c.user, c.request), c.reason)
 	}
 	r.ms += 1000
-	child := ServiceToken(&r.m.s.View, r.mint(scoped, root, &apiv1.CreateTokenRequest{}).TokenId)
-	parent := ServiceToken(&r.m.s.View, scoped.TokenId)
+	child := access.ServiceToken(&r.m.s.View, r.mint(scoped, root, &apiv1.CreateTokenRequest{}).TokenId)
+	parent := access.ServiceToken(&r.m.s.View, scoped.TokenId)
 	if child.Role != roleUser || len(child.Accounts) != 1 || !proto.Equal(child.ExpireTime, parent.ExpireTime) {
 		t.Errorf("a request for the defaults gave %v to %v", child, parent)
 	}
@@ -162,7 +163,7 @@ func TestAScopedTokenActsOnlyInItsAccounts(t *testing.T) {
 	if got := v.Job(inside).Spec.Account; got != "physics" {
 		t.Errorf("a job without an account went to %q", got)
 	}
-	if !MayReadJobData(v, token, v.Job(inside)) || MayReadJobData(v, token, v.Job(outside)) {
+	if !access.MayReadJobData(v, token, v.Job(inside)) || access.MayReadJobData(v, token, v.Job(outside)) {
 		t.Error("the token must read the data of the job in its account, and no other")
 	}
 	move := &apiv1.UpdateJobRequest{JobIds: []uint32{inside}, Change: &apiv1.UpdateJobRequest_Account{Account: "biology"}}

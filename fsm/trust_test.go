@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/fsm/internal/access"
-	"github.com/muster-hpc/muster/fsm/internal/identity"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -76,7 +76,7 @@ func TestAnUntrustedHostAuthenticatesNoOperator(t *testing.T) {
 			r.wantRefusal(what, userOn("n3", uid, name), op, "")
 		}
 		r.wantRefusal("a configuration", userOn("n1", uid, name), &logv1.Configure{Configuration: testConfiguration()}, notTrusted)
-		if who := userOn("n1", uid, name); IsOperator(r.check(), who) || access.IsAdmin(r.check(), who) {
+		if who := userOn("n1", uid, name); access.IsOperator(r.check(), who) || access.IsAdmin(r.check(), who) {
 			t.Errorf("%s on n1 counts as an operator", name)
 		}
 	}
@@ -125,7 +125,7 @@ func TestHostsAndTokensSurviveASnapshot(t *testing.T) {
 	if err := restored.Restore(bytes.NewReader(snapshotOf(t, r.check()))); err != nil {
 		t.Fatal(err)
 	}
-	if view := restored.Publish(); view.Digest() != r.m.Digest() || !RequiresTrust(view) || !HostRecord(view, "n3").GetTrusted() {
+	if view := restored.Publish(); view.Digest() != r.m.Digest() || !access.RequiresTrust(view) || !access.HostRecord(view, "n3").GetTrusted() {
 		t.Error("the restored state differs")
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -115,7 +116,7 @@ func TestBadConfigurationsAreRefused(t *testing.T) {
 	} {
 		c := testConfiguration()
 		change(c)
-		if refusal := CheckConfiguration(c); !strings.Contains(refusal.GetSentence(), want) {
+		if refusal := clusterconfig.CheckConfiguration(c); !strings.Contains(refusal.GetSentence(), want) {
 			t.Errorf("want %q, got %v", want, refusal)
 		}
 	}

@@ -3,6 +3,7 @@ package fsm
 import (
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/admission"
 	"github.com/muster-hpc/muster/fsm/internal/wording"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -47,4 +48,11 @@ func standardRefusalAt(featureLevel uint32, refusal *apiv1.ErrorDetail) *apiv1.E
 	reworded := proto.CloneOf(refusal)
 	reworded.Sentence = message
 	return reworded
+}
+
+// ValidateSpec says what is wrong with a specification whatever is free at the moment, or returns nil; and what its user should
+// know although it is accepted.
+func ValidateSpec(v *View, spec *apiv1.JobSpec, owner *apiv1.Principal) (*apiv1.ErrorDetail, []string) {
+	refusal, warnings := admission.ValidateSpec(v, spec, owner)
+	return standardRefusalAt(v.Level(), refusal), warnings
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonconfig"
 	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonlog"
 	"github.com/muster-hpc/muster/cmd/internal/daemon/hostaddress"
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/host/smallfile"
 	"github.com/muster-hpc/muster/ops/telemetry/metrics"
@@ -149,7 +149,7 @@ func readConfiguration(path string) (*apiv1.Configuration, error) {
 	if err := protojson.Unmarshal(data, configuration); err != nil {
 		return nil, fmt.Errorf("the configuration in %s: %w", path, err)
 	}
-	if refusal := fsm.CheckConfiguration(configuration); refusal != nil {
+	if refusal := clusterconfig.CheckConfiguration(configuration); refusal != nil {
 		return nil, fmt.Errorf("the configuration in %s: %s", path, refusal.GetSentence())
 	}
 	return configuration, nil

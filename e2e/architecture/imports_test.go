@@ -100,7 +100,7 @@ var rules = []rule{
 	{"fsm/replica", []string{"proto", "fsm", "ops/host/atomicfile", "ops/host/clustertime"}},
 	{"fsm/history", []string{"proto/muster/api"}},
 	{"fsm/internal/txn", []string{"proto", "fsm/state", "fsm/reserve"}},
-	{"fsm/internal/access", []string{"proto", "fsm/level", "fsm/state", "fsm/quota", "fsm/accounts", "fsm/internal/txn", "fsm/internal/records"}},
+	{"fsm/access", []string{"proto", "fsm/level", "fsm/state", "fsm/quota", "fsm/accounts", "fsm/internal/txn", "fsm/records"}},
 	{"fsm", []string{"proto", "fsm", "checkpoint"}},
 	{"sched/control", []string{"proto", "fsm", "sched", "checkpoint", "ops/host/subprocess", "ops/host/wake", "ops/host/clustertime"}},
 	{"sched/simulate", []string{"proto", "fsm", "sched", "checkpoint", "ops/pool/lifecycle"}},

@@ -10,7 +10,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -112,7 +114,7 @@ func FirstJobIDAfterRestore(state *fsm.View, jobIDsAbove uint32) uint64 {
 func HostsFreedByRestore(state *fsm.View, restoredOn string) []string {
 	var names []string
 	for member := range state.Members() {
-		isRegistered := fsm.HostRecord(state, member.Name) != nil
+		isRegistered := access.HostRecord(state, member.Name) != nil
 		if isRegistered && member.Name != restoredOn && state.NodeByName(member.Name) == nil {
 			names = append(names, member.Name)
 		}
@@ -148,13 +150,13 @@ func restoreCommands(old *fsm.View, r Restoration, id string) []*logv1.Command {
 		commands = append(commands, &logv1.Command{Op: &logv1.Command_ChangeHosts{ChangeHosts: &logv1.ChangeHosts{Request: remove}}})
 	}
 
-	former := slices.Concat(members, fsm.LastRestore(old).GetFormerMembers())
+	former := slices.Concat(members, records.LastRestore(old).GetFormerMembers())
 	restore := &logv1.Restore{
 		Incarnation: max(old.Incarnation()+restoreIncarnationGap, uint64(r.Time.UnixMilli())), Time: now, Source: r.Source,
 		StateRevision: old.Revision(), StateTime: old.Now(), LastJobId: old.NextJobID() - 1, LastNodeNumber: old.NextNodeNumber() - 1,
 		FormerMembers: former[:min(len(former), maxFormerMembers)],
 	}
-	if unsettled := fsm.OpenRestore(old); unsettled != nil { // the nodes have yet to report what followed that older state
+	if unsettled := records.OpenRestore(old); unsettled != nil { // the nodes have yet to report what followed that older state
 		restore.StateRevision, restore.StateTime = unsettled.StateRevision, unsettled.StateTime
 		restore.LastJobId, restore.LastNodeNumber = unsettled.LastJobId, unsettled.LastNodeNumber
 	}

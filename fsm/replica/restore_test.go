@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -132,8 +133,8 @@ func TestRestoringALevel7StateRaisesTheLevel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if v := restored.View; v.Level() != level.Restores || v.Member("old") != nil || len(fsm.OpenRestore(v).GetFormerMembers()) != 1 {
-		t.Fatalf("level %d, restore %v", v.Level(), fsm.OpenRestore(v))
+	if v := restored.View; v.Level() != level.Restores || v.Member("old") != nil || len(records.OpenRestore(v).GetFormerMembers()) != 1 {
+		t.Fatalf("level %d, restore %v", v.Level(), records.OpenRestore(v))
 	}
 }
 
@@ -178,7 +179,7 @@ func TestARestoreThatIsInterruptedAtAnyStepIsCompletedByTheNextStart(t *testing.
 			t.Fatal(err)
 		}
 		id, started := MemberID(dir), openReplica(t, dir, "127.0.0.1:0")
-		if v := started.View(); started.ID() != id || id == old.ID() || v.NodeCount() != 1 || fsm.OpenRestore(v) == nil {
+		if v := started.View(); started.ID() != id || id == old.ID() || v.NodeCount() != 1 || records.OpenRestore(v) == nil {
 			t.Fatalf("after step %d the member is %s with %d nodes", steps, started.ID(), v.NodeCount())
 		}
 		aside, _ := filepath.Glob(filepath.Join(dir, "replaced-*"))

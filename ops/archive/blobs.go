@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/archive"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
@@ -23,7 +24,7 @@ type blobKey struct {
 func (s *blobSet) addJob(record *logv1.ArchivedJob) {
 	expiry, expires := fsm.EnvironmentExpiry(s.view, record.Job)
 	environments := slices.Sorted(slices.Values(fsm.EnvironmentsOf(record)))
-	for _, sha := range fsm.BlobsOf(record) {
+	for _, sha := range archive.BlobsOf(record) {
 		_, isEnvironment := slices.BinarySearch(environments, sha)
 		switch {
 		case !isEnvironment || !expires:

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/ops/archive/export"
 	"github.com/muster-hpc/muster/ops/archive/store"
 )
@@ -78,7 +79,7 @@ func (f *follower) adoptStore(ctx context.Context, view *fsm.View) error {
 		return nil
 	}
 	mark.ClusterID = view.ClusterID()
-	if restore := fsm.LastRestore(view); restore != nil {
+	if restore := records.LastRestore(view); restore != nil {
 		// A batch's name is ahead of state time by a nanosecond for each batch that was opened while that time stood still.
 		lastShared := restore.StateTime.AsTime().Add(time.Millisecond).UnixNano()
 		mark.Restore, mark.CompleteThrough = restore.Incarnation, min(mark.CompleteThrough, lastShared)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/archive"
 	"github.com/muster-hpc/muster/ops/archive/store"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -85,7 +86,7 @@ func contentsOf(view *fsm.View, open *logv1.ArchiveBatch) store.Batch {
 	batch := store.Batch{Name: open.Batch}
 	blobs := blobSet{view: view, byKey: map[blobKey]*logv1.ArchivedBlob{}}
 	for _, id := range open.JobIds {
-		record := fsm.BatchRecord(view, id)
+		record := archive.BatchRecord(view, id)
 		if record == nil {
 			continue
 		}
@@ -166,7 +167,7 @@ func (f *follower) acceptLoss(ctx context.Context, view *fsm.View, answers []ans
 
 // expire deletes a bounded number of old rows. It goes by state time, so a wrong local clock deletes nothing.
 func (f *follower) expire(ctx context.Context, view *fsm.View) error {
-	retention := fsm.HistoryRetention(view)
+	retention := archive.HistoryRetention(view)
 	if time.Since(f.lastExpiry) < min(expireEvery, retention) {
 		return nil
 	}

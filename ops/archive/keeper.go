@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/archive/store"
 	"github.com/muster-hpc/muster/ops/host/wake"
@@ -156,7 +157,7 @@ func (k *Keeper) await(ctx context.Context, view *fsm.View, batch int64, patienc
 }
 
 func isValidFor(mark store.Mark, view *fsm.View) bool {
-	return mark.ClusterID == view.ClusterID() && mark.Restore >= fsm.LastRestore(view).GetIncarnation()
+	return mark.ClusterID == view.ClusterID() && mark.Restore >= records.LastRestore(view).GetIncarnation()
 }
 
 func (k *Keeper) setStore(st *store.Store) {

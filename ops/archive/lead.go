@@ -9,7 +9,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/archive"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/host/wake"
@@ -20,7 +22,7 @@ import (
 const (
 	// The leader looks for old records four times in the archive delay, within these bounds.
 	minLookSpacing, maxLookSpacing = 250 * time.Millisecond, 5 * time.Second
-	// maxBatchSteps ends a batch of jobs with many steps early, for the same reason as fsm.MaxBatchJobs.
+	// maxBatchSteps ends a batch of jobs with many steps early, for the same reason as archive.MaxBatchJobs.
 	maxBatchSteps = 20_000
 	// auditBacklog is how many audit records start a batch whatever their age. The state drops records at five times that.
 	auditBacklog = 10_000
@@ -40,9 +42,9 @@ func (k *Keeper) lead(ctx context.Context) {
 	var fromID uint32
 	for {
 		view := k.replica.View()
-		wait := min(max(fsm.ArchiveDelay(view)/4, minLookSpacing), maxLookSpacing)
+		wait := min(max(archive.ArchiveDelay(view)/4, minLookSpacing), maxLookSpacing)
 		// After a restore, nodes may report attempts of any job.
-		if k.replica.Leader().IsSelf && view.Level() >= level.Archive && fsm.OpenRestore(view) == nil {
+		if k.replica.Leader().IsSelf && view.Level() >= level.Archive && records.OpenRestore(view) == nil {
 			var err error
 			fromID, err = k.moveBatch(ctx, view, fromID)
 			if err != nil {
@@ -105,7 +107,7 @@ func (k *Keeper) commit(ctx context.Context, command *logv1.Command) (*fsm.View,
 	}
 	for {
 		changed := k.replica.Changed()
-		if view := k.replica.View(); fsm.CompareRevisions(view.Revision(), result.Revision) >= 0 {
+		if view := k.replica.View(); records.CompareRevisions(view.Revision(), result.Revision) >= 0 {
 			return view, nil
 		}
 		if !wake.SleepOrWake(ctx, proposeTimeout, changed) {
@@ -116,14 +118,14 @@ func (k *Keeper) commit(ctx context.Context, command *logv1.Command) (*fsm.View,
 
 // selectJobs returns the jobs of a batch, and where the next batch begins if this one is full.
 func selectJobs(view *fsm.View, now time.Time, fromID uint32) (ids []uint32, nextID uint32) {
-	soonest := now.Add(-fsm.ArchiveDelay(view))
+	soonest := now.Add(-archive.ArchiveDelay(view))
 	latest := now.Add(-time.Duration(view.Settings().FinishedJobRetentionS) * time.Second)
-	recalled := fsm.RecentlyRecalled(view, now)
+	recalled := archive.RecentlyRecalled(view, now)
 	awaited := sync.OnceValue(func() map[uint32]bool { return findAwaitedElements(view) })
 	steps := 0
 	for job := range view.ScanEndedJobs(fromID) {
 		end := job.Status.EndTime.AsTime()
-		if !end.Before(soonest) || recalled[state.Array(job)] || !fsm.MayLeaveState(view, job) {
+		if !end.Before(soonest) || recalled[state.Array(job)] || !archive.MayLeaveState(view, job) {
 			continue
 		}
 		if !end.Before(latest) && isNeededInState(view, job) {
@@ -132,7 +134,7 @@ func selectJobs(view *fsm.View, now time.Time, fromID uint32) (ids []uint32, nex
 		if hasElementOutputs(job) && awaited()[job.Id] {
 			continue
 		}
-		if len(ids) == fsm.MaxBatchJobs || steps >= maxBatchSteps {
+		if len(ids) == archive.MaxBatchJobs || steps >= maxBatchSteps {
 			return ids, job.Id
 		}
 		ids = append(ids, job.Id)
@@ -173,7 +175,7 @@ func findAwaitedElements(view *fsm.View) map[uint32]bool {
 }
 
 func isTooLargeToRecall(view *fsm.View, job *apiv1.Job) bool {
-	const limit = fsm.MaxRecallBytes / 2 // the other half is for the names of its blobs
+	const limit = archive.MaxRecallBytes / 2 // the other half is for the names of its blobs
 	size := proto.Size(job)
 	for attempt := range view.Attempts(job.Id) {
 		size += proto.Size(attempt)
@@ -189,7 +191,7 @@ func isTooLargeToRecall(view *fsm.View, job *apiv1.Job) bool {
 
 func hasDueAudit(view *fsm.View, now time.Time) bool {
 	for oldest := range view.AuditRecords(0) {
-		return view.AuditRecordCount() >= auditBacklog || now.Sub(oldest.Time.AsTime()) > fsm.ArchiveDelay(view)
+		return view.AuditRecordCount() >= auditBacklog || now.Sub(oldest.Time.AsTime()) > archive.ArchiveDelay(view)
 	}
 	return false
 }

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/replica/replicatest"
 	"github.com/muster-hpc/muster/ops/host/wake"
@@ -225,7 +225,7 @@ func TestANewLeaderStartsWhatWasOnlyRequested(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if stored := fsm.JoinToken(c.View(), fsm.JoinTokenID(sha256.Sum256(token.Secret))); stored.GetNode() != member.Name {
+			if stored := identity.JoinToken(c.View(), identity.JoinTokenID(sha256.Sum256(token.Secret))); stored.GetNode() != member.Name {
 				t.Errorf("the token of %s is stored as %v", member.Name, stored)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/pools"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/pool/lifecycle"
 	"github.com/muster-hpc/muster/ops/pool/provider"
@@ -144,7 +145,7 @@ func (w *worker) runRound(ctx context.Context) time.Duration {
 
 // fenceDelay is the lease and the fence window. After a restore only an operator fences: the machines may be at another provider.
 func fenceDelay(view *fsm.View) time.Duration {
-	if fsm.OpenRestore(view) != nil {
+	if records.OpenRestore(view) != nil {
 		return 0
 	}
 	_, lease := fsm.Leases(view)

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/priority"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -28,7 +28,7 @@ func (s accountService) ListAccounts(ctx context.Context, request *apiv1.ListAcc
 	if err != nil {
 		return nil, err
 	}
-	response := &apiv1.ListAccountsResponse{Changed: fsm.AccountsChanged(view), Info: s.core.ReadInfo(view)}
+	response := &apiv1.ListAccountsResponse{Changed: clusterconfig.AccountsChanged(view), Info: s.core.ReadInfo(view)}
 	if request.OnlyUser != "" {
 		if user := view.Entry(state.EntryUser.Key(request.OnlyUser)).GetUser(); user != nil {
 			response.Users = append(response.Users, user)
@@ -70,7 +70,7 @@ func (s accountService) ChangeAccounts(ctx context.Context, request *apiv1.Chang
 		return nil, err
 	}
 	response := &apiv1.ChangeAccountsResponse{Revision: result.Revision, Warnings: kept}
-	warnings := fsm.CheckUnenforcedLimits(s.replica.View().Settings(), request.Accounts, request.Qos)
+	warnings := clusterconfig.CheckUnenforcedLimits(s.replica.View().Settings(), request.Accounts, request.Qos)
 	for _, warning := range warnings[:min(len(warnings), maxConfigurationWarnings)] {
 		response.Warnings = append(response.Warnings, warning.Sentence)
 	}

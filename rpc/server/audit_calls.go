@@ -9,7 +9,7 @@ import (
 	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/audit"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
@@ -42,7 +42,7 @@ func (s *Server) auditCalls(next connect.ServerFunc) connect.ServerFunc {
 		err := next(ctx, spec, captured)
 		caller := rpc.PrincipalOf(ctx)
 		if s.replica.View().Level() >= level.Audit && deservesRecord(caller, captured.request, err) {
-			s.commitAuditRecord(ctx, fsm.DescribeCall(caller, action, captured.request, failureReason(err)))
+			s.commitAuditRecord(ctx, audit.DescribeCall(caller, action, captured.request, failureReason(err)))
 		}
 		return err
 	}

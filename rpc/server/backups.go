@@ -12,6 +12,8 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/backups"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -86,7 +88,7 @@ func chooseBackupKey(view *fsm.View, given *apiv1.BackupKey) (*apiv1.BackupKey, 
 		return nil, rpc.Refuse(connect.CodeFailedPrecondition, "BACKUP_KEY_MISSING", "key",
 			"the cluster has no recovery key: create one with `muster backup key create`")
 	}
-	return key, rpc.FromDetail(fsm.CheckBackupKey(key))
+	return key, rpc.FromDetail(backups.CheckBackupKey(key))
 }
 
 // backupStream sends each write as one message, until the controller shuts down.
@@ -126,7 +128,7 @@ func (s backupService) GetBackupStatus(ctx context.Context, request *apiv1.GetBa
 
 // ChangeBackups changes the key or the schedule, or records a manual backup.
 func (s backupService) ChangeBackups(ctx context.Context, request *apiv1.ChangeBackupsRequest) (*apiv1.ChangeBackupsResponse, error) {
-	if refusal := fsm.CheckBackupChange(request); refusal != nil {
+	if refusal := backups.CheckBackupChange(request); refusal != nil {
 		return nil, rpc.FromDetail(refusal)
 	}
 	command, err := intake.Accept(ctx, request.RequestId, request)
@@ -218,8 +220,8 @@ func backupAlarms(view *fsm.View, members []*apiv1.Member, now time.Time) []stri
 				place, age.Round(time.Minute)))
 		}
 	}
-	rotation, last := fsm.Rotation(view), view.Backups().GetLast()
-	if fsm.NewCASigns(rotation) && last != nil && last.Time.AsTime().Before(rotation.PhaseTime.AsTime()) {
+	rotation, last := identity.Rotation(view), view.Backups().GetLast()
+	if identity.NewCASigns(rotation) && last != nil && last.Time.AsTime().Before(rotation.PhaseTime.AsTime()) {
 		alarms = append(alarms, "the last backup is older than the rotation of the CA, and hosts refuse the old CA: run `muster backup create FILE`")
 	}
 	return alarms

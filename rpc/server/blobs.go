@@ -8,6 +8,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
@@ -70,7 +71,7 @@ func checkBlobAccess(view *fsm.View, principal *apiv1.Principal, request *apiv1.
 	if job == nil || request.Sha256 == "" {
 		return deny()
 	}
-	if refusal := fsm.CheckJobHost(view, principal, job); refusal != nil {
+	if refusal := access.CheckJobHost(view, principal, job); refusal != nil {
 		return rpc.FromDetail(refusal)
 	}
 	isJobsNode := principal.Kind == apiv1.PrincipalKind_PRINCIPAL_KIND_NODE && runsJob(view, principal.Name, job.Id)
@@ -80,7 +81,7 @@ func checkBlobAccess(view *fsm.View, principal *apiv1.Principal, request *apiv1.
 			return rpc.FromDetail(fsm.CheckEnvironmentKept(view, job))
 		}
 	case isScriptOrInputOf(view, job, request.Sha256):
-		if isJobsNode || fsm.MayReadJobData(view, principal, job) {
+		if isJobsNode || access.MayReadJobData(view, principal, job) {
 			return nil
 		}
 	}

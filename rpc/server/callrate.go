@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/proto/muster/query/v1/queryv1connect"
@@ -44,7 +45,7 @@ func (r *callRates) callLimitOf(caller *apiv1.Principal) uint32 {
 	}
 	view := r.replica.View()
 	limit := view.UserLimits().CallsPerS
-	if limit == 0 || fsm.IsOperator(view, caller) {
+	if limit == 0 || access.IsOperator(view, caller) {
 		return 0
 	}
 	return limit

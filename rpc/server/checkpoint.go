@@ -11,6 +11,8 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/ledger"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -39,14 +41,14 @@ func (s checkpointService) ListCheckpoints(ctx context.Context, request *apiv1.L
 	if job == nil {
 		return nil, jobview.JobUnknown(request.JobId)
 	}
-	if refusal := fsm.CheckJobHost(view, rpc.PrincipalOf(ctx), job); refusal != nil {
+	if refusal := access.CheckJobHost(view, rpc.PrincipalOf(ctx), job); refusal != nil {
 		return nil, rpc.FromDetail(refusal)
 	}
-	if principal := rpc.PrincipalOf(ctx); !fsm.MayReadJobData(view, principal, job) {
+	if principal := rpc.PrincipalOf(ctx); !access.MayReadJobData(view, principal, job) {
 		return nil, rpc.Refuse(connect.CodePermissionDenied, "PERMISSION_DENIED", fmt.Sprintf("job %d", job.Id), fmt.Sprintf(
 			"%s may not see the checkpoints of job %d: it belongs to %s", rpc.Caller(principal), job.Id, job.Owner.GetUser()))
 	}
-	ledger := fsm.AttributedLedger(view, job)
+	ledger := ledger.AttributedLedger(view, job)
 	for i, isRegressed := range checkpoint.Regressed(ledger) {
 		if ledger[i].Regressed != isRegressed {
 			ledger[i] = proto.CloneOf(ledger[i])

@@ -15,6 +15,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/host/wake"
@@ -73,7 +75,7 @@ func (s clusterService) ListNodes(ctx context.Context, request *apiv1.ListNodesR
 
 // UpdateNodes drains, resumes or declares nodes dead.
 func (s clusterService) UpdateNodes(ctx context.Context, request *apiv1.UpdateNodesRequest) (*apiv1.UpdateNodesResponse, error) {
-	untrusted := fsm.CheckOperatorHost(s.core.Replica.View(), rpc.PrincipalOf(ctx))
+	untrusted := access.CheckOperatorHost(s.core.Replica.View(), rpc.PrincipalOf(ctx))
 	_, comments := request.Change.(*apiv1.UpdateNodesRequest_Comment)
 	mayBeOwn := request.GetDrain() || request.GetResume() || s.core.Replica.View().Level() >= level.Repairs && (request.GetDown() || comments)
 	if untrusted != nil && (len(request.Names) != 1 || !mayBeOwn) {
@@ -176,7 +178,7 @@ func (s *Server) describeCluster(ctx context.Context, view *fsm.View) *apiv1.Get
 		ControllerUid:     proto.Uint32(uint32(os.Geteuid())),
 		ControllerTime:    timestamppb.New(clustertime.Now()),
 	}
-	_, response.AccessWarnings = fsm.CheckPartitionLists(view, view.Configuration())
+	_, response.AccessWarnings = clusterconfig.CheckPartitionLists(view, view.Configuration())
 	response.CertificateWarnings = s.identity.CertificateWarnings(view, clustertime.Now())
 	for state, n := range view.JobCounts() {
 		response.JobsByState[strings.TrimPrefix(state.String(), "JOB_STATE_")] = uint64(n)
@@ -360,7 +362,7 @@ func (s *Server) raiseLevel(ctx context.Context, target uint32, dryRun bool) (*a
 		}
 	}
 	response := s.changed(ctx)
-	response.Warnings = fsm.RaiseWarnings(before, target)
+	response.Warnings = clusterconfig.RaiseWarnings(before, target)
 	return response, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -38,8 +39,8 @@ func (s configurationService) GetConfiguration(ctx context.Context, request *api
 	response := &apiv1.GetConfigurationResponse{
 		Configuration:         view.Configuration(),
 		ConfigurationRevision: view.ConfigurationRevision(),
-		AccountsRevision:      fsm.AccountsChanged(view),
-		History:               fsm.ConfigurationHistory(view),
+		AccountsRevision:      clusterconfig.AccountsChanged(view),
+		History:               clusterconfig.ConfigurationHistory(view),
 		Info:                  s.core.ReadInfo(view),
 	}
 	response.Accounts, response.Users, response.Qos = accountEntries(view)
@@ -84,7 +85,7 @@ func changeOf(configuration *apiv1.Configuration, expected *apiv1.Revision, acco
 	if configuration.GetVersion() == "" {
 		return change, nil
 	}
-	version, err := fsm.ParseRevision(configuration.Version)
+	version, err := clusterconfig.ParseRevision(configuration.Version)
 	if err != nil {
 		return nil, intake.Malformed("version", "version: %v; keep the printed value, or remove it", err)
 	}
@@ -127,7 +128,7 @@ func (s *Server) changeConfiguration(ctx context.Context, command *logv1.Command
 	} else {
 		after = view
 	}
-	if mistyped, _ := fsm.CheckPartitionLists(after, change.Configuration); mistyped != nil {
+	if mistyped, _ := clusterconfig.CheckPartitionLists(after, change.Configuration); mistyped != nil {
 		return nil, rpc.FromDetail(mistyped)
 	}
 	if !dryRun {
@@ -184,7 +185,7 @@ func (s *Server) explainConflict(ctx context.Context, refusal *apiv1.ErrorDetail
 		return refusal
 	}
 	explained := proto.CloneOf(refusal)
-	explained.Sentence += ". Changes since: " + strings.Join(fsm.DescribeChanges(fsm.ConfigurationHistory(view), since), "; ")
+	explained.Sentence += ". Changes since: " + strings.Join(clusterconfig.DescribeChanges(clusterconfig.ConfigurationHistory(view), since), "; ")
 	return explained
 }
 
@@ -198,7 +199,7 @@ func configurationWarnings(before, after *fsm.View) []*apiv1.ErrorDetail {
 	}
 	settings := after.Configuration().GetSettings()
 	for _, p := range after.Configuration().GetPartitions() {
-		_, messages := fsm.CheckPartitionLists(after, &apiv1.Configuration{Partitions: []*apiv1.Partition{p}, Settings: settings})
+		_, messages := clusterconfig.CheckPartitionLists(after, &apiv1.Configuration{Partitions: []*apiv1.Partition{p}, Settings: settings})
 		for _, message := range messages {
 			warn("partition "+p.Name, message)
 		}
@@ -215,10 +216,10 @@ func configurationWarnings(before, after *fsm.View) []*apiv1.ErrorDetail {
 		}
 	}
 	wasUnenforced := map[string]bool{}
-	for _, warning := range fsm.CheckUnenforcedLimitsOf(before) {
+	for _, warning := range clusterconfig.CheckUnenforcedLimitsOf(before) {
 		wasUnenforced[warning.Subject] = true
 	}
-	for _, warning := range fsm.CheckUnenforcedLimitsOf(after) {
+	for _, warning := range clusterconfig.CheckUnenforcedLimitsOf(after) {
 		if !wasUnenforced[warning.Subject] {
 			warn(warning.Subject, warning.Sentence)
 		}

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -74,7 +75,7 @@ func (s *Server) addressesToGreet(view *fsm.View) []string {
 		}
 	}
 	if s.replica.Leader().IsSelf {
-		for _, former := range fsm.LastRestore(view).GetFormerMembers() {
+		for _, former := range records.LastRestore(view).GetFormerMembers() {
 			addresses = append(addresses, former.ApiAddress)
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/ops/pki/enroll"
@@ -315,7 +316,7 @@ func TestAJoinWhoseAnswerWasLostCanBeRepeated(t *testing.T) {
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
 		defer cancel()
-		for changed := s.members[0].Changed(); fsm.HostRecord(s.members[0].View(), "n1") == nil; changed = s.members[0].Changed() {
+		for changed := s.members[0].Changed(); access.HostRecord(s.members[0].View(), "n1") == nil; changed = s.members[0].Changed() {
 			select {
 			case <-changed:
 			case <-ctx.Done():
@@ -528,7 +529,7 @@ func TestARestoredControllerRegistersItsNewKeys(t *testing.T) {
 	wantReason(t, "the first agent", s.listNodes(s.asHost(agents[0])), rpc.ReasonHostRemoved)
 	_, _, err := enroll.CreateToken(t.Context(), s.asUserOn(agents[1], 0, "root"), enroll.TokenOptions{Role: enroll.Node})
 	wantReason(t, "root on the restored host", err, "")
-	if !fsm.RequiresTrust(s.members[0].View()) {
+	if !access.RequiresTrust(s.members[0].View()) {
 		t.Error("trust is not required")
 	}
 }

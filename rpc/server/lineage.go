@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/muster/peer/v1/peerv1connect"
@@ -26,7 +27,7 @@ type lineageHolder struct{ *Server }
 // Lineage names the last restore that this controller knows of, also if that has replaced it: so the news reaches its peers.
 func (s lineageHolder) Lineage() rpc.Lineage {
 	view := s.replica.View()
-	return rpc.Lineage{Incarnation: max(fsm.LastRestore(view).GetIncarnation(), s.supersededBy.Load()), ClusterID: view.ClusterID()}
+	return rpc.Lineage{Incarnation: max(records.LastRestore(view).GetIncarnation(), s.supersededBy.Load()), ClusterID: view.ClusterID()}
 }
 
 // ObserveLineage quarantines this controller if another one knows of a restore that has replaced it.
@@ -67,7 +68,7 @@ func (s *Server) checkLineage(next connect.ServerFunc) connect.ServerFunc {
 				return err
 			}
 		} else if isReplacedCaller(view, spec.Procedure, theirs, present) {
-			return refuseReplaced(caller.Name, fsm.LastRestore(view))
+			return refuseReplaced(caller.Name, records.LastRestore(view))
 		}
 		return next(ctx, spec, stream)
 	}
@@ -76,7 +77,7 @@ func (s *Server) checkLineage(next connect.ServerFunc) connect.ServerFunc {
 // isReplacedCaller reports whether a controller calls with a state from before the last restore. Controllers that are too old to
 // send the header cannot be members of a restored cluster; commands that use a controller's certificate send none either.
 func isReplacedCaller(view *fsm.View, procedure string, theirs rpc.Lineage, present bool) bool {
-	restore := fsm.LastRestore(view)
+	restore := records.LastRestore(view)
 	switch {
 	case restore == nil || procedure == peerv1connect.PeerServiceStatusProcedure:
 		return false
@@ -94,7 +95,7 @@ func refuseReplaced(name string, restore *logv1.Restore) error {
 
 // refuseFormerMember keeps a replaced controller out of the Raft configuration.
 func refuseFormerMember(view *fsm.View, id string) error {
-	restore := fsm.LastRestore(view)
+	restore := records.LastRestore(view)
 	if i := slices.IndexFunc(restore.GetFormerMembers(), func(m *apiv1.Member) bool { return m.Id == id }); i >= 0 {
 		return refuseReplaced(restore.FormerMembers[i].Name, restore)
 	}

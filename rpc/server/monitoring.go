@@ -6,7 +6,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/internal/grpcstandard"
@@ -64,7 +64,7 @@ func (s *Server) ObserveCalls(observer rpc.CallObserver) { s.guard.Observer = ob
 // HandlerWithMetrics is Handler, and /metrics for authenticated callers. A quarantined controller answers that route too.
 func (s *Server) HandlerWithMetrics(scraper Scraper) http.Handler {
 	serveMetrics := s.guard.RequireCredential(func(w http.ResponseWriter, request *http.Request, caller *apiv1.Principal) {
-		scraper.ServeScrape(w, request, fsm.SeesAllJobs(s.replica.View(), caller))
+		scraper.ServeScrape(w, request, access.SeesAllJobs(s.replica.View(), caller))
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		if request.URL.Path == identity.MetricsPath && request.Method == http.MethodGet {

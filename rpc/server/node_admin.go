@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -40,7 +41,7 @@ func (s nodeAdminService) RemoveNodes(ctx context.Context, request *apiv1.Remove
 func (s nodeAdminService) RebootNodes(ctx context.Context, request *apiv1.RebootNodesRequest) (*apiv1.RebootNodesResponse, error) {
 	view := s.core.Replica.View()
 	mayBeOwn := len(request.Names) == 1 && !request.All && view.Level() >= level.Repairs
-	if untrusted := fsm.CheckOperatorHost(view, rpc.PrincipalOf(ctx)); untrusted != nil && !mayBeOwn {
+	if untrusted := access.CheckOperatorHost(view, rpc.PrincipalOf(ctx)); untrusted != nil && !mayBeOwn {
 		return nil, rpc.FromDetail(untrusted)
 	}
 	inner := intake.WithoutRequestID(request)

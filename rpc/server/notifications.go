@@ -7,8 +7,8 @@ import (
 	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/notify"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -23,7 +23,7 @@ type webhookService struct{ *Server }
 
 // AddWebhook adds a webhook or replaces its settings.
 func (s webhookService) AddWebhook(ctx context.Context, request *apiv1.AddWebhookRequest) (*apiv1.AddWebhookResponse, error) {
-	if refusal := fsm.CheckWebhook(request.Webhook); refusal != nil {
+	if refusal := notify.CheckWebhook(request.Webhook, level.Max); refusal != nil {
 		return nil, rpc.FromDetail(refusal)
 	}
 	if _, err := openEndpoint(request.Webhook); err != nil {
@@ -76,7 +76,7 @@ func (s webhookService) ListWebhooks(ctx context.Context, request *apiv1.ListWeb
 	}
 	response := &apiv1.ListWebhooksResponse{Info: s.core.ReadInfo(view)}
 	for record := range view.Webhooks() {
-		if !fsm.MayManageWebhook(view, rpc.PrincipalOf(ctx), record) {
+		if !notify.MayManageWebhook(view, rpc.PrincipalOf(ctx), record) {
 			continue
 		}
 		settings := proto.CloneOf(record.Webhook)
@@ -93,10 +93,10 @@ func (s webhookService) TestWebhook(ctx context.Context, request *apiv1.TestWebh
 		return nil, err
 	}
 	record, caller := view.Webhook(request.Name), rpc.PrincipalOf(ctx)
-	if record == nil || !fsm.MayManageWebhook(view, caller, record) {
-		return nil, rpc.FromDetail(fsm.UnknownWebhook(request.Name))
+	if record == nil || !notify.MayManageWebhook(view, caller, record) {
+		return nil, rpc.FromDetail(notify.UnknownWebhook(request.Name))
 	}
-	if refusal := fsm.CheckWebhookURL(view, caller, record.Webhook.Url); refusal != nil {
+	if refusal := notify.CheckWebhookURL(view, caller, record.Webhook.Url); refusal != nil {
 		return nil, rpc.FromDetail(refusal)
 	}
 	endpoint, err := openEndpoint(record.Webhook)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -112,7 +113,7 @@ func (s peerService) AskPlan(ctx context.Context, request *peerv1.AskPlanRequest
 // the caller, because a view that lags would hide the caller's own new jobs too.
 func (s *Server) planView(ctx context.Context) (*fsm.View, error) {
 	view, err := s.core.RecentView(ctx)
-	if err != nil || fsm.SeesAllJobs(view, rpc.PrincipalOf(ctx)) {
+	if err != nil || access.SeesAllJobs(view, rpc.PrincipalOf(ctx)) {
 		return view, err
 	}
 	return s.core.View(ctx, nil)

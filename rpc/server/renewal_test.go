@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-hpc/muster/fsm"
+	fsmidentity "github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -84,7 +84,7 @@ func TestOnlyADueCertificateIsRenewedAtEveryLevel(t *testing.T) {
 		if answer, err := i.syncAs("n1", fresh); err != nil || len(answer.CertificatePem)+len(answer.CaPem) > 0 {
 			t.Errorf("level %d, a fresh certificate: %v, %v", featureLevel, answer, err)
 		}
-		if recorded := fsm.ReportedCertificate(i.members[0].View(), "n1", false) != nil; recorded != (featureLevel >= level.Certificates) {
+		if recorded := fsmidentity.ReportedCertificate(i.members[0].View(), "n1", false) != nil; recorded != (featureLevel >= level.Certificates) {
 			t.Errorf("level %d: recorded is %v", featureLevel, recorded)
 		}
 		due, _ := i.certify(i.ca, "n1", -time.Second)

@@ -11,8 +11,11 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/preempt"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
@@ -52,7 +55,7 @@ func (s reservationService) ListReservations(ctx context.Context, request *apiv1
 			response.Reservations = append(response.Reservations, e.GetReservation())
 		}
 	}
-	for _, shortage := range fsm.ReservationShortages(view, clustertime.Now().Unix()) {
+	for _, shortage := range reservations.Shortages(view, clustertime.Now().Unix()) {
 		if len(request.Names) == 0 || slices.Contains(request.Names, shortage.Reservation.Name) {
 			response.Shortages = append(response.Shortages, shortage.Describe(view))
 		}
@@ -61,7 +64,7 @@ func (s reservationService) ListReservations(ctx context.Context, request *apiv1
 	if request.UsageStartTime != nil {
 		now := clustertime.Now().Unix()
 		period := reserve.Span{Begin: request.UsageStartTime.Seconds, End: cmp.Or(request.UsageEndTime.GetSeconds(), reserve.Ever)}
-		response.Usage = fsm.ReservationUsage(view, period, now)
+		response.Usage = reservations.Usage(view, period, now)
 	}
 	slices.SortStableFunc(response.Reservations, func(a, b *apiv1.Reservation) int {
 		return cmp.Or(cmp.Compare(a.StartTime.GetSeconds(), b.StartTime.GetSeconds()), cmp.Compare(a.Name, b.Name))
@@ -98,7 +101,7 @@ func (s reservationService) ChangeReservation(ctx context.Context, request *apiv
 	name := asked.GetName() + request.GetRemove() + request.GetSkip()
 	var warnings []string
 	var refusal *apiv1.ErrorDetail
-	isOperator := fsm.IsOperator(before, rpc.PrincipalOf(ctx))
+	isOperator := access.IsOperator(before, rpc.PrincipalOf(ctx))
 	if asked != nil && isOperator { // The refusals name other users' jobs. Apply refuses everybody else, and audits that.
 		change.Nodes, warnings, refusal = reviewReservation(before, asked)
 	}
@@ -108,7 +111,7 @@ func (s reservationService) ChangeReservation(ctx context.Context, request *apiv
 	case request.ValidateOnly && !isOperator:
 		return nil, rpc.Refuse(connect.CodePermissionDenied, "PERMISSION_DENIED", "reservation "+name, "only operators can validate a reservation")
 	case request.ValidateOnly:
-		after, impossible := fsm.PreviewReservation(before, request, change.Nodes)
+		after, impossible := reservations.Preview(before, request, change.Nodes)
 		if refusal = cmp.Or(refusal, impossible); refusal != nil {
 			return nil, rpc.FromDetail(refusal)
 		}
@@ -141,12 +144,12 @@ func overrun(ctx context.Context, view *fsm.View, r *apiv1.Reservation) []string
 	if r == nil {
 		return nil
 	}
-	there := fsm.StillThere(view, r)
+	there := reservations.StillThere(view, r)
 	if len(there) == 0 {
 		return nil
 	}
 	named := nameJobs(ctx, view, there)
-	if r.Maintenance && slices.ContainsFunc(there, func(a *apiv1.Attempt) bool { return !fsm.LeavesRunning(view, r, a) }) {
+	if r.Maintenance && slices.ContainsFunc(there, func(a *apiv1.Attempt) bool { return !reservations.LeavesRunning(view, r, a) }) {
 		return []string{fmt.Sprintf("%d jobs may still be running on its nodes when it starts; they are notified in time to save, then requeued, "+
 			"or terminated if they cannot be requeued: %s", len(there), named)}
 	}
@@ -172,11 +175,11 @@ func nameJobs(ctx context.Context, view *fsm.View, attempts []*apiv1.Attempt) st
 
 // reviewReservation chooses a reservation's nodes, and checks the names in its lists.
 func reviewReservation(view *fsm.View, r *apiv1.Reservation) (nodes []uint32, warnings []string, refusal *apiv1.ErrorDetail) {
-	nodes, refusal = fsm.ChooseNodes(view, r)
+	nodes, refusal = reservations.ChooseNodes(view, r)
 	if isChosen := nodes != nil || refusal != nil; isChosen && keepsItsNodes(view, r) {
 		nodes, refusal = reservationOf(view, r.Name).Nodes, nil
 	}
-	mistyped, warnings := fsm.CheckReservationLists(view, r)
+	mistyped, warnings := clusterconfig.CheckReservationLists(view, r)
 	if r.Preempt && !preempt.Of(view, &reserve.Book{}).Any() {
 		warnings = append(warnings, "PREEMPT has no effect until the cluster, a partition or a QOS has a preempt_mode")
 	}
@@ -187,11 +190,11 @@ func reviewReservation(view *fsm.View, r *apiv1.Reservation) (nodes []uint32, wa
 // extension does not depend on free nodes.
 func keepsItsNodes(view *fsm.View, r *apiv1.Reservation) bool {
 	old := reservationOf(view, r.Name)
-	if old == nil || !fsm.ReplacesNodes(r) || r.ReplaceAllocated {
+	if old == nil || !reservations.ReplacesNodes(r) || r.ReplaceAllocated {
 		return false
 	}
 	update := &apiv1.ChangeReservationRequest{Change: &apiv1.ChangeReservationRequest_Update{Update: r}}
-	return fsm.CheckReservation(view, update, old.Nodes) == nil
+	return reservations.Check(view, update, old.Nodes) == nil
 }
 
 // outlasting warns of a reservation's own jobs whose time limits reach beyond its new end. view is from before the change, and r may

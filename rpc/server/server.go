@@ -11,7 +11,7 @@ import (
 	"connectrpc.com/connect/v2"
 	"connectrpc.com/connect/v2/connecthttp"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
@@ -100,7 +100,7 @@ func New(config Config) *Server {
 		Verifier:   config.Verifier,
 		External:   s.identity.ExternalTokens(),
 		Settings:   func() *apiv1.Settings { return s.replica.View().Settings() },
-		Operator:   func(p *apiv1.Principal) bool { return fsm.IsOperator(s.replica.View(), p) },
+		Operator:   func(p *apiv1.Principal) bool { return access.IsOperator(s.replica.View(), p) },
 		Hosts:      s.identity,
 		IsStopping: s.isPoolNodeStopping,
 		Refuse:     s.core.RefuseIfQuarantined,

@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -101,7 +102,7 @@ func (s *Server) gatherCalls(ctx context.Context, view *fsm.View, members []*api
 	}
 	group.Wait()
 	sum := callcount.Sum(all...)
-	if caller := rpc.PrincipalOf(ctx); !fsm.SeesAllJobs(view, caller) {
+	if caller := rpc.PrincipalOf(ctx); !access.SeesAllJobs(view, caller) {
 		sum.Users = slices.DeleteFunc(sum.Users, func(user *apiv1.CallCount) bool { return user.Id != caller.Uid })
 	}
 	return sum

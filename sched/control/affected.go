@@ -7,7 +7,9 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/admission"
 	"github.com/muster-hpc/muster/fsm/preempt"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -93,7 +95,7 @@ func (p preemptor) String() string {
 }
 
 func newJobJudge(v *fsm.View) *jobJudge {
-	j := &jobJudge{v: v, rules: preempt.Of(v, fsm.BookOf(v)), preemptors: map[string][]preemptor{}, expectsNodes: v.NodeCount() > 0}
+	j := &jobJudge{v: v, rules: preempt.Of(v, reservations.BookOf(v)), preemptors: map[string][]preemptor{}, expectsNodes: v.NodeCount() > 0}
 	qosNames := []string{""}
 	for e := range v.Entries(state.EntryQos) {
 		if len(e.GetQos().Preempts) > 0 {
@@ -119,7 +121,7 @@ func newJobJudge(v *fsm.View) *jobJudge {
 
 // startBlocker says why a pending job cannot start in a partition; empty if it can.
 func (j *jobJudge) startBlocker(job *apiv1.Job, partition string) string {
-	if why := fsm.StartBlocker(j.v, job, partition); why != "" {
+	if why := admission.StartBlocker(j.v, job, partition); why != "" {
 		return why
 	}
 	if j.v.Partition(partition).Down {
@@ -145,7 +147,7 @@ func comparePending(old, updated *jobJudge, job *apiv1.Job) (apiv1.JobEffect, st
 		why := updated.startBlocker(job, partition)
 		if why == "" {
 			canStart = true
-			if refusal := fsm.AdmissionBlocker(updated.v, job, partition); refusal != "" && fsm.AdmissionBlocker(old.v, job, partition) == "" {
+			if refusal := admission.AdmissionBlocker(updated.v, job, partition); refusal != "" && admission.AdmissionBlocker(old.v, job, partition) == "" {
 				unadmitted = refusal
 			}
 			continue
@@ -175,7 +177,7 @@ func (j *jobJudge) violations(job *apiv1.Job, attempt *apiv1.Attempt) []string {
 			outside = fmt.Sprintf("some of the nodes are not in partition %s", partition)
 		}
 	}
-	return []string{fsm.StartBlocker(j.v, job, partition), outside, fsm.AdmissionBlocker(j.v, job, partition), fsm.OverLimit(j.v, job)}
+	return []string{admission.StartBlocker(j.v, job, partition), outside, admission.AdmissionBlocker(j.v, job, partition), admission.OverLimit(j.v, job)}
 }
 
 // newCause returns the first violation that is new.

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/host/wake"
@@ -295,7 +296,7 @@ func (g *launchBarrier) followState(v *fsm.View) {
 			}
 		}
 	}
-	if fsm.CompareRevisions(g.at, v.Revision()) != 0 {
+	if records.CompareRevisions(g.at, v.Revision()) != 0 {
 		clear(g.taken)
 	}
 	g.at = v.Revision()

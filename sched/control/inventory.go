@@ -11,7 +11,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/pools"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -95,7 +97,7 @@ func (f *findings) describeGaps() string {
 		case !reported:
 			silent = append(silent, n.Spec.Name)
 		case !isKnown && report.KnownSinceFirstJoin:
-		case report.KnownSince == nil || fsm.CompareRevisions(report.KnownSince, f.restore.StateRevision) > 0:
+		case report.KnownSince == nil || records.CompareRevisions(report.KnownSince, f.restore.StateRevision) > 0:
 			forgetful = append(forgetful, n.Spec.Name)
 		}
 	}
@@ -121,7 +123,7 @@ func (f *findings) describeGaps() string {
 // removedNodes returns the hosts that an operator has removed since the restore, and that may have been nodes.
 func (f *findings) removedNodes() []string {
 	var names []string
-	for host := range fsm.Hosts(f.view) {
+	for host := range identity.Hosts(f.view) {
 		if host.RemoveTime.AsTime().After(f.restore.Time.AsTime()) && host.Role != apiv1.HostRole_HOST_ROLE_LOGIN {
 			names = append(names, host.Name)
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -110,7 +111,7 @@ func beginManualLoops(r *leaderTerm) (loops []manualLoop) {
 // Tend takes a step of each control loop that is due, other than those of Plan, Start and Watch. It includes Charge, Expire and
 // TendPools. A leader does this every second. An owner that calls it less often gets the decisions that much later.
 func (m *Manual) Tend(v *fsm.View, at time.Time) (commands []*logv1.Command) {
-	if !v.Bootstrapped() || fsm.OpenRestore(v) != nil {
+	if !v.Bootstrapped() || records.OpenRestore(v) != nil {
 		return nil
 	}
 	for i := range m.loops {

@@ -11,7 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/pools"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -122,7 +122,7 @@ func (r *tendedRig) boot(n *apiv1.Node) {
 	token := sha256.Sum256([]byte(machine))
 	issue := &logv1.IssuePower{Requests: []uint64{n.Power.Request}, State: pools.Starting, TokenSha256: [][]byte{token[:]}}
 	r.changePower(&logv1.ChangePower{Nodes: []uint32{n.Number}, Step: &logv1.ChangePower_Issue{Issue: issue}})
-	host := &apiv1.Host{Name: n.Spec.Name, Role: apiv1.HostRole_HOST_ROLE_NODE, AgentKey: hashOf(machine), TokenId: fsm.JoinTokenID(token)}
+	host := &apiv1.Host{Name: n.Spec.Name, Role: apiv1.HostRole_HOST_ROLE_NODE, AgentKey: hashOf(machine), TokenId: identity.JoinTokenID(token)}
 	r.must(&logv1.Command{Op: &logv1.Command_RegisterHost{RegisterHost: &logv1.RegisterHost{Host: host}}})
 	a, err := r.join(n.Spec.Name, machine, machine)
 	if err != nil {

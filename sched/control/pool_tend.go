@@ -9,6 +9,8 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/pools"
+	"github.com/muster-hpc/muster/fsm/records"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/host/wake"
@@ -63,10 +65,10 @@ func (r *leaderTerm) demand() demand {
 func (r *leaderTerm) checkPools(v *fsm.View, jobs demand, at time.Time) *poolChanges {
 	changes := &poolChanges{}
 	all := pools.All(v)
-	if len(all) == 0 || fsm.OpenRestore(v) != nil {
+	if len(all) == 0 || records.OpenRestore(v) != nil {
 		return changes
 	}
-	book := fsm.BookOf(v)
+	book := reservations.BookOf(v)
 	// A new leader needs a lease to find out whether there is a mass outage.
 	outageKnownAt := clustertime.FromLocal(r.began).Add(liveness.TimingOf(v).Lease)
 	for _, pool := range all {

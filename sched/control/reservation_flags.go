@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -23,7 +24,7 @@ func (u *upkeep) followFlags(v *fsm.View, at time.Time) (commands []*logv1.Comma
 	unused, mustFloat := map[string]time.Time{}, false
 	for e := range v.Entries(state.EntryReservation) {
 		r := e.GetReservation()
-		mustFloat = mustFloat || fsm.MustFloat(r, at.Unix())
+		mustFloat = mustFloat || reservations.MustFloat(r, at.Unix())
 		if isActiveAt(r, at) && r.PurgeAfterS > 0 && !hasJobs(v, r.Name) {
 			if unused[r.Name] = u.unused[r.Name]; unused[r.Name].IsZero() {
 				unused[r.Name] = at
@@ -62,7 +63,7 @@ func hasJobs(v *fsm.View, name string) bool {
 		}
 	}
 	for job := range v.ScanActiveJobs(0) {
-		if job.Spec.Reservation != "" && slices.Contains(fsm.WantedReservations(job.Spec), name) {
+		if job.Spec.Reservation != "" && slices.Contains(reservations.WantedReservations(job.Spec), name) {
 			return true
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/state"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -30,7 +31,7 @@ func beginRefill() step {
 			}
 			// The choice reads all nodes, and a change makes the planner read all jobs, so the next round has to wait.
 			notUntil = at.Add(reserveEvery)
-			nodes, _ := fsm.ChooseNodes(v, e.GetReservation()) // Without replacements it keeps what it has.
+			nodes, _ := reservations.ChooseNodes(v, e.GetReservation()) // Without replacements it keeps what it has.
 			if len(nodes) > 0 && !slices.Equal(nodes, e.GetReservation().Nodes) {
 				commands = append(commands, givingNodes(e, nodes))
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/preempt"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -21,14 +22,14 @@ func (u *upkeep) replace(v *fsm.View, at time.Time) (commands []*logv1.Command) 
 	failedSince := map[uint32]time.Time{}
 	hasLasted := func(node uint32) bool {
 		n := v.Node(node)
-		isOnlySilent := fsm.IsInService(n) && n.Suspect // Its jobs may still run, as they do in a large outage of the network.
+		isOnlySilent := reservations.IsInService(n) && n.Suspect // Its jobs may still run, as they do in a large outage of the network.
 		return !isOnlySilent && at.Sub(failedSince[node]) >= replaceNodeAfter
 	}
 	victims := map[uint32]bool{}
 	var lacking []string
-	for _, s := range fsm.ReservationShortages(v, at.Unix()) {
+	for _, s := range reservations.Shortages(v, at.Unix()) {
 		r := s.Reservation
-		if !fsm.ReplacesNodes(r) {
+		if !reservations.ReplacesNodes(r) {
 			continue
 		}
 		for _, node := range s.Failed {
@@ -111,7 +112,7 @@ func (u *upkeep) chooseAnew(v *fsm.View, r *apiv1.Reservation, at time.Time) []u
 			return nil
 		}
 	}
-	nodes, _ := fsm.ChooseNodes(v, r) // The alarm says what is lacking.
+	nodes, _ := reservations.ChooseNodes(v, r) // The alarm says what is lacking.
 	if r.OneBlock && slices.ContainsFunc(nodes, func(node uint32) bool { return slices.Contains(r.Nodes, node) }) {
 		return nil // The block's free nodes were found unsuitable.
 	}
@@ -121,7 +122,7 @@ func (u *upkeep) chooseAnew(v *fsm.View, r *apiv1.Reservation, at time.Time) []u
 // preemptingFor is the notice for a job whose node a reservation needs. It names no preempting job, which tells it from other preemptions.
 func preemptingFor(v *fsm.View, r *apiv1.Reservation, a *apiv1.Attempt) *logv1.Command {
 	return &logv1.Command{Op: &logv1.Command_NoticeAttempt{NoticeAttempt: &logv1.NoticeAttempt{
-		JobId: a.JobId, Fence: a.Fence, Cause: apiv1.NoticeCause_NOTICE_CAUSE_PREEMPTION, LeadS: preempt.Of(v, fsm.BookOf(v)).Yield(a).GraceS,
+		JobId: a.JobId, Fence: a.Fence, Cause: apiv1.NoticeCause_NOTICE_CAUSE_PREEMPTION, LeadS: preempt.Of(v, reservations.BookOf(v)).Yield(a).GraceS,
 		Sentence: fmt.Sprintf("job %d is preempted because reservation %s needs a replacement for a failed node", a.JobId, r.Name),
 	}}}
 }

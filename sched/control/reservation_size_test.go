@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -83,7 +84,7 @@ func (s reservedSite) expect(after time.Duration, want string) {
 	time.Sleep(after)
 	v := s.log.View()
 	got := v.Entry("reservation/run").GetReservation().GetNodeList()
-	for _, shortage := range fsm.ReservationShortages(v, time.Now().Unix()) {
+	for _, shortage := range reservations.Shortages(v, time.Now().Unix()) {
 		if d := shortage.Describe(v); d.Name == "run" {
 			got += strings.TrimSuffix(fmt.Sprintf(" lacks %s claims %s", d.FailedNodeList, d.ClaimedNodeList), " claims ")
 		}

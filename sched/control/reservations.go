@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -59,12 +60,12 @@ func (u *upkeep) forewarn(v *fsm.View, at time.Time) []*logv1.Command {
 			continue
 		}
 		begin := r.StartTime.AsTime()
-		for _, a := range fsm.StillThere(v, r) {
-			if fsm.LeavesRunning(v, r, a) {
+		for _, a := range reservations.StillThere(v, r) {
+			if reservations.LeavesRunning(v, r, a) {
 				continue
 			}
 			if !r.Maintenance {
-				if what = "reservation"; a.Suspension == nil || !fsm.Trespasses(v, a, r) {
+				if what = "reservation"; a.Suspension == nil || !reservations.Trespasses(v, a, r) {
 					continue
 				}
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/shape"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -94,7 +95,7 @@ func (r *resizer) beginPass(v *fsm.View, m *mirror.Mirror, at time.Time) {
 
 func (r *resizer) backsOff(j *runningJob) bool {
 	last := r.proposed[j.job.Id]
-	return fsm.CompareRevisions(last.revision, j.attempt.Revision) == 0 && j.at.Before(last.retryAt)
+	return records.CompareRevisions(last.revision, j.attempt.Revision) == 0 && j.at.Before(last.retryAt)
 }
 
 // commands returns at most one command for each job of the pass, and their jobs.
@@ -115,7 +116,7 @@ func (r *resizer) commands(d *sched.Decisions) (commands []*logv1.Command, jobs 
 
 func (r *resizer) noteProposal(j *runningJob) {
 	tries := 1
-	if last := r.proposed[j.job.Id]; fsm.CompareRevisions(last.revision, j.attempt.Revision) == 0 {
+	if last := r.proposed[j.job.Id]; records.CompareRevisions(last.revision, j.attempt.Revision) == 0 {
 		tries += last.tries
 	}
 	if r.proposed == nil {

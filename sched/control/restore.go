@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -77,7 +78,7 @@ func (c *Control) ReportInventory(_ context.Context, request *peerv1.ReportInven
 		return err
 	}
 	v := c.cfg.Replica.View()
-	restore, inventory := fsm.LastRestore(v), request.GetInventory()
+	restore, inventory := records.LastRestore(v), request.GetInventory()
 	if restore == nil || restore.Incarnation != inventory.GetIncarnation() || v.Node(request.Node) == nil {
 		return nil
 	}
@@ -106,7 +107,7 @@ type refusedAdoption struct {
 
 // followRestore is the control loop of a restored cluster.
 func (r *leaderTerm) followRestore(ctx context.Context) error {
-	if fsm.LastRestore(r.cfg.Replica.View()) == nil {
+	if records.LastRestore(r.cfg.Replica.View()) == nil {
 		return nil
 	}
 	r.settleRestore(ctx)
@@ -128,12 +129,12 @@ func (r *leaderTerm) settleRestore(ctx context.Context) {
 	defer r.alarm("restore", "")
 	for {
 		v := r.cfg.Replica.View()
-		restore := fsm.OpenRestore(v)
+		restore := records.OpenRestore(v)
 		if restore == nil {
 			return
 		}
 		s.advance(ctx, &findings{view: v, restore: restore, reports: r.rollbackCheck.inventories.all()})
-		if fsm.OpenRestore(r.cfg.Replica.View()) != nil && !wake.Sleep(ctx, settlePoll) {
+		if records.OpenRestore(r.cfg.Replica.View()) != nil && !wake.Sleep(ctx, settlePoll) {
 			return
 		}
 	}
@@ -304,7 +305,7 @@ func (r *leaderTerm) afterRestore(loop func(context.Context) error) func(context
 
 // awaitSettled returns when no restore is open; false if ctx has ended first.
 func (r *leaderTerm) awaitSettled(ctx context.Context) bool {
-	for fsm.OpenRestore(r.cfg.Replica.View()) != nil {
+	for records.OpenRestore(r.cfg.Replica.View()) != nil {
 		if !wake.Sleep(ctx, settlePoll) {
 			return false
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/proto/adoption"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -60,7 +61,7 @@ func (r *leaderTerm) followLateNodes(ctx context.Context) {
 // adoptLateWork adopts the attempts of which all nodes have reported, and holds the waiting jobs of the others.
 func (s *settlement) adoptLateWork(ctx context.Context, v *fsm.View) {
 	nodes := fsm.NodesAwaitingAdoption(v)
-	f := &findings{view: v, restore: fsm.LastRestore(v), reports: s.rollbackCheck.inventories.ofNodes(nodes)}
+	f := &findings{view: v, restore: records.LastRestore(v), reports: s.rollbackCheck.inventories.ofNodes(nodes)}
 	holds := slices.DeleteFunc(f.startsToHold(), func(start *logv1.PastAttempt) bool {
 		isHeld := fsm.JobToHold(v, start).Status.RestoreHold == apiv1.RestoreHold_RESTORE_HOLD_STARTED
 		return isHeld || fsm.LateAdoptionObstacle(v, start) != ""

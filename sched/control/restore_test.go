@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
@@ -41,7 +42,7 @@ func (r *rig) reportInventory(node uint32, inventory *logv1.Inventory) {
 	}
 }
 
-func (r *rig) isSettled() bool { return fsm.OpenRestore(r.log.View()) == nil }
+func (r *rig) isSettled() bool { return records.OpenRestore(r.log.View()) == nil }
 
 var lostFence = &apiv1.Fence{Incarnation: 1, Attempt: 1, Placement: 1}
 

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -371,7 +372,7 @@ func (r *rig) join(name, boot, nonce string) (*agent, error) {
 			renew := time.NewTimer(3 * time.Second)
 			for held := true; held; {
 				changed := r.log.Changed()
-				if v := r.log.View(); fsm.CompareRevisions(v.NodeTouched(a.number), touched) != 0 || len(a.findings(v)) != silent {
+				if v := r.log.View(); records.CompareRevisions(v.NodeTouched(a.number), touched) != 0 || len(a.findings(v)) != silent {
 					break // A Sync that is held ends when something is new for the node, or it is asked about others.
 				}
 				select {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -188,7 +189,7 @@ func (r *leaderTerm) watchRollbacks(ctx context.Context) error {
 
 // planWhenConfirmed plans once the state is known to be the newest one, or a rollback or restore has been cleaned up.
 func (r *leaderTerm) planWhenConfirmed(ctx context.Context) error {
-	if r.isCold || fsm.OpenRestore(r.cfg.Replica.View()) != nil {
+	if r.isCold || records.OpenRestore(r.cfg.Replica.View()) != nil {
 		r.awaitNodes(ctx, r.began.Add(liveness.TimingOf(r.cfg.Replica.View()).Lease), func(up, heard, _ int) bool { return up == 0 || 2*heard > up })
 	}
 	if ctx.Err() != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -54,7 +55,7 @@ func (r *leaderTerm) beginRuns() step {
 // followState reads the whole queue only once, because it may have a million jobs.
 func (w *runWatch) followState(v *fsm.View) {
 	if changed := v.EntriesChanged(state.EntryReservation); w.book == nil || changed != w.bookAt {
-		w.book, w.bookAt = fsm.BookOf(v), changed
+		w.book, w.bookAt = reservations.BookOf(v), changed
 	}
 	follow := func(job *apiv1.Job) {
 		if fsm.InterruptedAttempt(v, job) != nil && w.interrupted[job.Id].IsZero() {
@@ -168,7 +169,7 @@ func waitsForCalendar(v *fsm.View, job *apiv1.Job, start, at time.Time) bool {
 			return true
 		}
 		then, exists := reserve.At(r, start.Unix())
-		if exists && slices.Contains(fsm.WantedReservations(job.Spec), r.Name) && isStart(then.Begin) {
+		if exists && slices.Contains(reservations.WantedReservations(job.Spec), r.Name) && isStart(then.Begin) {
 			return true
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/shape"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -79,7 +80,7 @@ func (r *rig) reserveForAlice(x *apiv1.Reservation, after time.Duration) {
 		x.Name = "a"
 	}
 	x.Users, x.StartTime, x.EndTime = []string{"alice"}, stamp(time.Now().Add(after)), stamp(time.Now().Add(24*time.Hour))
-	nodes, refusal := fsm.ChooseNodes(r.log.View(), x)
+	nodes, refusal := reservations.ChooseNodes(r.log.View(), x)
 	if refusal != nil {
 		r.t.Fatal(refusal)
 	}
@@ -165,7 +166,7 @@ func TestReservedGPUsMoveFromAFailedNode(t *testing.T) {
 		r.reserveForAlice(&apiv1.Reservation{Gpus: 12}, 0)
 		drain := &apiv1.UpdateNodesRequest{Names: []string{"n1"}, Change: &apiv1.UpdateNodesRequest_Drain{Drain: true}, Reason: "a fan"}
 		r.must(&logv1.Command{Op: &logv1.Command_UpdateNodes{UpdateNodes: &logv1.UpdateNodes{Request: drain}}})
-		r.eventually(5*time.Minute, "replaced", func() bool { return fsm.BookOf(r.log.View()).Named("a").NodeList == "n[2-3]" })
+		r.eventually(5*time.Minute, "replaced", func() bool { return reservations.BookOf(r.log.View()).Named("a").NodeList == "n[2-3]" })
 		r.eventually(time.Second, "started", r.running(r.share("A ra N2 g6")))
 	})
 }
@@ -221,7 +222,7 @@ func TestReplicaGroupsTakeBackLentSpares(t *testing.T) {
 
 // findOverreach names a rule of sharing that the running jobs break, when reservation a has shares of nodes and b two licences.
 func findOverreach(v *fsm.View, areInForce bool) string {
-	a, licensesOutside := fsm.BookOf(v).Named("a"), uint32(0)
+	a, licensesOutside := reservations.BookOf(v).Named("a"), uint32(0)
 	for attempt := range v.LiveAttempts() {
 		for _, l := range v.Job(attempt.JobId).Spec.Resources.Licenses {
 			if attempt.Reservation != "b" {

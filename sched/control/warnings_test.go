@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched"
@@ -62,7 +63,7 @@ func announcingMaintenance(name, nodes string, after time.Duration) rigChange {
 
 func changingReservation(change func(*apiv1.Reservation)) rigChange {
 	return func(r *rig) {
-		x := proto.CloneOf(fsm.BookOf(r.log.View()).Named("a"))
+		x := proto.CloneOf(reservations.BookOf(r.log.View()).Named("a"))
 		change(x)
 		r.reserve(&apiv1.ChangeReservationRequest{Change: &apiv1.ChangeReservationRequest_Update{Update: x}})
 	}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/archive"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched/control"
@@ -234,8 +235,8 @@ func (w *world) archive() {
 	batch := &logv1.OpenBatch{}
 	for job := range w.view.ScanEndedJobs(0) {
 		age := w.now().Sub(job.Status.EndTime.AsTime())
-		isDue := age > retention || (age > fsm.ArchiveDelay(w.view) && w.view.LedgerRecord(job.Id) == nil)
-		if isDue && fsm.MayLeaveState(w.view, job) && len(batch.JobIds) < fsm.MaxBatchJobs {
+		isDue := age > retention || (age > archive.ArchiveDelay(w.view) && w.view.LedgerRecord(job.Id) == nil)
+		if isDue && archive.MayLeaveState(w.view, job) && len(batch.JobIds) < archive.MaxBatchJobs {
 			batch.JobIds = append(batch.JobIds, job.Id)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -70,7 +71,7 @@ func (w *world) reserve(r *apiv1.Reservation, startsIn, lasts time.Duration) {
 	w.letTimePass()
 	w.commit()
 	r.StartTime, r.EndTime = timestamppb.New(w.now().Add(startsIn)), timestamppb.New(w.now().Add(startsIn+lasts))
-	nodes, refusal := fsm.ChooseNodes(w.view, r)
+	nodes, refusal := reservations.ChooseNodes(w.view, r)
 	if refusal != nil {
 		w.t.Fatalf("after %v: %v", w.elapsed, refusal)
 	}

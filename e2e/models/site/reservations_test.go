@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -49,7 +49,7 @@ func (w *world) changeReservation(request *apiv1.ChangeReservationRequest) bool 
 	w.commit(controller, &logv1.Command{Op: &logv1.Command_Tick{Tick: &logv1.Tick{}}}) // The state's time is never old at a real site.
 	if r := cmp.Or(request.GetCreate(), request.GetUpdate()); r != nil {
 		var refusal *apiv1.ErrorDetail
-		if change.Nodes, refusal = fsm.ChooseNodes(w.view, r); refusal != nil {
+		if change.Nodes, refusal = reservations.ChooseNodes(w.view, r); refusal != nil {
 			return false
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/node"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -81,7 +82,7 @@ func newFacts() facts {
 	}
 }
 
-func compareRevisions(a, b *apiv1.Revision) int { return fsm.CompareRevisions(a, b) }
+func compareRevisions(a, b *apiv1.Revision) int { return records.CompareRevisions(a, b) }
 
 // fail records the first violation; the simulation stops there.
 func (s *sim) fail(format string, args ...any) {

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -375,7 +375,7 @@ func (c *controller) joinHere(request *nodev1.JoinRequest, answer func(*nodev1.J
 
 // sync serves a Sync as rpc/server does.
 func (c *controller) sync(request *nodev1.SyncRequest, answer func(*nodev1.SyncResponse)) {
-	if fsm.CompareRevisions(c.view.Revision(), request.Seen) < 0 && !c.s.bugs.answerBelowSeen {
+	if records.CompareRevisions(c.view.Revision(), request.Seen) < 0 && !c.s.bugs.answerBelowSeen {
 		answer(nil) // UNAVAILABLE
 		return
 	}
@@ -456,7 +456,7 @@ func (c *controller) settle(number uint32) {
 }
 
 func (c *controller) news(request *nodev1.SyncRequest) bool {
-	return c.stranger(request) || request.Holds == nil || fsm.CompareRevisions(c.view.NodeTouched(request.Node), request.Holds) > 0
+	return c.stranger(request) || request.Holds == nil || records.CompareRevisions(c.view.NodeTouched(request.Node), request.Holds) > 0
 }
 
 func (c *controller) answer(x *session, acknowledged uint64) {

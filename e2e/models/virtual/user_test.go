@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -122,7 +123,7 @@ func (u *user) answered(r *request, result *logv1.Result) {
 func (u *user) lookUp(r *request, after *apiv1.Revision) {
 	s := u.s
 	for _, c := range s.controllers {
-		if !c.up || fsm.CompareRevisions(c.view.Revision(), after) < 0 {
+		if !c.up || records.CompareRevisions(c.view.Revision(), after) < 0 {
 			continue
 		}
 		s.trace("looks up", uint64(u.idx), uint64(r.job))

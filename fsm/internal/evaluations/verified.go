@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
-	"github.com/muster-hpc/muster/fsm/internal/ledger"
-	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/ledger"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/archive"
+	"github.com/muster-hpc/muster/fsm/outputs"
 	"github.com/muster-hpc/muster/ops/archive/store"
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -37,7 +39,7 @@ func NeedsOf(view *fsm.View, dependents []fsm.Dependent) Needs {
 	needs := Needs{view: view, named: map[uint32]*need{}, uids: map[uint32]bool{}}
 	for _, dependent := range dependents {
 		for _, c := range dependent.Conditions {
-			if !fsm.MayBeArchived(view, c.Job) {
+			if !archive.MayBeArchived(view, c.Job) {
 				continue
 			}
 			n := cmp.Or(needs.named[c.Job], &need{})
@@ -118,7 +120,7 @@ func (n Needs) condenseArray(array uint32, outcomes []*logv1.JobOutcome) ([]*log
 	withOutputs := 0
 	for _, e := range elements {
 		namedPart, _ := e.set.Split(named)
-		handsOn := asked.whole && e.OutputsBlob != "" && withOutputs <= fsm.MaxInputs // One more shows Apply that there are too many.
+		handsOn := asked.whole && e.OutputsBlob != "" && withOutputs <= outputs.MaxInputs // One more shows Apply that there are too many.
 		switch {
 		case handsOn || !namedPart.Empty() || n.named[e.JobId] != nil:
 			kept = append(kept, e.JobOutcome)

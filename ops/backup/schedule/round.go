@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/ops/backup"
 	"github.com/muster-hpc/muster/ops/backup/store"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -164,7 +165,7 @@ func (r *round) isCurrent(header backup.Header) bool {
 
 // lastCAChange returns when a rotation last made the new CA sign, or retired the old one; the zero time if none did.
 func lastCAChange(view *fsm.View) time.Time {
-	if rotation := fsm.Rotation(view); fsm.NewCASigns(rotation) {
+	if rotation := identity.Rotation(view); identity.NewCASigns(rotation) {
 		return rotation.PhaseTime.AsTime()
 	}
 	return time.Time{}

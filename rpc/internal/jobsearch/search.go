@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/archive/store"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -131,10 +132,10 @@ func suspensionOf(status *apiv1.JobStatus) *apiv1.Suspension {
 	return &apiv1.Suspension{Since: status.Suspension.Since, BeforeMs: status.Suspension.BeforeMs}
 }
 
-// visibilityOf tabulates fsm.MaySeeJobsOf for a user, so that the history store can apply it and callers can be compared. It
+// visibilityOf tabulates access.MaySeeJobsOf for a user, so that the history store can apply it and callers can be compared. It
 // returns nil if no job is hidden. The lists are sorted.
 func visibilityOf(view *fsm.View, caller *apiv1.Principal) *store.Visibility {
-	if fsm.SeesAllJobs(view, caller) {
+	if access.SeesAllJobs(view, caller) {
 		return nil
 	}
 	visible := &store.Visibility{UID: caller.Uid, OwnAccounts: slices.Clone(caller.Accounts)}
@@ -142,10 +143,10 @@ func visibilityOf(view *fsm.View, caller *apiv1.Principal) *store.Visibility {
 	anotherUID := caller.Uid + 1
 	for item := range view.Entries(state.EntryAccount) {
 		account := item.GetAccount().GetName()
-		if fsm.MaySeeJobsOf(view, caller, anotherUID, account) {
+		if access.MaySeeJobsOf(view, caller, anotherUID, account) {
 			visible.SharedAccounts = append(visible.SharedAccounts, account)
 		}
-		if isRestrictedToken && fsm.MaySeeJobsOf(view, caller, caller.Uid, account) {
+		if isRestrictedToken && access.MaySeeJobsOf(view, caller, caller.Uid, account) {
 			visible.OwnAccounts = append(visible.OwnAccounts, account)
 		}
 	}

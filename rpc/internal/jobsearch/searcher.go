@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/ops/archive/store"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
@@ -155,7 +156,7 @@ func (s *Searcher) findShared(demand freshness, key answerKey) (*generation, *qu
 }
 
 func (g *generation) covers(view *fsm.View) bool {
-	return fsm.CompareRevisions(g.index.view.Revision(), view.Revision()) >= 0
+	return records.CompareRevisions(g.index.view.Revision(), view.Revision()) >= 0
 }
 
 // rebuild indexes the newest view, which also serves every request that is waiting.

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/priority"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -65,7 +66,7 @@ func (d twin) matchesButForState(record *logv1.ArchivedJob) bool {
 	}
 	return !slices.Contains([]bool{
 		d.isSearched(job),
-		fsm.MaySeeJob(d.view, d.caller, job),
+		access.MaySeeJob(d.view, d.caller, job),
 		!f.Mine || job.Owner.Uid == d.caller.Uid,
 		f.Users == nil || slices.Contains(f.Users, job.Owner.User),
 		f.Accounts == nil || slices.Contains(f.Accounts, job.Spec.Account),
@@ -201,7 +202,7 @@ func (d twin) answer() *queryv1.SearchJobsResponse {
 	slices.SortFunc(rows, d.compare)
 	response := &queryv1.SearchJobsResponse{
 		TotalRows: uint32(len(rows)), States: countStates(matches), Unfinished: countStates(unfinished),
-		HistoryLimitedAt: d.limitedAt, Restricted: !fsm.SeesAllJobs(d.view, d.caller),
+		HistoryLimitedAt: d.limitedAt, Restricted: !access.SeesAllJobs(d.view, d.caller),
 	}
 	for _, reason := range reasons {
 		if count := countWhere(matches, func(s *apiv1.JobStatus) bool { return s.State == pending && s.Reason == reason }); count > 0 {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/fabric"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -99,7 +100,7 @@ func (l *layout) addPartition(view *fsm.View, name string) {
 func (l *layout) fits(view *fsm.View) bool {
 	return l.specsAt == view.NodeSpecsChanged() &&
 		len(l.members) == view.NodeCount() &&
-		fsm.CompareRevisions(l.configuredAt, view.ConfigurationRevision()) == 0
+		records.CompareRevisions(l.configuredAt, view.ConfigurationRevision()) == 0
 }
 
 func (l *layout) groupMembers(coarsen func(fabric.Place) fabric.Place) []group {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 	"github.com/muster-hpc/muster/proto/nodestatus"
@@ -50,7 +51,7 @@ type Cache struct {
 func (c *Cache) Get(now time.Time, atLeast *apiv1.Revision, source Source) *Snapshot {
 	c.mu.Lock()
 	latest := c.latest
-	isUsable := latest != nil && now.Before(c.expires) && fsm.CompareRevisions(latest.info.GetRevision(), atLeast) >= 0
+	isUsable := latest != nil && now.Before(c.expires) && records.CompareRevisions(latest.info.GetRevision(), atLeast) >= 0
 	if !isUsable {
 		// Other callers keep the previous snapshot while this one builds the next, so none waits for the leader's answer.
 		c.expires = now.Add(min(maxAge, time.Duration(source.View.NodeCount())*agePerNode))

@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -12,7 +13,7 @@ import (
 // here take it out whether or not jobs are private. They work on what is read, so they cover the records of every release.
 
 func mayReadJobData(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job) bool {
-	return fsm.CheckJobHost(view, caller, job) == nil && fsm.MayReadJobData(view, caller, job)
+	return access.CheckJobHost(view, caller, job) == nil && access.MayReadJobData(view, caller, job)
 }
 
 // HasJobData reports whether a step's record differs from caller to caller.

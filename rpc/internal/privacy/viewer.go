@@ -2,6 +2,7 @@ package privacy
 
 import (
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -21,13 +22,13 @@ type jobClass struct {
 
 // For returns the viewer for a caller; nil if no job is hidden from the caller.
 func For(view *fsm.View, caller *apiv1.Principal) *Viewer {
-	if fsm.SeesAllJobs(view, caller) {
+	if access.SeesAllJobs(view, caller) {
 		return nil
 	}
 	return &Viewer{view: view, caller: caller, verdicts: map[jobClass]bool{}}
 }
 
-// Sees is fsm.MaySeeJob.
+// Sees is access.MaySeeJob.
 func (v *Viewer) Sees(job *apiv1.Job) bool {
 	if v == nil {
 		return true
@@ -35,7 +36,7 @@ func (v *Viewer) Sees(job *apiv1.Job) bool {
 	class := jobClass{isOwn: job.Owner.GetUid() == v.caller.GetUid(), account: job.Spec.GetAccount()}
 	verdict, isKnown := v.verdicts[class]
 	if !isKnown {
-		verdict = fsm.MaySeeJob(v.view, v.caller, job)
+		verdict = access.MaySeeJob(v.view, v.caller, job)
 		v.verdicts[class] = verdict
 	}
 	return verdict

@@ -9,7 +9,8 @@ import (
 	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
@@ -72,19 +73,19 @@ func (f *File) CheckVersion(cluster *apiv1.GetConfigurationResponse, version *ap
 		return nil
 	}
 	current := VersionOf(cluster)
-	if fsm.CompareRevisions(version, current) > 0 {
+	if records.CompareRevisions(version, current) > 0 {
 		return fmt.Errorf("%s is based on version %s, which is ahead of the cluster: the file is from another cluster, or from before a restore; use --force to apply it",
-			f.document.Name, fsm.FormatRevision(version))
+			f.document.Name, clusterconfig.FormatRevision(version))
 	}
-	configurationChanged := f.hasConfiguration() && fsm.CompareRevisions(cluster.ConfigurationRevision, version) > 0
-	accountsChanged := f.HasAccounts() && fsm.CompareRevisions(cluster.AccountsRevision, version) > 0
+	configurationChanged := f.hasConfiguration() && records.CompareRevisions(cluster.ConfigurationRevision, version) > 0
+	accountsChanged := f.HasAccounts() && records.CompareRevisions(cluster.AccountsRevision, version) > 0
 	if !configurationChanged && !accountsChanged {
 		return nil
 	}
 	return fmt.Errorf("%s is stale: it is based on version %s, and the cluster is at %s. Changes since:\n%s\n"+
 		"Nothing was applied. Merge these changes into the file and set its version to %s, or use --force to override them",
-		f.document.Name, fsm.FormatRevision(version), fsm.FormatRevision(current),
-		"  "+strings.Join(fsm.DescribeChanges(cluster.History, version), "\n  "), fsm.FormatRevision(current))
+		f.document.Name, clusterconfig.FormatRevision(version), clusterconfig.FormatRevision(current),
+		"  "+strings.Join(clusterconfig.DescribeChanges(cluster.History, version), "\n  "), clusterconfig.FormatRevision(current))
 }
 
 // ExpectedRevision returns the revision that a versioned file may replace as a whole. A stale file passes if it changes nothing.

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -54,7 +55,7 @@ func (c *testCluster) state() *apiv1.GetConfigurationResponse {
 	v := c.machine.Publish()
 	response := &apiv1.GetConfigurationResponse{
 		Configuration: v.Configuration(), ConfigurationRevision: v.ConfigurationRevision(),
-		AccountsRevision: fsm.AccountsChanged(v), History: fsm.ConfigurationHistory(v),
+		AccountsRevision: clusterconfig.AccountsChanged(v), History: clusterconfig.ConfigurationHistory(v),
 	}
 	for e := range v.Entries(state.EntryAccount) {
 		response.Accounts = append(response.Accounts, e.GetAccount())

@@ -8,14 +8,15 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/cmd/internal/config/yamlproto"
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // VersionOf returns the revision of the last change of a cluster's configuration or accounts.
 func VersionOf(cluster *apiv1.GetConfigurationResponse) *apiv1.Revision {
-	if fsm.CompareRevisions(cluster.AccountsRevision, cluster.ConfigurationRevision) > 0 {
+	if records.CompareRevisions(cluster.AccountsRevision, cluster.ConfigurationRevision) > 0 {
 		return cluster.AccountsRevision
 	}
 	return cluster.ConfigurationRevision
@@ -74,7 +75,7 @@ func isImplied(user *apiv1.User, memberships map[string][]string) bool {
 // Export returns a cluster's state as a file, with its version.
 func Export(cluster *apiv1.GetConfigurationResponse) *apiv1.ClusterFile {
 	content := contentOf(cluster)
-	content.Version = fsm.FormatRevision(VersionOf(cluster))
+	content.Version = clusterconfig.FormatRevision(VersionOf(cluster))
 	memberships := membershipsOf(content.Accounts)
 	content.Users = slices.DeleteFunc(content.Users, func(user *apiv1.User) bool { return isImplied(user, memberships) })
 	return content

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/config/textfile"
 	"github.com/muster-hpc/muster/cmd/internal/config/yamlproto"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -53,7 +53,7 @@ func Parse(name, text string) (*File, error) {
 	f := &File{content: &apiv1.ClusterFile{}, document: document}
 	document.Decode(f.content)
 	if f.content.Version != "" {
-		if f.Version, err = fsm.ParseRevision(f.content.Version); err != nil {
+		if f.Version, err = clusterconfig.ParseRevision(f.content.Version); err != nil {
 			document.ErrorAt(document.Line(f.content, "version"), "version: %v; keep the printed value, or remove the line", err)
 		}
 	}
@@ -146,7 +146,7 @@ func (f *File) Configuration(base *apiv1.Configuration) (*apiv1.Configuration, e
 	if !f.has("node_pools") {
 		c.NodePools = base.GetNodePools()
 	}
-	if refusal := fsm.CheckConfiguration(c); refusal != nil {
+	if refusal := clusterconfig.CheckConfiguration(c); refusal != nil {
 		return nil, fmt.Errorf("%s", f.Locate(refusal))
 	}
 	return proto.CloneOf(c), nil

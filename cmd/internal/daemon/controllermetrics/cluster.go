@@ -6,6 +6,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/recovery"
@@ -107,7 +108,7 @@ func collectHostCertificates(batch *metrics.Batch, view *fsm.View) {
 		expiry := report.GetExpireTime().GetSeconds()
 		isEarlier := expiry != 0 && (earliest == 0 || expiry < earliest)
 		isOff := pools.IsOff(view.NodeByName(report.Name))
-		if isEarlier && !isOff && fsm.ReportedCertificate(view, report.Name, report.Controller) != nil {
+		if isEarlier && !isOff && identity.ReportedCertificate(view, report.Name, report.Controller) != nil {
 			earliest = expiry
 		}
 	}

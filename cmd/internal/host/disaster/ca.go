@@ -8,6 +8,7 @@ import (
 	"net"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/rpc"
 )
@@ -17,7 +18,7 @@ import (
 func FindNodesOfOtherCA(ctx context.Context, state *fsm.View, signer *pki.CA) []string {
 	roots := x509.NewCertPool()
 	roots.AddCert(signer.Certificate())
-	if rotation := fsm.Rotation(state); fsm.IsRotating(rotation) && fsm.NewCASigns(rotation) {
+	if rotation := identity.Rotation(state); identity.IsRotating(rotation) && identity.NewCASigns(rotation) {
 		roots.AppendCertsFromPEM(signer.PEM()) // a node that still has its old certificate trusts the new CA
 	}
 	names := map[string]string{}

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/proto/adoption"
 	"github.com/muster-hpc/muster/proto/suspension"
@@ -30,7 +32,7 @@ type Outcome struct {
 // OutcomeOf describes what replica.Restore has done.
 func OutcomeOf(restored *replica.Restored) *Outcome {
 	view := restored.View
-	restore := fsm.LastRestore(view)
+	restore := records.LastRestore(view)
 	return &Outcome{
 		Cluster: view.Configuration().GetClusterName(), ClusterID: view.ClusterID(), Incarnation: restore.Incarnation,
 		StateTime: restore.StateTime.AsTime(), LastJobID: restore.LastJobId, NextJobID: view.NextJobID(), OldFiles: restored.Aside,
@@ -71,7 +73,7 @@ func WriteLoss(w io.Writer, state *fsm.View, r replica.Restoration) {
 		"            Once the nodes have reported, `muster cluster held` lists the jobs that need a decision\n")
 	writeAccess(w, state)
 	writeSuspendedJobs(w, state)
-	if fsm.HasLiveTokens(state) {
+	if access.HasLiveTokens(state) {
 		fmt.Fprintln(w, "Tokens:     suspended, because revocations may be lost; repeat those, then run `muster token reinstate --all`")
 	}
 	if RaisesLevel(state) {

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/host/disaster"
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/proto/notation"
 )
@@ -52,9 +53,9 @@ func (s *setup) chooseCA(ctx context.Context, o RestoreOptions, state *fsm.View)
 
 // wasReplaced reports whether the state's last rotation has made another CA sign in place of ca.
 func wasReplaced(ca *pki.CA, state *fsm.View) bool {
-	rotation := fsm.Rotation(state)
+	rotation := identity.Rotation(state)
 	isCA := func(der []byte) bool { return bytes.Equal(der, ca.Certificate().Raw) }
-	return fsm.NewCASigns(rotation) && slices.ContainsFunc(rotation.OldCas, isCA)
+	return identity.NewCASigns(rotation) && slices.ContainsFunc(rotation.OldCas, isCA)
 }
 
 // nodesPreferBackupCA reports whether nodes would refuse the host's own CA, and none the backup's.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/accounts"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -170,7 +171,7 @@ func (im *importer) dropFirstInvalid() bool {
 	if len(c.Partitions) == 0 {
 		configuration.Partitions = []*apiv1.Partition{{Name: "any", Nodes: state.AllNodes}}
 	}
-	refusal := fsm.CheckConfiguration(configuration)
+	refusal := clusterconfig.CheckConfiguration(configuration)
 	if refusal == nil {
 		return false
 	}

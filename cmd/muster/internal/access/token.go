@@ -13,7 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/roles"
@@ -178,7 +178,7 @@ func chooseTokens(tokens []*apiv1.ServiceToken, words []string) ([]string, error
 	for _, word := range words {
 		isName := slices.ContainsFunc(tokens, func(token *apiv1.ServiceToken) bool { return token.Name == word })
 		if text := login.ExtractToken(word); tokentext.IsServiceToken(text) && !isName {
-			word = fsm.ServiceTokenID(tokentext.Hash(text))
+			word = access.ServiceTokenID(tokentext.Hash(text))
 		}
 		var matches []string
 		for _, token := range tokens {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/config/clusterfile"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc"
@@ -94,7 +94,7 @@ func applyFile(ctx context.Context, a *cli.App, o applyOptions) error {
 		file.Version = nil
 	}
 	if o.ifVersion != "" {
-		if file.Version, err = fsm.ParseRevision(o.ifVersion); err != nil {
+		if file.Version, err = clusterconfig.ParseRevision(o.ifVersion); err != nil {
 			return cli.Usagef("--if-version: %v", err)
 		}
 	}
@@ -118,7 +118,7 @@ func applyToCluster(ctx context.Context, a *cli.App, api *client.Client, file *c
 		Changes:  append([]clusterfile.Change{}, slices.Concat(plan.Changes, reservations.Changes)...),
 		Kept:     append([]string{}, slices.Concat(plan.Kept, reservations.Kept)...),
 		Affected: []affectedJobs{}, Warnings: append([]string{}, file.Warnings()...),
-		Version: fsm.FormatRevision(clusterfile.VersionOf(cluster)),
+		Version: clusterconfig.FormatRevision(clusterfile.VersionOf(cluster)),
 	}
 	if !a.JSON {
 		printPlan(a, report)
@@ -166,7 +166,7 @@ func (r *applyReport) addResponse(file *clusterfile.File, response *apiv1.ApplyC
 		})
 	}
 	if response.Revision != nil {
-		r.Applied, r.Version = true, fsm.FormatRevision(response.Revision)
+		r.Applied, r.Version = true, clusterconfig.FormatRevision(response.Revision)
 	}
 }
 

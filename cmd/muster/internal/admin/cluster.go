@@ -13,7 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/backups"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -51,7 +51,7 @@ func clusterStatus(ctx context.Context, a *cli.App, c *client.Client) error {
 	f.Add("Cluster", "%s", answer.Configuration.GetClusterName())
 	f.Add("Term", "%d", answer.Term)
 	f.Add("Level", "%d", answer.Level)
-	f.Add("Revision", "%s", fsm.FormatRevision(answer.Info.GetRevision()))
+	f.Add("Revision", "%s", clusterconfig.FormatRevision(answer.Info.GetRevision()))
 	f.Add("Digest", "%s", answer.Digest)
 	var counts []string
 	for state, n := range answer.JobsByState {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/config/clusterfile"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -57,7 +57,7 @@ func configurationCommand(a *cli.App) *cobra.Command {
 				return err
 			}
 			if cluster.ConfigurationRevision != nil {
-				cluster.Configuration.Version = fsm.FormatRevision(cluster.ConfigurationRevision)
+				cluster.Configuration.Version = clusterconfig.FormatRevision(cluster.ConfigurationRevision)
 			}
 			return a.PrintJSON(cluster.Configuration)
 		}),
@@ -110,7 +110,7 @@ func sendConfiguration(ctx context.Context, a *cli.App, api *client.Client, file
 	if a.JSON {
 		return a.PrintJSON(answer)
 	}
-	fmt.Fprintf(a.Out, "Configuration applied at revision %s\n", fsm.FormatRevision(answer.Revision))
+	fmt.Fprintf(a.Out, "Configuration applied at revision %s\n", clusterconfig.FormatRevision(answer.Revision))
 	a.PrintWarnings(answer.Warnings)
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/backups"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/hosts"
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/ops/backup"
 	"github.com/muster-hpc/muster/ops/host/smallfile"
 	"github.com/muster-hpc/muster/ops/pki"
@@ -123,7 +123,7 @@ func loadSiteCA(certFile, keyFile string) (*pki.CA, error) {
 // loadFirstConfiguration returns a nil file if none is given.
 func loadFirstConfiguration(a *cli.App, o initOptions) (*apiv1.Configuration, *clusterfile.File, error) {
 	configuration := hostsetup.DefaultConfiguration(cmp.Or(o.clusterName, defaultClusterName))
-	if refusal := fsm.CheckConfiguration(configuration); refusal != nil {
+	if refusal := clusterconfig.CheckConfiguration(configuration); refusal != nil {
 		return nil, nil, cli.Usagef("--cluster-name: %s", refusal.Sentence)
 	}
 	if o.file == "" {

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -57,7 +57,7 @@ func parseRevision(text string) (*apiv1.Revision, error) {
 	if text == "" {
 		return nil, nil
 	}
-	revision, err := fsm.ParseRevision(text)
+	revision, err := clusterconfig.ParseRevision(text)
 	if err != nil {
 		return nil, cli.Usagef("--after %q: use a revision as printed by muster events, for example 1.4711.0", text)
 	}
@@ -132,7 +132,7 @@ func watchOnce(ctx context.Context, a *cli.App, c *client.Client, filter *apiv1.
 			return after, nil // the controller ended or died, in the middle of a message perhaps
 		}
 		if change.Relist {
-			fmt.Fprintf(a.ErrOut, "muster: revision %s has been compacted; printing the current state\n", fsm.FormatRevision(after))
+			fmt.Fprintf(a.ErrOut, "muster: revision %s has been compacted; printing the current state\n", clusterconfig.FormatRevision(after))
 			return nil, nil
 		}
 		if change.Revision != nil {
@@ -162,7 +162,7 @@ func keepStates(change *apiv1.WatchJobsResponse, states []apiv1.JobState) {
 }
 
 func printChange(a *cli.App, change *apiv1.WatchJobsResponse) {
-	at := fsm.FormatRevision(change.Revision)
+	at := clusterconfig.FormatRevision(change.Revision)
 	line := func(format string, args ...any) {
 		text := time.Now().Format("15:04:05") + "  " + fmt.Sprintf(format, args...)
 		fmt.Fprintf(a.Out, "%s  [%s]\n", strings.TrimRight(text, " "), at)

@@ -3,7 +3,7 @@ package jobs
 import (
 	"testing"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -26,7 +26,7 @@ func TestEventsWithAStatePrintOnlyJobsInIt(t *testing.T) {
 
 func TestRevisionsAreReadAsTheyArePrinted(t *testing.T) {
 	r := &apiv1.Revision{Incarnation: 2, Index: 4711, Ordinal: 3}
-	again, err := parseRevision(fsm.FormatRevision(r))
+	again, err := parseRevision(clusterconfig.FormatRevision(r))
 	if err != nil || again.Index != 4711 || again.Incarnation != 2 || again.Ordinal != 3 {
 		t.Errorf("%v, %v", again, err)
 	}

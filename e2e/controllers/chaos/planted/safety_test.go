@@ -19,7 +19,7 @@ var safetyBugs = map[string]safetyBug{
 		"fsm", "TestATrainingThatObeysANoticeIsRequeuedAndOneThatStopsEarlyCompletes",
 	},
 	"a diverged save is inherited": {
-		replacement{"fsm/internal/ledger/inherit.go", "HasDiverged(e) && !acceptsNaN", "OLD && !BUG"},
+		replacement{"fsm/ledger/inherit.go", "HasDiverged(e) && !acceptsNaN", "OLD && !BUG"},
 		"fsm", "TestAContinuedRunDoesNotStartFromADivergedSave",
 	},
 	"another job's save is taken": {
@@ -27,7 +27,7 @@ var safetyBugs = map[string]safetyBug{
 		"fsm", "TestAJobGetsOnlyItsOwnSavesBesideAnotherJob",
 	},
 	"outputs are cut": {
-		replacement{"fsm/internal/outputs/outputs.go", "all, s.InputsWithheld = nil, true", "if BUG { all = all[:fitting] } else { OLD }"},
+		replacement{"fsm/outputs/outputs.go", "all, s.InputsWithheld = nil, true", "if BUG { all = all[:fitting] } else { OLD }"},
 		"fsm", "TestARerunThatExceedsTheLimitHoldsACollectorOnce",
 	},
 	"operators read environments": {

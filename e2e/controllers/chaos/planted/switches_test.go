@@ -122,7 +122,7 @@ var switches = []replacement{
 
 	// A Sync is answered from a state older than the agent has seen.
 	{"rpc/server/internal/agents/history.go", "err == nil && fsm.HasReached(view, request.Position)", "OLD || err == nil && s.faults.AnswerBelowSeen"},
-	{"rpc/server/internal/agents/sync.go", "fsm.CompareRevisions(view.Revision(), seen) >= 0", "s.faults.AnswerBelowSeen || OLD"},
+	{"rpc/server/internal/agents/sync.go", "records.CompareRevisions(view.Revision(), seen) >= 0", "s.faults.AnswerBelowSeen || OLD"},
 
 	// A grant is passed on before the leader's entry is applied here.
 	{"rpc/server/internal/agents/liveness.go", "if _, err := s.core.Replica.WaitIndex(ctx, response.Index)", "if s.faults.GrantUncommitted {} else OLD"},
@@ -146,7 +146,7 @@ var switches = []replacement{
 
 	// Likewise, retention removes the newest sound checkpoint, or takes a diverged one for sound because of an old loss (G9).
 	{"checkpoint/retention.go", "keepNewestSound(steps)", `if policy.Job.GetSpec().GetComment() != "planted-prune-sound" { OLD }`},
-	{"fsm/internal/ledger/weights.go", "precedesFiniteLoss(a, c)", `(OLD || tx.State.Job(a.JobId).Spec.Comment == "planted-stale-loss")`},
+	{"fsm/ledger/weights.go", "precedesFiniteLoss(a, c)", `(OLD || tx.State.Job(a.JobId).Spec.Comment == "planted-stale-loss")`},
 
 	// Likewise, a suspicion counts against its node before the job has got further without it (G10).
 	{"fsm/suspicions.go", "if m.s.Level() < level.ConfirmedSuspects", `OLD || c.Spec.Comment == "planted-hasty-suspicion"`},

@@ -2,6 +2,7 @@ package agents
 
 import (
 	"context"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/rpc/internal/admission"
 	"slices"
 	"time"
@@ -36,7 +37,7 @@ func (s *Service) AnnounceControllers(ctx context.Context) {
 	}
 	view := s.core.Replica.View()
 	recorded := view.Member(s.core.Replica.ID())
-	callAll := fsm.OpenRestore(view) != nil || (recorded != nil && recorded.ApiAddress != s.core.Self.GetApiAddress())
+	callAll := records.OpenRestore(view) != nil || (recorded != nil && recorded.ApiAddress != s.core.Self.GetApiAddress())
 	var calls silentCalls
 	for round := 0; ; round++ {
 		changed := s.core.Replica.LeaderChanged()

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -51,7 +52,7 @@ func listedAdmins(view *fsm.View) []uint32 {
 
 // buildHostAccess returns the lists sorted by name.
 func buildHostAccess(view *fsm.View) *apiv1.HostAccess {
-	access := &apiv1.HostAccess{RequireTrust: fsm.RequiresTrust(view), AdminUids: slices.Sorted(slices.Values(listedAdmins(view)))}
+	access := &apiv1.HostAccess{RequireTrust: access.RequiresTrust(view), AdminUids: slices.Sorted(slices.Values(listedAdmins(view)))}
 	// Without required trust, agents only remember these rights for a restore.
 	listsRights := access.RequireTrust || view.Level() >= level.BoundedSecrets
 	var revoked []*apiv1.Host

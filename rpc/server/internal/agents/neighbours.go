@@ -3,6 +3,7 @@ package agents
 import (
 	"cmp"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	"hash/fnv"
 	"maps"
 	"net"
@@ -45,7 +46,7 @@ func newNeighbours() *neighbours {
 
 // follow takes in what changed up to a view. The caller holds mu.
 func (b *neighbours) follow(view *fsm.View) {
-	if fsm.CompareRevisions(view.Revision(), b.at) <= 0 {
+	if records.CompareRevisions(view.Revision(), b.at) <= 0 {
 		return
 	}
 	changes, known := view.ChangedSince(b.at)
@@ -247,7 +248,7 @@ func (b *neighbours) questionsFor(view *fsm.View, number uint32) []*nodev1.PeerQ
 				clear(b.gangs)
 			}
 			s = search{b.silentIn(view, attempt), fsm.Probers(view, attempt)}
-			if fsm.CompareRevisions(view.Revision(), b.at) == 0 { // An older view may have other probers.
+			if records.CompareRevisions(view.Revision(), b.at) == 0 { // An older view may have other probers.
 				b.gangs[attempt] = s
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/pools"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/replica"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -46,7 +47,7 @@ func (s *Service) ReportInventory(ctx context.Context, request *peerv1.ReportInv
 
 // passInventory gives the leader the inventory in a Sync.
 func (s *Service) passInventory(ctx context.Context, view *fsm.View, sync *nodev1.SyncRequest) {
-	restore := fsm.LastRestore(view)
+	restore := records.LastRestore(view)
 	if restore == nil {
 		return
 	}
@@ -88,7 +89,7 @@ func inventoryOfOldAgent(restore *logv1.Restore, actual []*nodev1.ActualAttempt)
 
 // endsOfLateWork returns the orders that end the work in a Sync's inventory which can never be adopted.
 func (h *hold) endsOfLateWork(view *fsm.View) []*nodev1.DesiredAttempt {
-	if h.request.Inventory == nil || fsm.LastRestore(view).GetSettleTime() == nil {
+	if h.request.Inventory == nil || records.LastRestore(view).GetSettleTime() == nil {
 		return nil
 	}
 	orders := desired.Attempts(view, h.request.Node, h.service.gangs)
@@ -126,7 +127,7 @@ func lateWorkObstacle(view *fsm.View, live *logv1.LiveAttempt) string {
 // complete answer withdraws it.
 func (h *hold) confirmsEndOfLateWork(view *fsm.View) bool {
 	return slices.ContainsFunc(h.request.Reports, func(report *logv1.TaskReport) bool {
-		return report.GetAttemptReaped() != nil && report.Fence.GetIncarnation() < fsm.LastRestore(view).GetIncarnation()
+		return report.GetAttemptReaped() != nil && report.Fence.GetIncarnation() < records.LastRestore(view).GetIncarnation()
 	})
 }
 
@@ -135,7 +136,7 @@ func (h *hold) confirmsEndOfLateWork(view *fsm.View) bool {
 // The Sync that reports the last of it reaped still lists it, and is answered with the complete orders.
 func (h *hold) ordersEndingLostWork(view *fsm.View) []*nodev1.DesiredAttempt {
 	isEarlier := func(a *nodev1.ActualAttempt) bool { return a.Fence.GetIncarnation() < view.Incarnation() }
-	if h.request.Position != nil || view.Incarnation() <= 1 || fsm.OpenRestore(view) != nil || !slices.ContainsFunc(h.request.Actual, isEarlier) {
+	if h.request.Position != nil || view.Incarnation() <= 1 || records.OpenRestore(view) != nil || !slices.ContainsFunc(h.request.Actual, isEarlier) {
 		return nil
 	}
 	orders := desired.Attempts(view, h.request.Node, h.service.gangs)

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -165,7 +166,7 @@ func (s *Service) EndStreamsOnDrain(next http.Handler) http.Handler {
 // seen returns a view at or above what the agent has seen. A controller that lags says so: an answer from an older state
 // could order what is over.
 func (s *Service) seen(ctx context.Context, seen *apiv1.Revision) (*fsm.View, error) {
-	if view := s.core.Replica.View(); fsm.CompareRevisions(view.Revision(), seen) >= 0 {
+	if view := s.core.Replica.View(); records.CompareRevisions(view.Revision(), seen) >= 0 {
 		return view, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, core.BehindWait)
@@ -275,7 +276,7 @@ func (h *hold) hasNewsOrQuestions(view *fsm.View) bool {
 // news reports whether a view has something for the node that the agent does not hold.
 func (h *hold) news(view *fsm.View) bool {
 	return stranger(view, h.request) || h.request.Holds == nil ||
-		fsm.CompareRevisions(view.NodeTouched(h.request.Node), h.request.Holds) > 0
+		records.CompareRevisions(view.NodeTouched(h.request.Node), h.request.Holds) > 0
 }
 
 // answer makes the response from a view.
@@ -290,7 +291,7 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 	}
 	response.EndedImageJobs = endedJobs(view, h.request.ImageJobs)
 	response.ReleasedJobs = releasedJobs(view, view.Node(h.request.Node), h.request.LocalDirJobs)
-	response.Position, response.Restore = fsm.PositionOf(view), fsm.OpenRestore(view)
+	response.Position, response.Restore = fsm.PositionOf(view), records.OpenRestore(view)
 	settings := view.Settings()
 	if orders := h.ordersEndingLostWork(view); orders != nil {
 		response.Desired, response.Settings = orders, settings

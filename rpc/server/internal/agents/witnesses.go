@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/outage"
@@ -35,7 +36,7 @@ const addressCheckSyncs = 8
 // mayLackWitnesses reports whether WitnessesFor is due for a Sync.
 func mayLackWitnesses(view *fsm.View, node *apiv1.Node, request *nodev1.SyncRequest) bool {
 	return view.PoweredNodeCount() <= scatterAbove || request.Sequence%addressCheckSyncs == 0 || request.Witnesses.GetConfirmed() == nil ||
-		fsm.CompareRevisions(request.Witnesses.GetConfirmed(), newestWitnesses(node).GetVersion()) != 0
+		records.CompareRevisions(request.Witnesses.GetConfirmed(), newestWitnesses(node).GetVersion()) != 0
 }
 
 func newestWitnesses(n *apiv1.Node) *apiv1.WitnessSet {

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -48,13 +50,13 @@ func (c *Controller) ViewAt(ctx context.Context, after *apiv1.Revision) (*fsm.Vi
 	for {
 		changed := c.Replica.Changed() // before View, so that no publication is missed
 		view := c.Replica.View()
-		if fsm.CompareRevisions(view.Revision(), after) >= 0 {
+		if records.CompareRevisions(view.Revision(), after) >= 0 {
 			return view, nil
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return nil, c.RefuseAsBehind(ctx.Err(), "revision "+fsm.FormatRevision(after))
+			return nil, c.RefuseAsBehind(ctx.Err(), "revision "+clusterconfig.FormatRevision(after))
 		case <-c.Serving.Done():
 			return nil, c.RefuseAsLeaving()
 		}

@@ -5,7 +5,9 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/ledger"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/proto/frameworks"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -20,7 +22,7 @@ func orderRetention(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.A
 	}
 	state, hasAllJobs := view.(*fsm.View)
 	d.Retention = &nodev1.DesiredRetention{ReportWeightsOnly: hasAllJobs && state.Level() >= level.CheckpointOrigins}
-	if hasAllJobs && fsm.OpenRestore(state) != nil {
+	if hasAllJobs && records.OpenRestore(state) != nil {
 		return // jobs that the restored state lacks may resume from these checkpoints
 	}
 	if attempt.Restart != nil && attempt.Restart.FromStep != nil {
@@ -31,11 +33,11 @@ func orderRetention(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.A
 	}
 	policy := checkpoint.Policy{Keep: options.Keep, Job: d.Job}
 	if hasAllJobs && state.Level() >= level.OwnSaves {
-		policy.Hold = savedBefore(fsm.LastRestore(state), view.Ledger(d.Job.Id))
+		policy.Hold = savedBefore(records.LastRestore(state), view.Ledger(d.Job.Id))
 	}
 	prunable := checkpoint.Removed(checkpoint.Plan(view.Ledger(d.Job.Id), policy))
 	if len(prunable) > 0 && hasAllJobs { // looking at the other jobs is worth its cost only now
-		prunable = checkpoint.Removed(checkpoint.Plan(fsm.AttributedLedger(state, d.Job), policy))
+		prunable = checkpoint.Removed(checkpoint.Plan(ledger.AttributedLedger(state, d.Job), policy))
 	}
 	if d.Job.Spec.Recovery.GetGroupSize() > 0 {
 		prunable = withoutGroupsResumePoints(view, d, prunable)

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/server/internal/core"
@@ -87,7 +88,7 @@ func (h *Hub) publish(view *fsm.View) {
 	defer h.mu.Unlock()
 	last := h.last
 	h.last = view.Revision()
-	if fsm.CompareRevisions(last, view.Revision()) == 0 {
+	if records.CompareRevisions(last, view.Revision()) == 0 {
 		return
 	}
 	changes, known := view.ChangedSince(last)

@@ -12,6 +12,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -124,8 +125,8 @@ func (s *Service) collectCAKeys(ctx context.Context) error {
 
 // findMissingNewCA returns the new CA of a rotation if this controller needs its key and lacks it.
 func (s *Service) findMissingNewCA(view *fsm.View) *x509.Certificate {
-	rotation := fsm.Rotation(view)
-	if !fsm.IsRotating(rotation) && !s.newCASigns(view) {
+	rotation := identity.Rotation(view)
+	if !identity.IsRotating(rotation) && !s.newCASigns(view) {
 		return nil
 	}
 	cert, err := x509.ParseCertificate(rotation.NewCa)
@@ -144,10 +145,10 @@ func (s *Service) fetchCAKeys(ctx context.Context, address string) ([]byte, erro
 
 // adoptSigner stores one of some keys as ca-key.pem, if it belongs to a trusted CA that may sign.
 func (s *Service) adoptSigner(keys []byte, from string) error {
-	rotation := fsm.Rotation(s.core.Replica.View())
+	rotation := identity.Rotation(s.core.Replica.View())
 	for _, cert := range s.live.Trusted() {
 		ca := pki.FindCA(cert, keys)
-		tooEarly := bytes.Equal(cert.Raw, rotation.NewCa) && !fsm.NewCASigns(rotation)
+		tooEarly := bytes.Equal(cert.Raw, rotation.NewCa) && !identity.NewCASigns(rotation)
 		if ca == nil || tooEarly {
 			continue
 		}

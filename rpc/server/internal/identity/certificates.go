@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/pki"
@@ -38,18 +39,18 @@ func (s certificateService) GetCertificates(ctx context.Context, request *apiv1.
 	if err != nil {
 		return nil, err
 	}
-	daemons := fsm.DaemonCertificates(view)
+	daemons := identity.DaemonCertificates(view)
 	page, next, err := cutCertificatePage(daemons, request.Page)
 	if err != nil {
 		return nil, err
 	}
-	rotation := fsm.Rotation(view)
+	rotation := identity.Rotation(view)
 	response := &apiv1.GetCertificatesResponse{
 		Authorities:   s.describeCAs(view, daemons),
 		Certificates:  page,
 		Phase:         rotation.Phase,
-		NewCaPin:      fsm.NewCAPin(rotation),
-		Lagging:       fsm.RotationLags(rotation, page),
+		NewCaPin:      identity.NewCAPin(rotation),
+		Lagging:       identity.RotationLags(rotation, page),
 		SkippedHosts:  rotation.SkippedHosts,
 		LifetimeS:     uint32(certificateLifetime(view) / time.Second),
 		Warnings:      s.CertificateWarnings(view, clustertime.Now()),
@@ -147,7 +148,7 @@ func (s certificateService) StartRotation(ctx context.Context, request *apiv1.St
 		return nil, rpc.Refuse(connect.CodeInvalidArgument, "CA_INVALID", "CA", err.Error())
 	}
 	// Apply refuses a second rotation, or recognises a repeated request. Neither needs the key.
-	if !fsm.IsRotating(fsm.Rotation(view)) && ca.Pin().Find(s.trustedCAs(view)) == nil {
+	if !identity.IsRotating(identity.Rotation(view)) && ca.Pin().Find(s.trustedCAs(view)) == nil {
 		if err := s.live.Stage(ca); err != nil {
 			return nil, fmt.Errorf("store the new CA's key: %w", err)
 		}
@@ -201,7 +202,7 @@ func (s certificateService) ImportCaKey(ctx context.Context, request *apiv1.Impo
 	if err != nil {
 		return nil, err
 	}
-	if fsm.IsRotating(fsm.Rotation(view)) {
+	if identity.IsRotating(identity.Rotation(view)) {
 		return nil, rpc.Refuse(connect.CodeFailedPrecondition, "ROTATION_IN_PROGRESS", "CA",
 			"a rotation of the CA is in progress, and the controllers will hold the new CA's key; see `muster certs`")
 	}

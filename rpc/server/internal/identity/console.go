@@ -11,6 +11,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -64,7 +66,7 @@ func (s consoleService) CreateConsoleLink(ctx context.Context, request *apiv1.Cr
 	if view, err = s.core.CommitAndView(ctx, command); err != nil {
 		return nil, err
 	}
-	link := fsm.ServiceToken(view, fsm.ServiceTokenID([sha256.Size]byte(request.SecretSha256)))
+	link := access.ServiceToken(view, access.ServiceTokenID([sha256.Size]byte(request.SecretSha256)))
 	if link == nil { // used before the request was repeated
 		return nil, rpc.Refuse(connect.CodeNotFound, "TOKEN_UNKNOWN", "link", "the link was created and has ended already; create another")
 	}
@@ -105,11 +107,11 @@ func (s consoleService) RedeemConsoleLink(ctx context.Context, request *apiv1.Re
 		return nil, err
 	}
 	link := findToken(view, request.Secret)
-	if !fsm.IsConsoleLink(link) || fsm.StateOfToken(view, link, timestamppb.New(clustertime.Now())) != apiv1.TokenState_TOKEN_STATE_VALID {
-		return nil, rpc.FromDetail(fsm.RefuseConsoleLink())
+	if !access.IsConsoleLink(link) || access.StateOfToken(view, link, timestamppb.New(clustertime.Now())) != apiv1.TokenState_TOKEN_STATE_VALID {
+		return nil, rpc.FromDetail(identity.RefuseConsoleLink())
 	}
-	loginID := fsm.ServiceTokenID([sha256.Size]byte(request.LoginSha256))
-	if fsm.ServiceToken(view, loginID) != nil {
+	loginID := access.ServiceTokenID([sha256.Size]byte(request.LoginSha256))
+	if access.ServiceToken(view, loginID) != nil {
 		return nil, intake.Malformed("login_sha256", "a token with this hash exists already; use a new text")
 	}
 	change := &logv1.ChangeTokens{Change: &logv1.ChangeTokens_RedeemLink{RedeemLink: request.LoginSha256}}
@@ -117,7 +119,7 @@ func (s consoleService) RedeemConsoleLink(ctx context.Context, request *apiv1.Re
 	if err != nil {
 		return nil, err
 	}
-	command.Principal, command.Op = fsm.PrincipalOfToken(link), &logv1.Command_ChangeTokens{ChangeTokens: change}
+	command.Principal, command.Op = access.PrincipalOfToken(link), &logv1.Command_ChangeTokens{ChangeTokens: change}
 	view, err = s.core.CommitAndView(ctx, command)
 	if connect.CodeOf(err) == connect.CodeUnauthenticated {
 		// Another caller has used the link, or this command has, before it was repeated for a new leader.
@@ -126,9 +128,9 @@ func (s consoleService) RedeemConsoleLink(ctx context.Context, request *apiv1.Re
 	if err != nil {
 		return nil, err
 	}
-	login := fsm.ServiceToken(view, loginID)
-	if !fsm.IsConsoleLogin(login) || login.Uid != link.Uid {
-		return nil, rpc.FromDetail(fsm.RefuseConsoleLink())
+	login := access.ServiceToken(view, loginID)
+	if !access.IsConsoleLogin(login) || login.Uid != link.Uid {
+		return nil, rpc.FromDetail(identity.RefuseConsoleLink())
 	}
 	return &apiv1.RedeemConsoleLinkResponse{Login: showToken(view, login)}, nil
 }
@@ -140,7 +142,7 @@ func (s consoleService) EndConsoleLogin(ctx context.Context, request *apiv1.EndC
 		return nil, err
 	}
 	login := findToken(s.core.Replica.View(), bearerTokenOf(ctx))
-	if !fsm.IsConsoleLogin(login) {
+	if !access.IsConsoleLogin(login) {
 		return nil, intake.Malformed("caller", "the caller is no console login; end a token with `muster token revoke`")
 	}
 	command.Op = &logv1.Command_ChangeTokens{ChangeTokens: &logv1.ChangeTokens{Change: &logv1.ChangeTokens_Revoke{Revoke: login.Id}}}

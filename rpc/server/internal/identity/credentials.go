@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/host/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -82,7 +83,7 @@ func (e *externalTokens) authenticateIn(ctx context.Context, view *fsm.View, tok
 // findToken returns the service token, link or login that has a text, or nil.
 func findToken(view *fsm.View, text string) *apiv1.ServiceToken {
 	hash := tokentext.Hash(text)
-	token := fsm.ServiceToken(view, fsm.ServiceTokenID(hash))
+	token := access.ServiceToken(view, access.ServiceTokenID(hash))
 	if subtle.ConstantTimeCompare(token.GetSecretSha256(), hash[:]) != 1 {
 		return nil
 	}
@@ -94,10 +95,10 @@ func authenticateServiceToken(ctx context.Context, view *fsm.View, text string) 
 	switch {
 	case token == nil:
 		return nil, refuseToken("this cluster does not know it; create one with `muster token create`")
-	case fsm.IsConsoleLink(token), fsm.IsConsoleLogin(token) && !isInProcess(ctx):
+	case access.IsConsoleLink(token), access.IsConsoleLogin(token) && !isInProcess(ctx):
 		return nil, refuseToken("it belongs to the web console; create one with `muster token create`")
 	}
-	caller, err := checkedCaller(view, fsm.PrincipalOfToken(token))
+	caller, err := checkedCaller(view, access.PrincipalOfToken(token))
 	if err == nil {
 		err = checkTokenUser(nss.System, token)
 	}
@@ -139,12 +140,12 @@ func (e *externalTokens) authenticateOidc(ctx context.Context, view *fsm.View, t
 	}
 	return checkedCaller(view, &apiv1.Principal{
 		Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: user.UID, Gid: user.GID, Name: user.Name,
-		OidcSubject: identity.Subject, Role: fsm.OidcRole(view.Settings().GetOidc()),
+		OidcSubject: identity.Subject, Role: access.OidcRole(view.Settings().GetOidc()),
 	})
 }
 
 func checkedCaller(view *fsm.View, caller *apiv1.Principal) (*apiv1.Principal, error) {
-	if refusal := fsm.CheckCredential(view, caller, timestamppb.New(clustertime.Now())); refusal != nil {
+	if refusal := access.CheckCredential(view, caller, timestamppb.New(clustertime.Now())); refusal != nil {
 		return nil, rpc.FromDetail(refusal)
 	}
 	return caller, nil

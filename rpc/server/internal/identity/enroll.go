@@ -14,6 +14,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -85,7 +87,7 @@ func (s enrollmentService) Enroll(ctx context.Context, request *apiv1.EnrollRequ
 		return nil, err
 	}
 	token := findJoinToken(view, request.Secret)
-	if refusal := fsm.CheckJoinToken(token, request.Role, timestamppb.New(clustertime.Now())); refusal != nil {
+	if refusal := identity.CheckJoinToken(token, request.Role, timestamppb.New(clustertime.Now())); refusal != nil {
 		return nil, rpc.FromDetail(refusal)
 	}
 	ca, err := s.LoadCA(ctx)
@@ -103,7 +105,7 @@ func (s enrollmentService) Enroll(ctx context.Context, request *apiv1.EnrollRequ
 		return nil, err
 	}
 	s.core.Log.Info("host enrolled", "host", host.Name, "role", host.Role, "token", token.Id, "key", host.AgentKey)
-	response.Host = fsm.HostRecord(view, host.Name)
+	response.Host = access.HostRecord(view, host.Name)
 	response.Members = s.core.Members(view)
 	response.ClusterId = view.ClusterID()
 	response.ClusterName = view.Configuration().GetClusterName()
@@ -113,7 +115,7 @@ func (s enrollmentService) Enroll(ctx context.Context, request *apiv1.EnrollRequ
 // findJoinToken returns the token that has this secret, or nil.
 func findJoinToken(view *fsm.View, secret []byte) *apiv1.JoinToken {
 	hash := sha256.Sum256(secret)
-	token := fsm.JoinToken(view, fsm.JoinTokenID(hash))
+	token := identity.JoinToken(view, identity.JoinTokenID(hash))
 	if subtle.ConstantTimeCompare(token.GetSecretSha256(), hash[:]) != 1 {
 		return nil
 	}
@@ -122,7 +124,7 @@ func findJoinToken(view *fsm.View, secret []byte) *apiv1.JoinToken {
 
 // issueHostCertificates signs the keys of a request, and notes their fingerprints in host.
 func issueHostCertificates(ca *pki.CA, view *fsm.View, request *apiv1.EnrollRequest, host *apiv1.Host) (*apiv1.EnrollResponse, error) {
-	if refusal := fsm.CheckHostName(host.Name); refusal != nil {
+	if refusal := identity.CheckHostName(host.Name); refusal != nil {
 		return nil, rpc.FromDetail(refusal)
 	}
 	lifetime := time.Duration(view.Settings().GetCertificateLifetimeS()) * time.Second

@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/pools"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -38,8 +40,8 @@ func (s *Service) CertificateWarnings(view *fsm.View, now time.Time) []string {
 		warnings = append(warnings, fmt.Sprintf("the certificates of %s expire (earliest %s) and no controller holds the CA's key to renew them: %s",
 			hosts, first.Format(time.RFC3339), caKeyRemedy))
 	}
-	rotation := fsm.Rotation(view)
-	if fsm.IsRotating(rotation) {
+	rotation := identity.Rotation(view)
+	if identity.IsRotating(rotation) {
 		if hasLostRotationKey(view) {
 			warnings = append(warnings, "the rotation of the CA cannot finish, because the restored state lacks the new CA's key: "+
 				"run `muster certs rotate-ca --abort`, and rotate again")
@@ -64,7 +66,7 @@ func (s *Service) anyControllerCanSign(view *fsm.View) bool {
 	trusted := pki.Pins(s.trustedCAs(view))
 	isTrusted := func(pin string) bool { return slices.Contains(trusted, pin) }
 	for member := range view.Members() {
-		if slices.ContainsFunc(fsm.ReportedCertificate(view, member.Name, true).GetKeyPins(), isTrusted) {
+		if slices.ContainsFunc(identity.ReportedCertificate(view, member.Name, true).GetKeyPins(), isTrusted) {
 			return true
 		}
 	}
@@ -89,7 +91,7 @@ func (s *Service) findExpiring(view *fsm.View, before time.Time) (hosts string, 
 		report := entry.GetHostCertificate()
 		expires := report.ExpireTime.AsTime()
 		isOff := pools.IsOff(view.NodeByName(report.Name)) // its next request brings a join token
-		if expires.Before(before) && !isOff && fsm.ReportedCertificate(view, report.Name, report.Controller) != nil {
+		if expires.Before(before) && !isOff && identity.ReportedCertificate(view, report.Name, report.Controller) != nil {
 			note(report.Name, expires)
 		}
 	}
@@ -99,12 +101,12 @@ func (s *Service) findExpiring(view *fsm.View, before time.Time) (hosts string, 
 
 // hasLostRotationKey reports whether a rotation from before the last restore distributes a CA whose key no controller holds.
 func hasLostRotationKey(view *fsm.View) bool {
-	rotation := fsm.Rotation(view)
-	isRestored := fsm.LastRestore(view).GetTime().AsTime().After(rotation.PhaseTime.AsTime())
+	rotation := identity.Rotation(view)
+	isRestored := records.LastRestore(view).GetTime().AsTime().After(rotation.PhaseTime.AsTime())
 	if rotation.Phase != apiv1.RotationPhase_ROTATION_PHASE_DISTRIBUTING || !isRestored {
 		return false
 	}
-	return !slices.ContainsFunc(fsm.DaemonCertificates(view), func(daemon *apiv1.HostCertificate) bool {
-		return slices.Contains(daemon.KeyPins, fsm.NewCAPin(rotation))
+	return !slices.ContainsFunc(identity.DaemonCertificates(view), func(daemon *apiv1.HostCertificate) bool {
+		return slices.Contains(daemon.KeyPins, identity.NewCAPin(rotation))
 	})
 }

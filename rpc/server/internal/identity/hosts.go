@@ -11,6 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/pki"
@@ -63,9 +65,9 @@ func (s hostService) CreateJoinToken(ctx context.Context, request *apiv1.CreateJ
 	if err != nil {
 		return nil, err
 	}
-	token := fsm.JoinToken(view, fsm.JoinTokenID([sha256.Size]byte(request.SecretSha256)))
+	token := identity.JoinToken(view, identity.JoinTokenID([sha256.Size]byte(request.SecretSha256)))
 	if token == nil { // revoked and pruned before the request was repeated
-		return nil, rpc.FromDetail(fsm.CheckJoinToken(nil, request.Role, nil))
+		return nil, rpc.FromDetail(identity.CheckJoinToken(nil, request.Role, nil))
 	}
 	return &apiv1.CreateJoinTokenResponse{Token: withoutSecretHash(token), CaSha256: pin[:], Controllers: s.apiAddresses(view)}, nil
 }
@@ -138,9 +140,9 @@ func (s hostService) ListHosts(ctx context.Context, request *apiv1.ListHostsRequ
 		return nil, err
 	}
 	compareNames := func(a, b string) int { return cmp.Or(notation.Compare(a, b), cmp.Compare(a, b)) }
-	response := &apiv1.ListHostsResponse{Policy: &apiv1.HostPolicy{RequireTrust: fsm.RequiresTrust(view)}, Info: s.core.ReadInfo(view)}
+	response := &apiv1.ListHostsResponse{Policy: &apiv1.HostPolicy{RequireTrust: access.RequiresTrust(view)}, Info: s.core.ReadInfo(view)}
 	after := request.Page.GetToken()
-	for host := range fsm.Hosts(view) {
+	for host := range identity.Hosts(view) {
 		wanted := request.Removed || host.RemoveTime == nil
 		onEarlierPage := after != "" && compareNames(host.Name, after) <= 0
 		if wanted && !onEarlierPage {

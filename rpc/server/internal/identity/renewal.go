@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/pki"
@@ -154,7 +155,7 @@ func checkMayReturn(view *fsm.View, held heldCertificate, csr []byte, now time.T
 		return deny("it is valid until " + held.cert.NotAfter.Format(time.RFC3339) + "; correct the host's clock")
 	case now.Sub(held.cert.NotAfter) > expiredGrace:
 		return deny("it expired more than a year ago; remove the host and join it again with `muster join`")
-	case !fsm.HasAgent(view, held.name):
+	case !identity.HasAgent(view, held.name):
 		return deny("the cluster has no such host; join it with `muster join`")
 	}
 	return nil
@@ -181,7 +182,7 @@ func (s *Service) verifyHeld(view *fsm.View, der []byte) (heldCertificate, error
 		return heldCertificate{}, rpc.Refuse(connect.CodePermissionDenied, rpc.ReasonNotAllowed, "certificate",
 			"the certificate is not from a CA that this cluster trusts; join the host again with `muster join`")
 	}
-	return held, rpc.FromDetail(fsm.CheckCertificate(view, name, held.controller, rpc.KeyFingerprint(cert)))
+	return held, rpc.FromDetail(identity.CheckCertificate(view, name, held.controller, rpc.KeyFingerprint(cert)))
 }
 
 func checkPins(request *apiv1.SyncCertificateRequest) error {
@@ -219,7 +220,7 @@ func (h heldCertificate) report(request *apiv1.SyncCertificateRequest) *apiv1.Ho
 
 // recordReport stores a report if it differs from the stored one.
 func (s *Service) recordReport(ctx context.Context, view *fsm.View, report *apiv1.HostCertificate) error {
-	stored := fsm.ReportedCertificate(view, report.Name, report.Controller)
+	stored := identity.ReportedCertificate(view, report.Name, report.Controller)
 	report.RenewalRequested = stored.GetRenewalRequested()
 	if view.Level() < level.Certificates || proto.Equal(stored, report) {
 		return nil
@@ -239,9 +240,9 @@ func (s *Service) proposeCertificateChange(ctx context.Context, command *logv1.C
 
 // timeUntilRenewal returns when a certificate is due. ever is false if a renewal would gain nothing.
 func timeUntilRenewal(view *fsm.View, signer *pki.CA, held heldCertificate, now time.Time) (until time.Duration, ever bool) {
-	stored := fsm.ReportedCertificate(view, held.name, held.controller)
+	stored := identity.ReportedCertificate(view, held.name, held.controller)
 	requested := stored.GetRenewalRequested() && stored.Serial == held.serial()
-	fromOldCA := fsm.NewCASigns(fsm.Rotation(view)) && !held.issuer.Equal(signer.Certificate())
+	fromOldCA := identity.NewCASigns(identity.Rotation(view)) && !held.issuer.Equal(signer.Certificate())
 	// Only a lifetime that the admin chose shortens certificates: those of a site, or of an older release, run their course.
 	chosen := view.Settings().GetCertificateLifetimeS() != 0
 	tooLong := chosen && held.cert.NotAfter.Sub(now) > certificateLifetime(view)+lifetimeSlack

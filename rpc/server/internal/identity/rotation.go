@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/pki"
@@ -20,8 +21,8 @@ const certificateCheck = 250 * time.Millisecond
 // isManaged reports whether the state says which CAs are trusted. Until the first rotation each host's ca.pem does, and
 // again once a site has replaced the files wholly, as it must after the CA has expired.
 func (s *Service) isManaged(view *fsm.View) bool {
-	rotation := fsm.Rotation(view)
-	return fsm.IsRotating(rotation) || fsm.TrustsAnyOf(rotation, encodeDER(s.live.Trusted()))
+	rotation := identity.Rotation(view)
+	return identity.IsRotating(rotation) || identity.TrustsAnyOf(rotation, encodeDER(s.live.Trusted()))
 }
 
 func encodeDER(cas []*x509.Certificate) [][]byte {
@@ -34,7 +35,7 @@ func encodeDER(cas []*x509.Certificate) [][]byte {
 
 // newCASigns reports whether the last rotation's CA is the one that issues certificates.
 func (s *Service) newCASigns(view *fsm.View) bool {
-	return fsm.NewCASigns(fsm.Rotation(view)) && s.isManaged(view)
+	return identity.NewCASigns(identity.Rotation(view)) && s.isManaged(view)
 }
 
 // trustedCAs returns the CAs that the cluster trusts, the signing one first.
@@ -43,7 +44,7 @@ func (s *Service) trustedCAs(view *fsm.View) []*x509.Certificate {
 		return s.live.Trusted()
 	}
 	var cas []*x509.Certificate
-	for _, der := range fsm.TrustedCAs(fsm.Rotation(view)) {
+	for _, der := range identity.TrustedCAs(identity.Rotation(view)) {
 		if ca, err := x509.ParseCertificate(der); err == nil { // a controller parsed it before it was stored
 			cas = append(cas, ca)
 		}
@@ -132,11 +133,11 @@ func (s *Service) watchCertificateInputs(ctx context.Context) {
 
 func (s *Service) advanceRotation(ctx context.Context) {
 	view := s.core.Replica.View()
-	rotation := fsm.Rotation(view)
-	if !s.core.Replica.Leader().IsSelf || !fsm.IsRotating(rotation) {
+	rotation := identity.Rotation(view)
+	if !s.core.Replica.Leader().IsSelf || !identity.IsRotating(rotation) {
 		return
 	}
-	if len(fsm.RotationLags(rotation, fsm.DaemonCertificates(view))) > 0 {
+	if len(identity.RotationLags(rotation, identity.DaemonCertificates(view))) > 0 {
 		return
 	}
 	finish := &logv1.ChangeCertificates{Change: &logv1.ChangeCertificates_FinishPhase{FinishPhase: rotation.Phase}}
@@ -144,5 +145,5 @@ func (s *Service) advanceRotation(ctx context.Context) {
 		s.core.Log.Debug("the rotation of the CA did not advance", "error", err)
 		return
 	}
-	s.core.Log.Info("a phase of the CA's rotation is complete", "phase", rotation.Phase, "pin", fsm.NewCAPin(rotation))
+	s.core.Log.Info("a phase of the CA's rotation is complete", "phase", rotation.Phase, "pin", identity.NewCAPin(rotation))
 }

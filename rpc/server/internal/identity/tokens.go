@@ -11,6 +11,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
@@ -53,7 +55,7 @@ func (s tokenService) CreateToken(ctx context.Context, request *apiv1.CreateToke
 	if err != nil {
 		return nil, err
 	}
-	token := fsm.ServiceToken(view, fsm.ServiceTokenID([sha256.Size]byte(request.SecretSha256)))
+	token := access.ServiceToken(view, access.ServiceTokenID([sha256.Size]byte(request.SecretSha256)))
 	if token == nil { // revoked and forgotten before the request was repeated
 		return nil, rpc.Refuse(connect.CodeNotFound, "TOKEN_UNKNOWN", "token", "the token was created and has ended already; create another")
 	}
@@ -71,7 +73,7 @@ func warnOfToken(view *fsm.View, token *apiv1.ServiceToken) (warnings []string) 
 			warnings = append(warnings, fmt.Sprintf("account %q is not defined; check its spelling with `sacctmgr show account`", account))
 		}
 	}
-	userRole := fsm.RoleOfUser(view, token.Uid, token.User)
+	userRole := access.RoleOfUser(view, token.Uid, token.User)
 	canSubmit := token.Role > apiv1.Role_ROLE_READ_ONLY
 	if !canSubmit || userRole < apiv1.Role_ROLE_OPERATOR || token.Role >= userRole {
 		return warnings
@@ -99,7 +101,7 @@ func (s tokenService) changeTokens(ctx context.Context, command *logv1.Command, 
 func showToken(view *fsm.View, token *apiv1.ServiceToken) *apiv1.ServiceToken {
 	shown := proto.CloneOf(token)
 	shown.SecretSha256 = nil
-	shown.State = fsm.StateOfToken(view, token, timestamppb.New(clustertime.Now()))
+	shown.State = access.StateOfToken(view, token, timestamppb.New(clustertime.Now()))
 	if shown.State == apiv1.TokenState_TOKEN_STATE_VALID && checkTokenUser(nss.System, token) != nil {
 		shown.State = apiv1.TokenState_TOKEN_STATE_ORPHANED
 	}
@@ -117,10 +119,10 @@ func (s tokenService) ListTokens(ctx context.Context, request *apiv1.ListTokensR
 	for entry := range view.Entries(state.EntryToken) {
 		token := entry.GetServiceToken()
 		isWanted := token.Id > request.Page.GetToken() && (request.User == "" || request.User == token.User)
-		if !isWanted || !fsm.MaySeeToken(view, rpc.PrincipalOf(ctx), token) {
+		if !isWanted || !identity.MaySeeToken(view, rpc.PrincipalOf(ctx), token) {
 			continue
 		}
-		if token.Console != nil && fsm.StateOfToken(view, token, timestamppb.New(clustertime.Now())) != apiv1.TokenState_TOKEN_STATE_VALID {
+		if token.Console != nil && access.StateOfToken(view, token, timestamppb.New(clustertime.Now())) != apiv1.TokenState_TOKEN_STATE_VALID {
 			continue
 		}
 		if len(response.Tokens) == size {
@@ -134,7 +136,7 @@ func (s tokenService) ListTokens(ctx context.Context, request *apiv1.ListTokensR
 
 // RevokeToken revokes a token and those that it created.
 func (s tokenService) RevokeToken(ctx context.Context, request *apiv1.RevokeTokenRequest) (*apiv1.RevokeTokenResponse, error) {
-	if len(request.Id) != len(fsm.ServiceTokenID([sha256.Size]byte{})) { // a token's text must not reach the log
+	if len(request.Id) != len(access.ServiceTokenID([sha256.Size]byte{})) { // a token's text must not reach the log
 		return nil, intake.Malformed("id", "the id of a token has 16 hexadecimal digits; `muster token list` shows the ids")
 	}
 	command, err := intake.Accept(ctx, request.RequestId, request)
@@ -174,9 +176,9 @@ func (s tokenService) GetCaller(ctx context.Context, _ *apiv1.GetCallerRequest) 
 	}
 	return &apiv1.GetCallerResponse{
 		Principal:           caller,
-		Role:                fsm.RoleOf(view, caller),
-		CoordinatedAccounts: fsm.CoordinatedAccounts(view, caller.Name),
-		ExpireTime:          fsm.ServiceToken(view, caller.TokenId).GetExpireTime(),
+		Role:                access.RoleOf(view, caller),
+		CoordinatedAccounts: access.CoordinatedAccounts(view, caller.Name),
+		ExpireTime:          access.ServiceToken(view, caller.TokenId).GetExpireTime(),
 		ClusterName:         view.Configuration().GetClusterName(),
 	}, nil
 }

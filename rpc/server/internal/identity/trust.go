@@ -9,6 +9,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -36,7 +38,7 @@ func (s *Service) CheckCredential(ctx context.Context, credential rpc.Credential
 	if err != nil {
 		return err
 	}
-	if credential.Role == rpc.RoleNode && fsm.IsLostEnrolment(view, credential.Name, credential.Key, pki.IssueTime(credential.NotBefore)) {
+	if credential.Role == rpc.RoleNode && identity.IsLostEnrolment(view, credential.Name, credential.Key, pki.IssueTime(credential.NotBefore)) {
 		if view, err = s.repeatLostEnrolment(ctx, credential); err != nil {
 			return err
 		}
@@ -53,20 +55,20 @@ func isGreeting(ctx context.Context, credential rpc.Credential) bool {
 
 // CheckOperatorHost refuses an operator whose token comes from a host that is not trusted.
 func (s *Service) CheckOperatorHost(principal *apiv1.Principal) error {
-	return rpc.FromDetail(fsm.CheckOperatorHost(s.core.Replica.View(), principal))
+	return rpc.FromDetail(access.CheckOperatorHost(s.core.Replica.View(), principal))
 }
 
 // findRevocation returns the refusal for a revoked certificate, or nil. It is certain if no later state can accept the certificate.
 func (s *Service) findRevocation(view *fsm.View, credential rpc.Credential) (refusal *apiv1.ErrorDetail, certain bool) {
 	isController := credential.Role == rpc.RoleController
-	refusal = fsm.CheckCertificate(view, credential.Name, isController, credential.Key)
+	refusal = identity.CheckCertificate(view, credential.Name, isController, credential.Key)
 	if refusal == nil {
 		return nil, true
 	}
 	if isController && credential.Name == s.core.Self.GetName() && credential.Key == s.ownKey() {
 		return nil, true // a restored controller has new keys, and must be able to register them
 	}
-	host := fsm.HostRecord(view, credential.Name)
+	host := access.HostRecord(view, credential.Name)
 	keyIsRecorded := credential.Key == host.AgentKey || credential.Key == host.ControllerKey
 	return refusal, host.RemoveTime != nil && keyIsRecorded
 }

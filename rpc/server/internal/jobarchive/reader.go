@@ -7,6 +7,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/archive"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/archive/store"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -67,7 +68,7 @@ func (r *Reader) Scan(ctx context.Context, view *fsm.View, query store.Query, vi
 // ViewWithJob returns a view that has a job with its attempts, steps and ledger, if the job is in the given view or in the archive.
 // The view of an archived job has no other job. Use FindBlob for its blobs.
 func (r *Reader) ViewWithJob(ctx context.Context, view *fsm.View, id uint32) (*fsm.View, error) {
-	if view.Job(id) != nil || !fsm.MayBeArchived(view, id) {
+	if view.Job(id) != nil || !archive.MayBeArchived(view, id) {
 		return view, nil
 	}
 	return r.viewWithFirst(ctx, view, store.Query{JobIDs: []uint32{id}}, func(*logv1.ArchivedJob) bool { return true })
@@ -75,7 +76,7 @@ func (r *Reader) ViewWithJob(ctx context.Context, view *fsm.View, id uint32) (*f
 
 // ViewWithElement is ViewWithJob for the record that View.Element returns.
 func (r *Reader) ViewWithElement(ctx context.Context, view *fsm.View, array, index uint32) (*fsm.View, error) {
-	if view.Element(array, index) != nil || !fsm.MayBeArchived(view, array) {
+	if view.Element(array, index) != nil || !archive.MayBeArchived(view, array) {
 		return view, nil
 	}
 	return r.viewWithFirst(ctx, view, store.Query{Elements: []store.Elements{{Array: array, First: index, Last: index}}},

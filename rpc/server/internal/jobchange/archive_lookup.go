@@ -6,7 +6,10 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/archive"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/outputs"
 	"github.com/muster-hpc/muster/ops/archive/outcome"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -33,7 +36,7 @@ func (s *Service) proposeWithLookup(ctx context.Context, command *logv1.Command)
 			return nil, err
 		}
 		result, err := s.core.Propose(ctx, command, false)
-		if err != nil || result.Refusal.GetReason() != fsm.ReasonArchiveMoved {
+		if err != nil || result.Refusal.GetReason() != archive.ReasonArchiveMoved {
 			return result, err
 		}
 		if view, err = s.core.ViewAt(ctx, result.Revision); err != nil {
@@ -87,7 +90,7 @@ func (s *Service) recallOutputs(ctx context.Context, view *fsm.View, outcomes []
 	r := s.newRecaller(view)
 	arrayBytes := map[uint32]uint64{}
 	for _, o := range outcomes {
-		if o.OutputsBlob == "" || arrayBytes[o.ArrayJobId] > fsm.MaxInputsBytes {
+		if o.OutputsBlob == "" || arrayBytes[o.ArrayJobId] > outputs.MaxInputsBytes {
 			o.OutputsBlob = ""
 			continue
 		}
@@ -119,10 +122,10 @@ func (s *Service) dropArchivedDependencies(ctx context.Context, view *fsm.View, 
 	})
 }
 
-// checkDependencyAccess is fsm.CheckDependencyAccess with the archived jobs in sight. If they cannot be read, the lookup reports that.
+// checkDependencyAccess is access.CheckDependencyAccess with the archived jobs in sight. If they cannot be read, the lookup reports that.
 func (s *Service) checkDependencyAccess(ctx context.Context, view *fsm.View, dependencies []*apiv1.Dependency) *apiv1.ErrorDetail {
 	caller := rpc.PrincipalOf(ctx)
-	if fsm.SeesAllJobs(view, caller) {
+	if access.SeesAllJobs(view, caller) {
 		return nil
 	}
 	for i, d := range dependencies {
@@ -130,7 +133,7 @@ func (s *Service) checkDependencyAccess(ctx context.Context, view *fsm.View, dep
 		if err != nil {
 			continue
 		}
-		if refusal := fsm.CheckDependencyAccess(with, caller, dependencies[i:i+1]); refusal != nil {
+		if refusal := access.CheckDependencyAccess(with, caller, dependencies[i:i+1]); refusal != nil {
 			return refusal
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/archive"
 	"github.com/muster-hpc/muster/ops/archive/store"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -45,8 +47,8 @@ func (s *Service) recallForRequeue(ctx context.Context, request *apiv1.UpdateJob
 func (s *Service) requeuedRecords(ctx context.Context, view *fsm.View, request *apiv1.UpdateJobRequest) (store.Query, error) {
 	var query store.Query
 	arrays := map[uint32]bool{}
-	for _, id := range fsm.UpdatedIDs(request) {
-		if !fsm.MayBeArchived(view, id) {
+	for _, id := range archive.UpdatedIDs(request) {
+		if !archive.MayBeArchived(view, id) {
 			continue
 		}
 		with, err := s.archived.ViewWithJob(ctx, view, id)
@@ -72,7 +74,7 @@ func (s *Service) RecallJob(ctx context.Context, id uint32) error {
 		return nil
 	}
 	view, err := s.core.View(ctx, nil)
-	if err != nil || !fsm.MayBeArchived(view, id) {
+	if err != nil || !archive.MayBeArchived(view, id) {
 		return err
 	}
 	return s.recall(ctx, view, store.Query{JobIDs: []uint32{id}})
@@ -84,7 +86,7 @@ func (s *Service) recallable(ctx context.Context, view *fsm.View, query store.Qu
 		return nil, nil
 	}
 	err = s.archived.Scan(ctx, view, query, func(record *logv1.ArchivedJob) bool {
-		if fsm.MayChangeJob(view, rpc.PrincipalOf(ctx), record.Job) {
+		if access.MayChangeJob(view, rpc.PrincipalOf(ctx), record.Job) {
 			records = append(records, record)
 		}
 		return len(records) < recallPageJobs
@@ -127,14 +129,14 @@ func (s *Service) newRecaller(view *fsm.View) *recaller {
 
 func (r *recaller) addJob(ctx context.Context, record *logv1.ArchivedJob) error {
 	size, subject := proto.Size(record), fmt.Sprintf("job %d", record.Job.Id)
-	if size > fsm.MaxRecallBytes {
+	if size > archive.MaxRecallBytes {
 		return rpc.Refuse(connect.CodeFailedPrecondition, rpc.ReasonTooLarge, subject, fmt.Sprintf(
 			"%s is archived, and with its %d steps it is too large to be changed; submit it again instead", subject, len(record.Steps)))
 	}
 	if fsm.CheckEnvironmentKept(r.view, record.Job) != nil { // Only a requeue would need it, and Apply refuses that.
 		record = fsm.WithoutEnvironments(record)
 	}
-	for _, sha := range fsm.BlobsOf(record) {
+	for _, sha := range archive.BlobsOf(record) {
 		found, err := r.addBlob(ctx, sha, record.Job.Owner.Uid)
 		if err != nil {
 			return err
@@ -177,7 +179,7 @@ func (r *recaller) addBlob(ctx context.Context, sha string, uid uint32) (found b
 
 // reserve begins a new command if so many more bytes do not fit.
 func (r *recaller) reserve(ctx context.Context, bytes int) error {
-	if r.bytes+bytes > fsm.MaxRecallBytes {
+	if r.bytes+bytes > archive.MaxRecallBytes {
 		if err := r.flush(ctx); err != nil {
 			return err
 		}
@@ -197,7 +199,7 @@ func (r *recaller) flush(ctx context.Context) error {
 	switch {
 	case err != nil:
 		return err
-	case result.Refusal.GetReason() == fsm.ReasonArchiveMoved:
+	case result.Refusal.GetReason() == archive.ReasonArchiveMoved:
 		return s.archiveMoved()
 	case result.Refusal != nil:
 		return rpc.FromDetail(result.Refusal)
@@ -221,7 +223,7 @@ func (s *Service) explainArchived(ctx context.Context, refusals []*apiv1.ErrorDe
 		}
 		switch job := jobview.VisibleJob(ctx, with, id); {
 		case job == nil:
-		case fsm.MayChangeJob(view, caller, job):
+		case access.MayChangeJob(view, caller, job):
 			refusal.Reason, refusal.Sentence = "JOB_ENDED", refusal.Subject+" has ended already"
 		default:
 			refusal.Reason = "PERMISSION_DENIED"

@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/blobs"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -105,7 +106,7 @@ func (s *Service) admitPiece(ctx context.Context, uid uint32, piece *apiv1.PutBl
 	}
 	view, err := s.core.View(ctx, nil)
 	if err == nil {
-		err = rpc.FromDetail(fsm.CheckUploadShare(view, uid, piece))
+		err = rpc.FromDetail(blobs.CheckUploadShare(view, uid, piece))
 	}
 	if err != nil {
 		done()

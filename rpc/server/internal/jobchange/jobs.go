@@ -8,6 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/outputs"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -21,7 +23,7 @@ import (
 // SubmitJobs stores jobs durably.
 func (s *Service) SubmitJobs(ctx context.Context, request *apiv1.SubmitJobsRequest) (*apiv1.SubmitJobsResponse, error) {
 	// Apply refuses this too, but only after the submit hook has run, and never sees a request that is only validated.
-	if refusal := fsm.CheckOperatorHost(s.core.Replica.View(), rpc.PrincipalOf(ctx)); refusal != nil {
+	if refusal := access.CheckOperatorHost(s.core.Replica.View(), rpc.PrincipalOf(ctx)); refusal != nil {
 		return nil, rpc.FromDetail(refusal)
 	}
 	if err := checkLostDependencies(s.core.Replica.View(), request.Jobs); err != nil {
@@ -198,7 +200,7 @@ func (s *Service) checkUpdatedJobs(ctx context.Context, request *apiv1.UpdateJob
 
 // PublishOutputs adds to what a running job publishes. What does not fit into a log entry is stored before.
 func (s *Service) PublishOutputs(ctx context.Context, request *apiv1.PublishOutputsRequest) (*apiv1.PublishOutputsResponse, error) {
-	if _, refusal := fsm.MergeOutputs(nil, request.Json); refusal != nil {
+	if _, refusal := outputs.MergeOutputs(nil, request.Json); refusal != nil {
 		return nil, rpc.FromDetail(refusal)
 	}
 	if err := s.gate.CheckAttempt(ctx, s.core.Replica.View(), request.JobId, request.Attempt); err != nil {

@@ -8,6 +8,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/admission"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/telemetry/jobtrace"
 	"github.com/muster-hpc/muster/proto/advisory"
@@ -230,10 +231,10 @@ func (s *Service) checkSpec(ctx context.Context, view *fsm.View, spec *apiv1.Job
 	if refusal, _ := fsm.ValidateSpec(view, spec, rpc.PrincipalOf(ctx)); refusal != nil {
 		return refusal
 	}
-	if refusal := fsm.CheckDeniedAccounts(view, spec, rpc.PrincipalOf(ctx)); refusal != nil {
+	if refusal := admission.CheckDeniedAccounts(view, spec, rpc.PrincipalOf(ctx)); refusal != nil {
 		return refusal
 	}
-	if refusal := fsm.CheckReach(view, spec); refusal != nil {
+	if refusal := admission.CheckReach(view, spec); refusal != nil {
 		return refusal
 	}
 	return s.control.CheckFit(view, spec, rpc.PrincipalOf(ctx))

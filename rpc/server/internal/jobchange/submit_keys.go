@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/requests"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -31,7 +32,7 @@ type requestIDs struct {
 }
 
 func requestIDsOf(request *apiv1.SubmitJobsRequest) (requestIDs, error) {
-	keys, err := jobinput.CountKeys(request.Jobs, fsm.MaxIdempotencyKeyBytes)
+	keys, err := jobinput.CountKeys(request.Jobs, requests.MaxIdempotencyKeyBytes)
 	if err != nil {
 		return requestIDs{}, intake.Malformed("idempotency_key", "%v", err)
 	}
@@ -65,7 +66,7 @@ func (s *Service) prepareOnce(ctx context.Context, view *fsm.View, newest func()
 		return nil, err
 	}
 	uid := rpc.PrincipalOf(ctx).Uid
-	if earlier := fsm.RecallSubmission(view, uid, key); earlier != nil && (ids.allKeyed || ids.validateOnly) {
+	if earlier := requests.RecallSubmission(view, uid, key); earlier != nil && (ids.allKeyed || ids.validateOnly) {
 		return &submission{index: index, earlier: earlier}, nil
 	}
 	sub, err := s.prepareWithEvaluation(ctx, view, newest, index, job, printed)
@@ -80,7 +81,7 @@ func (s *Service) prepareOnce(ctx context.Context, view *fsm.View, newest func()
 	if err != nil {
 		return nil, err
 	}
-	if earlier := fsm.RecallSubmission(newer, uid, key); earlier != nil {
+	if earlier := requests.RecallSubmission(newer, uid, key); earlier != nil {
 		return &submission{index: index, earlier: earlier}, nil
 	}
 	return sub, nil

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -148,7 +149,7 @@ func (r *updateReview) check(ctx context.Context, change fsm.JobChange) *apiv1.E
 	if spec := change.Resubmission(); spec != nil {
 		refusal := r.once(false, change.Job, spec, func() *apiv1.ErrorDetail { return r.service.checkSpec(asOwner, r.view, spec) })
 		// Apply decides which limits bind an operator.
-		exempt := refusal.GetReason() == "LIMIT_EXCEEDED" && fsm.IsOperator(r.view, r.caller)
+		exempt := refusal.GetReason() == "LIMIT_EXCEEDED" && access.IsOperator(r.view, r.caller)
 		if refusal != nil && !exempt {
 			return refusal
 		}

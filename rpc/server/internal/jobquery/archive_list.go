@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/archive"
 	"github.com/muster-hpc/muster/ops/archive/store"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -114,7 +115,7 @@ func (m *matcher) archiveQuery() (store.Query, bool) {
 func (m *matcher) namedQuery() store.Query {
 	var query store.Query
 	for _, id := range m.ids {
-		if !fsm.MayBeArchived(m.view, id) {
+		if !archive.MayBeArchived(m.view, id) {
 			continue
 		}
 		query.JobIDs = append(query.JobIDs, id)
@@ -123,7 +124,7 @@ func (m *matcher) namedQuery() store.Query {
 		}
 	}
 	for array, some := range m.elements {
-		if fsm.MayBeArchived(m.view, array) {
+		if archive.MayBeArchived(m.view, array) {
 			query.Elements = append(query.Elements, store.Elements{Array: array, First: some.First(), Last: some.Last()})
 		}
 	}

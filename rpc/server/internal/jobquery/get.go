@@ -7,7 +7,9 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/priority"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
@@ -119,7 +121,7 @@ func (s *Service) waitStep(ctx context.Context, job, ms uint32, view *fsm.View, 
 	changed, done := s.hub.Job(job)
 	defer done()
 	for {
-		if now := s.core.Replica.View(); fsm.CompareRevisions(now.Revision(), view.Revision()) > 0 {
+		if now := s.core.Replica.View(); records.CompareRevisions(now.Revision(), view.Revision()) > 0 {
 			view = now
 		}
 		if awaited(view) {
@@ -159,10 +161,10 @@ func (s *Service) GetOutputs(ctx context.Context, request *apiv1.GetOutputsReque
 	if job == nil || !jobview.ViewerOf(ctx, view).Sees(job) {
 		return nil, jobview.JobOrElementUnknown(request.JobId, request.ArrayIndex)
 	}
-	if refusal := fsm.CheckJobHost(view, rpc.PrincipalOf(ctx), job); refusal != nil {
+	if refusal := access.CheckJobHost(view, rpc.PrincipalOf(ctx), job); refusal != nil {
 		return nil, rpc.FromDetail(refusal)
 	}
-	if principal := rpc.PrincipalOf(ctx); !fsm.MayReadJobData(view, principal, job) {
+	if principal := rpc.PrincipalOf(ctx); !access.MayReadJobData(view, principal, job) {
 		return nil, rpc.Refuse(connect.CodePermissionDenied, "PERMISSION_DENIED", fmt.Sprintf("job %d", job.Id), fmt.Sprintf(
 			"%s may not see the outputs of job %d: it belongs to %s", rpc.Caller(principal), job.Id, job.Owner.GetUser()))
 	}

@@ -6,7 +6,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -40,7 +40,7 @@ func (s gpuUseService) GetJobGpuUse(ctx context.Context, request *queryv1.GetJob
 	if job == nil {
 		return nil, jobview.JobUnknown(request.JobId)
 	}
-	if !fsm.MayReadJobData(view, rpc.PrincipalOf(ctx), job) {
+	if !access.MayReadJobData(view, rpc.PrincipalOf(ctx), job) {
 		return nil, rpc.Refuse(connect.CodePermissionDenied, "NOT_OWNER", fmt.Sprintf("job %d", job.Id),
 			fmt.Sprintf("job %d belongs to %s: only its owner and operators may see its GPU use", job.Id, job.Owner.GetUser()))
 	}

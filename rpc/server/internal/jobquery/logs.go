@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -76,7 +77,7 @@ func (s logService) readLogOnce(ctx context.Context, view *fsm.View, request *ap
 		job = view.Element(request.JobId, *request.ArrayIndex)
 	}
 	caller := rpc.PrincipalOf(ctx)
-	if job == nil || !fsm.MaySeeJob(view, caller, job) {
+	if job == nil || !access.MaySeeJob(view, caller, job) {
 		return nil, jobview.JobOrElementUnknown(request.JobId, request.ArrayIndex)
 	}
 	if err := checkLogReader(view, caller, job); err != nil {
@@ -109,10 +110,10 @@ func (s logService) readLogOnce(ctx context.Context, view *fsm.View, request *ap
 }
 
 func checkLogReader(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job) error {
-	if refusal := fsm.CheckJobHost(view, caller, job); refusal != nil {
+	if refusal := access.CheckJobHost(view, caller, job); refusal != nil {
 		return rpc.FromDetail(refusal)
 	}
-	if fsm.MayReadJobData(view, caller, job) {
+	if access.MayReadJobData(view, caller, job) {
 		return nil
 	}
 	return rpc.Refuse(connect.CodePermissionDenied, "NOT_OWNER", fmt.Sprintf("job %d", job.Id),

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -47,13 +48,13 @@ func (s *Service) SelectJobs(ctx context.Context, filter *apiv1.JobFilter) (*Sel
 	}
 	match.present = true
 	principal := rpc.PrincipalOf(ctx)
-	everybodys := len(filter.JobIds)+len(filter.Elements) > 0 || fsm.IsOperator(view, principal)
+	everybodys := len(filter.JobIds)+len(filter.Elements) > 0 || access.IsOperator(view, principal)
 	jobs := &Selection{}
 	for job := range match.candidates(0) {
-		isOwn := job.Owner.Uid == principal.Uid && fsm.IsInScope(view, principal, job.Spec.Account)
+		isOwn := job.Owner.Uid == principal.Uid && access.IsInScope(view, principal, job.Spec.Account)
 		// A coordinator reaches other users' jobs only by naming users or accounts.
 		namesOthers := len(filter.Uids)+len(filter.Accounts) > 0
-		if !fsm.Ended(job.Status.State) && match.job(job) && (everybodys || isOwn || (namesOthers && fsm.Coordinates(view, principal, job.Spec.Account))) {
+		if !fsm.Ended(job.Status.State) && match.job(job) && (everybodys || isOwn || (namesOthers && access.Coordinates(view, principal, job.Spec.Account))) {
 			jobs.add(job, match)
 		}
 	}

@@ -5,6 +5,9 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/archive"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/ops/archive/store"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
@@ -41,7 +44,7 @@ func (s waitService) WaitJob(ctx context.Context, request *apiv1.WaitJobRequest)
 	}
 	for time.Now().Before(until) {
 		active := findActiveRecord(view, request)
-		if active == nil || !fsm.MaySeeJob(view, rpc.PrincipalOf(ctx), active) {
+		if active == nil || !access.MaySeeJob(view, rpc.PrincipalOf(ctx), active) {
 			break
 		}
 		if view, err = s.awaitJobChange(ctx, view, active, min(time.Until(until), waitRefresh)); err != nil {
@@ -81,7 +84,7 @@ func findActiveRecord(view *fsm.View, request *apiv1.WaitJobRequest) *apiv1.Job 
 // awaitJobChange returns a view in which a job's record has changed. If that takes longer than the limit, it returns an up-to-date one.
 func (s *Service) awaitJobChange(ctx context.Context, view *fsm.View, job *apiv1.Job, limit time.Duration) (*fsm.View, error) {
 	hasChanged := func(view *fsm.View) bool {
-		return fsm.CompareRevisions(view.Job(job.Id).GetRevision(), job.Revision) != 0
+		return records.CompareRevisions(view.Job(job.Id).GetRevision(), job.Revision) != 0
 	}
 	view, err := s.waitStep(ctx, job.Id, uint32(max(limit, 0).Milliseconds())+1, view, hasChanged)
 	if err != nil {
@@ -101,7 +104,7 @@ func (s *Service) summarizeJob(ctx context.Context, view *fsm.View, request *api
 	var summary jobwait.Summary
 	isWholeArray := false
 	add := func(job *apiv1.Job) {
-		if fsm.MaySeeJob(view, caller, job) {
+		if access.MaySeeJob(view, caller, job) {
 			summary.Add(job)
 			isWholeArray = request.ArrayIndex == nil && job.Status.ArrayJobId == request.JobId
 		}
@@ -136,7 +139,7 @@ func (s *Service) visitRecords(ctx context.Context, view *fsm.View, id uint32, i
 	for element := range view.ArrayRecords(id, false) {
 		visit(element)
 	}
-	if !fsm.MayBeArchived(view, id) {
+	if !archive.MayBeArchived(view, id) {
 		return nil
 	}
 	query := store.Query{JobIDs: []uint32{id}, Elements: []store.Elements{store.WholeArray(id)}}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/ops/archive/store"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -122,7 +123,7 @@ func (w *watch) present(ctx context.Context, view *fsm.View) error {
 
 // changes sends what changed up to a view, and nothing if that is nothing of the filter's, unless always.
 func (w *watch) changes(ctx context.Context, view *fsm.View, always bool) (relist bool, err error) {
-	if fsm.CompareRevisions(view.Revision(), w.after) == 0 && !always {
+	if records.CompareRevisions(view.Revision(), w.after) == 0 && !always {
 		return false, nil
 	}
 	changes, complete := view.ChangedSince(w.after)
@@ -235,12 +236,12 @@ func (w *watch) addMissedEnds(ctx context.Context, message **apiv1.WatchJobsResp
 	match.visibleArchived = map[uint32]bool{}
 	isNews := func(job *apiv1.Job) bool {
 		match.visibleArchived[job.Id] = match.viewer.Sees(job)
-		return fsm.CompareRevisions(job.Revision, w.after) > 0 && match.watched(job)
+		return records.CompareRevisions(job.Revision, w.after) > 0 && match.watched(job)
 	}
 	return w.service.eachSelectedJob(ctx, match, query, isNews, func(record *logv1.ArchivedJob) error {
 		var steps []*apiv1.Step
 		for _, step := range record.Steps {
-			if fsm.CompareRevisions(step.Revision, w.after) > 0 {
+			if records.CompareRevisions(step.Revision, w.after) > 0 {
 				steps = append(steps, match.showStep(record.Job, step))
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/shape"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -22,7 +23,7 @@ func ViewerOf(ctx context.Context, view *fsm.View) *privacy.Viewer {
 // VisibleJob returns a job; nil if it is unknown, or hidden from the caller.
 func VisibleJob(ctx context.Context, view *fsm.View, id uint32) *apiv1.Job {
 	job := view.Job(id)
-	if job == nil || !fsm.MaySeeJob(view, rpc.PrincipalOf(ctx), job) {
+	if job == nil || !access.MaySeeJob(view, rpc.PrincipalOf(ctx), job) {
 		return nil
 	}
 	return job

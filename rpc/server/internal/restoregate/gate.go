@@ -9,6 +9,8 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/proto/adoption"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -35,7 +37,7 @@ func New() *Gate { return &Gate{began: time.Now()} }
 
 // CheckLostJobs refuses for now a request that names a job which an open restore lacks.
 func CheckLostJobs(view *fsm.View, ids ...uint32) error {
-	if fsm.OpenRestore(view) == nil {
+	if records.OpenRestore(view) == nil {
 		return nil
 	}
 	for _, id := range ids {
@@ -48,7 +50,7 @@ func CheckLostJobs(view *fsm.View, ids ...uint32) error {
 
 // CheckJob refuses for now a question about a job that nodes may run though the state says otherwise.
 func (g *Gate) CheckJob(ctx context.Context, view *fsm.View, id uint32) error {
-	restore := fsm.LastRestore(view)
+	restore := records.LastRestore(view)
 	if restore == nil {
 		return nil
 	}
@@ -72,7 +74,7 @@ func (g *Gate) CheckAttempt(ctx context.Context, view *fsm.View, job, attempt ui
 	if err := g.CheckJob(ctx, view, job); err != nil {
 		return err
 	}
-	restore := fsm.LastRestore(view)
+	restore := records.LastRestore(view)
 	if restore == nil || attempt == 0 || view.Attempt(job, attempt).GetStartTime() != nil {
 		return nil
 	}
@@ -87,7 +89,7 @@ func (g *Gate) CheckAttempt(ctx context.Context, view *fsm.View, job, attempt ui
 
 // CheckStep is CheckJob for a question about a step.
 func (g *Gate) CheckStep(ctx context.Context, view *fsm.View, request *apiv1.GetStepRequest) error {
-	if err := g.CheckAttempt(ctx, view, request.JobId, request.Attempt); err != nil || fsm.OpenRestore(view) == nil {
+	if err := g.CheckAttempt(ctx, view, request.JobId, request.Attempt); err != nil || records.OpenRestore(view) == nil {
 		return err
 	}
 	runs := view.Job(request.JobId).GetStatus().GetState() == apiv1.JobState_JOB_STATE_RUNNING
@@ -123,7 +125,7 @@ func (q *lostJobQuestions) isRecent(job uint32) bool {
 
 // isLostJob reports whether a job is missing and has an id that the last restore skipped.
 func isLostJob(view *fsm.View, id uint32) bool {
-	restore := fsm.LastRestore(view)
+	restore := records.LastRestore(view)
 	return restore != nil && view.Job(id) == nil && id > restore.LastJobId && id < view.Rollback().NextJobId
 }
 
@@ -138,9 +140,9 @@ func (g *Gate) mayBeAdoptedLate(ctx context.Context, view *fsm.View, id uint32) 
 	}
 	host := rpc.PrincipalOf(ctx).GetVouchedBy()
 	n := view.NodeByName(host)
-	if n != nil && n.Number <= fsm.LastRestore(view).GetLastNodeNumber() && n.Power == nil {
+	if n != nil && n.Number <= records.LastRestore(view).GetLastNodeNumber() && n.Power == nil {
 		return adoption.Find(n) != nil
 	}
-	mayBeLateNode := host != "" && (n != nil || fsm.HostRecord(view, host) == nil)
+	mayBeLateNode := host != "" && (n != nil || access.HostRecord(view, host) == nil)
 	return mayBeLateNode && (adoption.Find(n) != nil || g.lostJobQuestions.isRecent(id))
 }

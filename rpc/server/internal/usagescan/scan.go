@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint/usage"
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/ops/archive/store"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -27,7 +28,7 @@ type Scan struct {
 func (s Scan) NeedsPartitions() bool { return s.ByPartition || len(s.Partitions) > 0 }
 
 // IsRestricted reports whether jobs may be hidden from the caller.
-func (s Scan) IsRestricted() bool { return !fsm.SeesAllJobs(s.View, s.Caller) }
+func (s Scan) IsRestricted() bool { return !access.SeesAllJobs(s.View, s.Caller) }
 
 // Fill adds each selected job to a report once.
 func (s Scan) Fill(ctx context.Context, report *usage.Report) error {
@@ -85,7 +86,7 @@ func (s selection) includes(o owner) bool {
 	verdict, isKnown := s.verdicts[o]
 	if !isKnown {
 		isNamed := isListed(s.scan.Accounts, o.account) && isListed(s.scan.Users, o.user) && isListed(s.scan.Partitions, o.partition)
-		verdict = isNamed && fsm.MaySeeJobsOf(s.scan.View, s.scan.Caller, o.uid, o.account)
+		verdict = isNamed && access.MaySeeJobsOf(s.scan.View, s.scan.Caller, o.uid, o.account)
 		s.verdicts[o] = verdict
 	}
 	return verdict

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -79,7 +80,7 @@ func startSender(ctx context.Context, s *sender) runningSender {
 
 // isSameWebhook reports whether a webhook still exists with the same settings; current may be nil.
 func isSameWebhook(known, current *logv1.WebhookRecord) bool {
-	return fsm.CompareRevisions(known.Added, current.GetAdded()) == 0 && proto.Equal(known.Webhook, current.GetWebhook())
+	return records.CompareRevisions(known.Added, current.GetAdded()) == 0 && proto.Equal(known.Webhook, current.GetWebhook())
 }
 
 const (

@@ -17,7 +17,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/notify"
 	"github.com/muster-hpc/muster/ops/version"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -49,7 +49,7 @@ func NewEndpoint(settings *apiv1.Webhook) (*Endpoint, error) {
 	case settings.CaPem != "" && target.Scheme != "https":
 		return nil, errors.New("a CA needs an https URL")
 	}
-	key, isValid := fsm.WebhookKey(settings.Secret)
+	key, isValid := notify.WebhookKey(settings.Secret)
 	if !isValid {
 		return nil, errors.New("the secret is malformed")
 	}

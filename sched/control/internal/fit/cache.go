@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -137,7 +138,7 @@ func (f *Checker) catchUp(v *fsm.View) {
 	case startAgain:
 		f.cluster, f.resolved = newIdleCluster(v), 0
 		change = changedOtherwise
-	case current == f.inventory || fsm.CompareRevisions(v.Revision(), f.cluster.revision) < 0:
+	case current == f.inventory || records.CompareRevisions(v.Revision(), f.cluster.revision) < 0:
 		return
 	default:
 		change = f.cluster.update(v, current.configuration != f.inventory.configuration)

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/admission"
+	"github.com/muster-hpc/muster/fsm/containers"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/sched"
@@ -73,7 +76,7 @@ var wholePartition = []string{""}
 
 // usableReservations returns the reservations in one of which the job must fit. It is never empty.
 func usableReservations(v *fsm.View, spec *apiv1.JobSpec) []string {
-	wanted := fsm.WantedReservations(spec)
+	wanted := reservations.WantedReservations(spec)
 	hasOtherNodes := func(name string) bool {
 		r := v.Entry(state.EntryReservation.Key(name)).GetReservation()
 		return r.GetFlex() || r.GetAnyNodes()
@@ -84,7 +87,7 @@ func usableReservations(v *fsm.View, spec *apiv1.JobSpec) []string {
 	longEnough := slices.DeleteFunc(slices.Clone(wanted), func(name string) bool {
 		single := state.CopyJobSpec(spec)
 		single.Reservation = name
-		return fsm.CheckReach(v, single) != nil
+		return admission.CheckReach(v, single) != nil
 	})
 	if len(longEnough) == 0 {
 		return wanted
@@ -117,7 +120,7 @@ func closerToRunning(first, second *apiv1.ErrorDetail) *apiv1.ErrorDetail {
 func checkContainerRuntime(v *fsm.View, j *apiv1.Job, partitions []string) *apiv1.ErrorDetail {
 	for _, partition := range partitions {
 		nodes := v.PartitionNodes(partition)
-		if !fsm.NeedsContainers(v, j, 0, partition) || nodes.Len() == 0 {
+		if !containers.NeedsContainers(v, j, 0, partition) || nodes.Len() == 0 {
 			return nil
 		}
 		for number := range nodes.All() {

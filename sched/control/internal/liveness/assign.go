@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -155,7 +156,7 @@ func (t *Tracker) changeFor(v *fsm.View, r reporter, hasEnough bool) *logv1.Witn
 	change, newest := &logv1.WitnessChange{Node: r.Number}, newestSet(r.Node)
 	isStale := len(r.WitnessSets) > 0 && newest.Version.GetIncarnation() < v.Incarnation()
 	if len(r.WitnessSets) > 1 && !isStale {
-		if fsm.CompareRevisions(r.confirmed, newest.Version) != 0 {
+		if records.CompareRevisions(r.confirmed, newest.Version) != 0 {
 			return change
 		}
 		change.Confirmed = r.confirmed

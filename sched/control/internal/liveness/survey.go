@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/pools"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -72,7 +73,7 @@ func (t *Tracker) Survey(v *fsm.View, at time.Time) Survey {
 		silent: map[uint32]bool{}, unavailable: map[uint32]bool{}, decided: map[decisionKey]bool{}, gangs: map[*apiv1.Attempt]map[uint32]bool{},
 	}
 	maps.DeleteFunc(t.postponed, func(_ decisionKey, until time.Time) bool { return !at.Before(until) })
-	if fsm.OpenRestore(v) != nil {
+	if records.OpenRestore(v) != nil {
 		t.lastRestoring = at
 	}
 	p.classify()

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/containers"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/sched"
 )
@@ -23,7 +24,7 @@ func plannedFeatures(spec *apiv1.NodeSpec) []string {
 // requireContainers keeps a job that has a container off the nodes that cannot run one.
 func requireContainers(v *fsm.View, j *apiv1.Job, job *sched.Job) {
 	require := func(request *sched.Request, component int) {
-		needs := func(partition string) bool { return fsm.NeedsContainers(v, j, uint32(component), partition) }
+		needs := func(partition string) bool { return containers.NeedsContainers(v, j, uint32(component), partition) }
 		switch {
 		case !slices.ContainsFunc(job.Partitions, needs):
 		case request.Constraint == "":

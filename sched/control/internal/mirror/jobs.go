@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/gang"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -97,7 +98,7 @@ func PlainJob(v *fsm.View, j *apiv1.Job) sched.Job {
 	}
 	until := func(asked *sched.Request, r *apiv1.ResourceRequest) {
 		if asked.Switches > 0 {
-			asked.SwitchesUntil = sched.Time(fsm.FewSwitchesUntil(v, j, r).UnixMilli())
+			asked.SwitchesUntil = sched.Time(gang.FewSwitchesUntil(v, j, r).UnixMilli())
 		}
 	}
 	until(&job.Request, j.Spec.Resources)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/preempt"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/sched"
@@ -79,7 +80,7 @@ func (m *Mirror) Follow(v *fsm.View) (rebuilt bool) {
 		m.rebuild(v)
 		return true
 	}
-	regroup := fsm.CompareRevisions(v.ConfigurationRevision(), m.configured) != 0
+	regroup := records.CompareRevisions(v.ConfigurationRevision(), m.configured) != 0
 	if regroup { // The network may be another.
 		for n := range v.Nodes() {
 			m.followNode(v, n.Number)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/admission"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/priority"
 	"github.com/muster-hpc/muster/fsm/quota"
@@ -36,11 +37,11 @@ type drawnOn struct {
 
 // openTo leaves a job those of its several partitions that it may use. One was enough for it to be taken.
 func openTo(v *fsm.View, j *apiv1.Job, job *sched.Job) {
-	open := slices.DeleteFunc(slices.Clone(job.Partitions), func(name string) bool { return fsm.Barred(v, j, name) != nil })
+	open := slices.DeleteFunc(slices.Clone(job.Partitions), func(name string) bool { return admission.Barred(v, j, name) != nil })
 	if len(open) > 0 {
 		job.Partitions = open
 	} else {
-		job.Barred = fsm.Barred(v, j, job.Partitions[0]).Sentence
+		job.Barred = admission.Barred(v, j, job.Partitions[0]).Sentence
 	}
 }
 

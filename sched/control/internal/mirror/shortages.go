@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/sched"
 )
@@ -28,7 +29,7 @@ type shortages struct {
 func (m *Mirror) noteNodeForShortages(v *fsm.View, number uint32) {
 	s, n := &m.shortages, v.Node(number)
 	isReserved := len(m.customs.book.On(number)) > 0
-	isSound := fsm.IsInService(n) && !n.Suspect
+	isSound := reservations.IsInService(n) && !n.Suspect
 	hasFailedOrReturned := isReserved && isSound == s.failed[number]
 	mayBeFree := len(s.failed) > 0 && len(n.GetOwners()) == 0
 	mayBeAvoided := isReserved && len(n.GetOwners()) == 0
@@ -47,9 +48,9 @@ func (m *Mirror) followShortages(v *fsm.View) {
 	}
 	*s = shortages{windows: s.windows, failed: map[uint32]bool{}, claimed: map[uint32]state.Rev{}, foundAt: now}
 	windows := slices.Clone(s.windows)
-	for _, shortage := range fsm.ReservationShortages(v, now) {
+	for _, shortage := range reservations.Shortages(v, now) {
 		r := shortage.Reservation
-		if !fsm.ReplacesNodes(r) && r.Spares == 0 {
+		if !reservations.ReplacesNodes(r) && r.Spares == 0 {
 			continue
 		}
 		i := slices.IndexFunc(windows, func(w sched.Window) bool { return w.Name == r.Name })

@@ -6,6 +6,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/preempt"
 	"github.com/muster-hpc/muster/fsm/quota"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -37,7 +38,7 @@ func (m *Mirror) followRules(v *fsm.View) bool {
 	}
 	next := customs{at: at, level: v.Level(), book: old.book}
 	if old.book == nil || at[0] != old.at[0] {
-		next.book = fsm.BookOf(v)
+		next.book = reservations.BookOf(v)
 		var windows []sched.Window
 		for e := range v.Entries(state.EntryReservation) {
 			windows = append(windows, Window(e.GetReservation()))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -94,7 +95,7 @@ func (m *MaintenanceAdvisor) findNodesBeforeMaintenance(v *fsm.View, draft *apiv
 	m.cluster = nil // If the planner panics, the next question begins anew.
 	if c == nil {
 		c = newIdleCluster(v)
-	} else if fsm.CompareRevisions(v.Revision(), c.v.Revision()) > 0 { // A caller with an older view gets the newer answer.
+	} else if records.CompareRevisions(v.Revision(), c.v.Revision()) > 0 { // A caller with an older view gets the newer answer.
 		c.v = v
 		c.mirror.Follow(v)
 	}
