@@ -16,6 +16,7 @@ func TestTheLintComparesTheAPIWithThePreviousRelease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Chdir("../controllers/upgrade")
 	previous := release.Previous(t)
 	if line := "RELEASE := " + previous.Commit + "\n"; !strings.Contains(string(makefile), line) {
 		t.Errorf("the release before this version is %s, so the Makefile needs the line %s", previous.Name, line)
