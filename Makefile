@@ -40,10 +40,10 @@ PROGRESS = 2>&1 | while IFS= read -r line; do \
 
 .PHONY: build
 build: build-cluster ## build every program into bin/
-	$(BUILD) -o bin/ ./cmd/muster-container
+	$(BUILD) -o bin/ ./cmd/muster-container ./cmd/muster-bench
 	CGO_ENABLED=$(CC_FOUND) $(GO) build -ldflags '$(LDFLAGS)' -o bin/ $(WITH_CGO)
 
-# What a local cluster needs without containers, GPUs and MPI.
+# What a local cluster needs without containers, GPUs, MPI and benchmarks.
 .PHONY: build-cluster
 build-cluster:
 	@mkdir -p bin/slurm bin/examples

@@ -15,7 +15,7 @@ prefix=${prefix%/}
 top=$destdir$prefix
 muster=${NATIVE_BIN:-$bin}/muster
 
-programs=(muster muster-controller muster-agent muster-supervisor muster-container muster-gpu muster-pmix muster-slurm muster-srun)
+programs=(muster muster-controller muster-agent muster-supervisor muster-container muster-gpu muster-pmix muster-slurm muster-srun muster-bench)
 declare -A completions=(
   [bash]=share/bash-completion/completions/muster
   [zsh]=share/zsh/site-functions/_muster

@@ -12,7 +12,7 @@ fail() {
 }
 
 declare -A machines=([amd64]=x86_64 [arm64]=aarch64)
-static_programs=(./cmd/muster ./cmd/muster-controller ./cmd/muster-agent ./cmd/muster-supervisor ./cmd/muster-container ./cmd/muster-slurm ./cmd/muster-srun)
+static_programs=(./cmd/muster ./cmd/muster-{controller,agent,supervisor,container,slurm,srun,bench})
 # The packages run with this glibc, which is that of RHEL 8.
 oldest_glibc=2.28
 native_arch=$($GO env GOHOSTARCH)

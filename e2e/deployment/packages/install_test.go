@@ -74,6 +74,7 @@ func TestMusterFromEachPackageRunsJobs(t *testing.T) {
 	shell(t, dist, "sha256sum --check SHA256SUMS; test $(wc -l <SHA256SUMS) = 5")
 	checkTree := func(t *testing.T, prefix string) {
 		wantContains(t, shell(t, prefix, "bin/muster version"), "v1.2.0-rc1")
+		wantContains(t, shell(t, prefix, "bin/muster-bench --version"), "v1.2.0-rc1")
 		wantBuildSetting(t, prefix+"/bin/muster-gpu", "CGO_ENABLED", "1")
 		wantBuildSetting(t, prefix+"/bin/muster-pmix", "CGO_ENABLED", "1")
 		wantOldGlibcSuffices(t, prefix+"/bin")

@@ -43,7 +43,7 @@ func shellCommand(a *cli.App) *cobra.Command {
 			ofPartition, invalid := containerspec.OfPartition(p)
 			dir, _ := os.Getwd() // Without one the image's counts.
 			options, unwritable := protojson.Marshal(containerspec.WithDefault(nil, ofPartition, dir))
-			program, err := findSibling("muster-container")
+			program, err := cli.SiblingPath("muster-container")
 			if err := cmp.Or(invalid, unwritable, err); err != nil {
 				return err
 			}

@@ -96,7 +96,7 @@ func (e *edit) run(ctx context.Context, api *client.Client, s store, command []s
 }
 
 func (e *edit) runStep(ctx context.Context, s store, saved string, command []string) error {
-	program, err := findSibling("muster-srun")
+	program, err := cli.SiblingPath("muster-srun")
 	if err != nil {
 		return err
 	}
@@ -119,11 +119,6 @@ func (e *edit) runStep(ctx context.Context, s store, saved string, command []str
 		return fmt.Errorf("it ended with %s", exit)
 	}
 	return err
-}
-
-func findSibling(name string) (string, error) {
-	self, err := os.Executable()
-	return filepath.Join(filepath.Dir(self), name), err
 }
 
 // environmentFor names the agent's socket, which a container could not find by itself.

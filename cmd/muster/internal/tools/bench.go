@@ -1,20 +1,24 @@
 package tools
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
+	"io/fs"
 	"os"
-	"os/signal"
-	"strconv"
-	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/tools/bench"
-	"github.com/muster-hpc/muster/cmd/internal/tools/bench/sidebyside"
+	"github.com/muster-hpc/muster/cmd/muster-bench/request"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+)
+
+const (
+	// defaultRounds is the smallest number whose median ignores one disturbed round.
+	defaultRounds = 3
+	// defaultSlurmPath is not the caller's PATH, where sbatch is likely to be Muster's.
+	defaultSlurmPath = "/usr/bin:/usr/sbin"
 )
 
 const benchHelp = `Run benchmarks. Each starts its own local cluster, by default of 3 controllers and 4 nodes.
@@ -61,36 +65,12 @@ With --json: {"machine": {"cpus", "fsync_ms", "fork_exec_ms", "http_echo_per_sec
 
 // BenchCommand is `muster bench`.
 func BenchCommand(a *cli.App) *cobra.Command {
-	o := bench.Options{}
+	var o request.Benchmarks
 	c := &cobra.Command{
 		Use: "bench [NAME…]", Short: "Benchmark a local cluster", Long: benchHelp,
-		RunE: func(c *cobra.Command, args []string) error {
-			if len(args) == 2 && args[0] == bench.EmitCommand { // a task of "output"
-				return emit(a.Out, args[1])
-			}
-			if len(args) == 1 && args[0] == bench.HostAgentsCommand { // a process of "agents"
-				return bench.HostAgents(c.Context(), os.Stdin, a.Out)
-			}
+		RunE: func(_ *cobra.Command, args []string) error {
 			o.Names = args
-			o.Progress = func(line string) { fmt.Fprintln(a.ErrOut, line) }
-			report, err := bench.Run(c.Context(), o)
-			if report != nil {
-				err = errors.Join(err, printReport(a, report))
-			}
-			if err != nil {
-				return err
-			}
-			var missed []string
-			for _, f := range report.Figures {
-				if !f.Met {
-					missed = append(missed, f.Benchmark+" "+f.Name)
-				}
-			}
-			if len(missed) > 0 {
-				fmt.Fprintf(a.ErrOut, "muster: targets missed: %s\n", strings.Join(missed, ", "))
-				return &cli.ExitError{Code: cli.ExitFailed}
-			}
-			return nil
+			return execBench(request.Request{JSON: a.JSON, Benchmarks: o})
 		},
 	}
 	c.Flags().IntVar(&o.Repeat, "repeat", 3, "number of `runs` per benchmark; the median is reported")
@@ -112,19 +92,6 @@ func BenchCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&o.Bin, "bin", "", "`directory` of the Muster binaries (default: the directory of this program)")
 	c.AddCommand(benchSlurmCommand(a))
 	return c
-}
-
-// emit writes so many bytes as the rank that the environment names.
-func emit(out io.Writer, size string) error {
-	bytes, err := strconv.ParseInt(size, 10, 64)
-	if err != nil {
-		return fmt.Errorf("the number of bytes: %w", err)
-	}
-	rank, err := strconv.Atoi(os.Getenv("SLURM_PROCID"))
-	if err != nil {
-		return fmt.Errorf("the rank in SLURM_PROCID: %w", err)
-	}
-	return bench.Emit(out, rank, bytes)
 }
 
 const benchSlurmHelp = `Run the same work on Slurm and on Muster, one cluster at a time, and print how many times better Muster is.
@@ -150,7 +117,7 @@ With --json: {"slurm_version", "muster_version", "cpus", "rounds", "quick", "row
 Exit code 1 if a required ratio is missed, except with --quick.`
 
 func benchSlurmCommand(a *cli.App) *cobra.Command {
-	options := sidebyside.Options{Progress: func(line string) { fmt.Fprintln(a.ErrOut, line) }}
+	var options request.Comparison
 	command := &cobra.Command{
 		Use: "slurm [ROW…]", Short: "Compare with Slurm on this machine", Long: benchSlurmHelp,
 		RunE: func(command *cobra.Command, args []string) error {
@@ -158,40 +125,30 @@ func benchSlurmCommand(a *cli.App) *cobra.Command {
 			if options.Quick && !command.Flags().Changed("rounds") {
 				options.Rounds = 1
 			}
-			// Neither a closed pipe nor a closed terminal may end the program while a cluster runs.
-			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-			ctx, stop := signal.NotifyContext(command.Context(), syscall.SIGHUP)
-			defer stop()
-			report, err := sidebyside.Run(ctx, options)
-			if err != nil {
-				return err
-			}
-			return printComparison(a, report)
+			return execBench(request.Request{JSON: a.JSON, Comparison: &options})
 		},
 	}
 	flags := command.Flags()
-	flags.IntVar(&options.Rounds, "rounds", sidebyside.DefaultRounds, "number of `rounds`, each on fresh clusters; the median is reported")
+	flags.IntVar(&options.Rounds, "rounds", defaultRounds, "number of `rounds`, each on fresh clusters; the median is reported")
 	flags.BoolVar(&options.Quick, "quick", false, "do one round with little work, to check the setup")
-	flags.StringVar(&options.SlurmPath, "slurm-path", sidebyside.DefaultSlurmPath, "`directories` of Slurm's and munge's programs, separated by colons")
+	flags.StringVar(&options.SlurmPath, "slurm-path", defaultSlurmPath, "`directories` of Slurm's and munge's programs, separated by colons")
 	flags.StringVar(&options.Bin, "bin", "", "`directory` of the Muster binaries (default: the directory of this program)")
 	return command
 }
 
-// printReport prints a benchmark's report as text or, with --json, as JSON.
-func printReport(a *cli.App, report interface{ Print(io.Writer) error }) error {
-	if a.JSON {
-		return a.PrintValue(report)
-	}
-	return report.Print(a.Out)
-}
-
-func printComparison(a *cli.App, report *sidebyside.Report) error {
-	if err := printReport(a, report); err != nil {
+// execBench replaces this process with muster-bench, which so gets its signals and decides its exit code. It returns only on failure.
+func execBench(r request.Request) error {
+	program, err := cli.SiblingPath("muster-bench")
+	if err != nil {
 		return err
 	}
-	if missed := report.Missed(); len(missed) > 0 {
-		fmt.Fprintf(a.ErrOut, "muster: required ratios missed: %s\n", strings.Join(missed, ", "))
-		return &cli.ExitError{Code: cli.ExitFailed}
+	encoded, err := json.Marshal(r)
+	if err != nil {
+		return fmt.Errorf("encode the request: %w", err)
 	}
-	return nil
+	err = syscall.Exec(program, []string{program, request.Command, string(encoded)}, os.Environ())
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("the benchmarks need %s: install muster-bench beside muster, or run `make build` in a checkout", program)
+	}
+	return fmt.Errorf("run %s: %w", program, err)
 }

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/muster-hpc/muster/cmd/internal/tools/bench/chromium"
 	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
+	"github.com/muster-hpc/muster/cmd/muster-bench/chromium"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 

@@ -13,12 +13,6 @@ import (
 // systemPath has the directories into which Debian installs programs.
 const systemPath = "/usr/bin:/bin:/usr/sbin:/sbin"
 
-// DefaultSlurmPath is not the caller's PATH, where sbatch is likely to be Muster's.
-const DefaultSlurmPath = "/usr/bin:/usr/sbin"
-
-// ErrMissing is wrapped by the errors that name something to install or a privilege to obtain.
-var ErrMissing = slurmpeer.ErrMissing
-
 // slurm is the contender Slurm.
 type slurm struct {
 	programs slurmpeer.Programs

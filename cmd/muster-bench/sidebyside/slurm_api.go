@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/muster-hpc/muster/cmd/muster-bench/slurmpeer"
 )
 
 const (
@@ -26,7 +28,7 @@ var submitterSource string
 func compileSubmitter(ctx context.Context, dir string) (string, error) {
 	compiler, err := exec.LookPath("cc")
 	if err != nil {
-		return "", fmt.Errorf("%w: the C compiler cc; on Debian, run `apt-get install gcc libc6-dev libslurm-dev`", ErrMissing)
+		return "", fmt.Errorf("%w: the C compiler cc; on Debian, run `apt-get install gcc libc6-dev libslurm-dev`", slurmpeer.ErrMissing)
 	}
 	program := filepath.Join(dir, "submit")
 	command := exec.CommandContext(ctx, compiler, "-O2", "-pthread", "-o", program, "-x", "c", "-", "-lslurm")
@@ -36,7 +38,7 @@ func compileSubmitter(ctx context.Context, dir string) (string, error) {
 		return program, nil
 	}
 	if strings.Contains(string(output), ".h: No such file") || strings.Contains(string(output), ".h' file not found") {
-		return "", fmt.Errorf("%w: the headers of Slurm's C library; on Debian, run `apt-get install libc6-dev libslurm-dev`", ErrMissing)
+		return "", fmt.Errorf("%w: the headers of Slurm's C library; on Debian, run `apt-get install libc6-dev libslurm-dev`", slurmpeer.ErrMissing)
 	}
 	return "", fmt.Errorf("compile the client of Slurm's C library: %w\n%s", err, output)
 }

@@ -6,27 +6,16 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+
+	"github.com/muster-hpc/muster/cmd/muster-bench/request"
 )
 
-const (
-	// DefaultRounds is the smallest number whose median ignores one disturbed round.
-	DefaultRounds = 3
-	// maxRounds catches typing errors: a round takes minutes.
-	maxRounds = 100
-)
+// maxRounds catches typing errors: a round takes minutes.
+const maxRounds = 100
 
 // Options say what to compare and how.
 type Options struct {
-	// Rows are the names of the rows to measure; empty means all.
-	Rows []string
-	// Rounds is how often each cluster is started and measured.
-	Rounds int
-	// Quick does a small amount of each work, to check the setup.
-	Quick bool
-	// Bin is the directory of Muster's programs; empty means that of the running program.
-	Bin string
-	// SlurmPath lists the directories of Slurm's and munge's programs, like PATH.
-	SlurmPath string
+	request.Comparison
 	// Progress receives one line per step.
 	Progress func(string)
 }

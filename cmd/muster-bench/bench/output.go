@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// EmitCommand is the hidden argument of `muster bench` with which it is a task that writes.
+	// EmitCommand is the argument that makes muster-bench a task that writes.
 	EmitCommand = "emit"
 	// memoryLook is how often the memory of supervisors is looked at: they are gone with their step.
 	memoryLook = 250 * time.Millisecond
@@ -79,7 +79,7 @@ func (r *run) writeAndCheck(ctx context.Context, size int64) (*os.ProcessState, 
 		return nil, err
 	}
 	forgetPeak()
-	cmd := exec.CommandContext(ctx, srun, "--label", "-N4", "-n"+strconv.Itoa(r.Ranks), self, "bench", EmitCommand, strconv.FormatInt(size, 10))
+	cmd := exec.CommandContext(ctx, srun, "--label", "-N4", "-n"+strconv.Itoa(r.Ranks), self, EmitCommand, strconv.FormatInt(size, 10))
 	cmd.Env, cmd.Dir = r.env, r.dir
 	var stderr strings.Builder
 	cmd.Stderr = &stderr

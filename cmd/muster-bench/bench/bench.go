@@ -12,47 +12,13 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
+	"github.com/muster-hpc/muster/cmd/muster-bench/request"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
 // Options say what to measure and how.
 type Options struct {
-	// Names of benchmarks, in Names; empty means all.
-	Names []string
-	// Repeat is the number of runs of each; default 3.
-	Repeat int
-	// Bin is the directory of the programs; empty means that of the running one.
-	Bin string
-	// Clients is how many callers submit at a time; default 256.
-	Clients int
-	// Seconds is how long one run of "submit" lasts; default 5.
-	Seconds int
-	// Pending is how many jobs "list" puts in the queue; default 100,000.
-	Pending int
-	// Jobs is how many job records "backup" backs up and restores, and "queue" submits; default 1,000,000.
-	Jobs int
-	// Archived is how many finished jobs "history" stores; default 5,000,000.
-	Archived int
-	// Minutes is how long "steady" loads the cluster; default 10.
-	Minutes int
-	// Nodes is over how many declared nodes "wide" launches; default 1,000.
-	Nodes int
-	// BatchNodes is over how many the script of "wide" calls srun; default 500, at most Nodes.
-	BatchNodes int
-	// Simulated makes the nodes of "wide" simulated agents.
-	Simulated bool
-	// Agents is how many virtual agents "agents" runs; default 10,000.
-	Agents int
-	// Idle leaves the nodes of "agents" without jobs.
-	Idle bool
-	// Stretch multiplies the lease and the timeouts of simulated agents, which divides the rate of Syncs; default 1.
-	Stretch int
-	// Ranks is how many tasks write in "output"; default 64.
-	Ranks int
-	// Bytes is how much each of them writes, such as 100M; default 100M.
-	Bytes string
-	// Screenshots is a directory in which "console" saves a PNG of each page; empty means none.
-	Screenshots string
+	request.Benchmarks
 	// Progress is told what goes on; nil: nobody is.
 	Progress func(string)
 }

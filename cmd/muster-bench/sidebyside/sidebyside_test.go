@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/muster-hpc/muster/cmd/muster-bench/slurmpeer"
 )
 
 func TestARatioAboveOneMeansThatMusterIsBetter(t *testing.T) {
@@ -63,7 +65,7 @@ func TestWorkThatWasNotDoneIsAnError(t *testing.T) {
 func TestMissingProgramsAreNamedWithTheirPackages(t *testing.T) {
 	dir := t.TempDir()
 	_, err := findSlurmPrograms(dir)
-	if !errors.Is(err, ErrMissing) || !strings.Contains(err.Error(), "munged") || !strings.Contains(err.Error(), "apt-get install slurm-wlm") {
+	if !errors.Is(err, slurmpeer.ErrMissing) || !strings.Contains(err.Error(), "munged") || !strings.Contains(err.Error(), "apt-get install slurm-wlm") {
 		t.Errorf("without Slurm: %v", err)
 	}
 
@@ -73,12 +75,12 @@ func TestMissingProgramsAreNamedWithTheirPackages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := findSlurmPrograms(dir); !errors.Is(err, ErrMissing) || !strings.Contains(err.Error(), "is Muster's") {
+	if _, err := findSlurmPrograms(dir); !errors.Is(err, slurmpeer.ErrMissing) || !strings.Contains(err.Error(), "is Muster's") {
 		t.Errorf("with Muster's sbatch: %v", err)
 	}
 
 	t.Setenv("PATH", dir)
-	if _, err := compileSubmitter(t.Context(), dir); !errors.Is(err, ErrMissing) || !strings.Contains(err.Error(), "gcc") {
+	if _, err := compileSubmitter(t.Context(), dir); !errors.Is(err, slurmpeer.ErrMissing) || !strings.Contains(err.Error(), "gcc") {
 		t.Errorf("without a compiler: %v", err)
 	}
 }

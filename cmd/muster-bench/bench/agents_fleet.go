@@ -87,7 +87,7 @@ func (f *fleet) startHost(config hostConfig) error {
 	}
 	// Real agents have CPUs of their own, so busy controllers must not starve these. Linux shares the CPUs among sessions
 	// first, and each controller has its own. One thread spares the idle ones' search for work.
-	cmd := exec.Command(self, "bench", HostAgentsCommand)
+	cmd := exec.Command(self, HostAgentsCommand)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1")
 	cmd.Stderr = os.Stderr

@@ -27,7 +27,7 @@ import (
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
-// HostAgentsCommand is the argument of `muster bench` that runs HostAgents.
+// HostAgentsCommand is the argument of muster-bench that runs HostAgents.
 const HostAgentsCommand = "host-agents"
 
 const (
