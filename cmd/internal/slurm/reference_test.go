@@ -126,40 +126,99 @@ const optionsIntro = `# Options of the Slurm commands
 The options of ~sbatch~, ~srun~ and ~salloc~ are in [Job options](job-options.md). This page has those of the other Slurm commands.
 Each command also has a man page, such as ~man muster-squeue~.
 
-An option **works** as in Slurm 24.11, **differs** as stated, or is **refused** with an error.
+An option works as in Slurm 24.11, unless its row says "Unlike Slurm", "No effect" or "Refused". Its variables follow it in parentheses.
 [Differences from Slurm](../user/slurm-differences.md) covers behavior that belongs to no single option.
 `
 
+// sharedOptions mean the same in most commands that have them, so the page describes them in one table.
+var sharedOptions = []string{"help", "usage", "version", "verbose", "clusters", "federation", "local", "sibling", "json", "yaml"}
+
 func markdownReference(manuals []manual) string {
-	code := func(words []string) string {
-		if len(words) == 0 {
-			return ""
-		}
-		return "`" + strings.ReplaceAll(strings.Join(words, "`, `"), "|", `\|`) + "`"
-	}
-	prose := strings.NewReplacer("|", `\|`, "*", `\*`, "<", `\<`, "[", `\[`)
 	var summary, sections strings.Builder
+	var shared sharedRows
 	for _, m := range manuals {
 		if len(m.options) == 0 {
 			fmt.Fprintf(&sections, "\n## %s\n\nRefused: %s.\n", m.name, m.description)
 			continue
 		}
-		var rows strings.Builder
-		counts := map[string]int{}
-		for _, o := range m.options {
-			status, text := m.describe(o)
-			counts[status]++
-			variables := strings.Fields(strings.ReplaceAll(o.Env, ",", " "))
-			fmt.Fprintf(&rows, "| %s | %s | %s | %s |\n", code(spellings(o)), status, code(variables), prose.Replace(text))
-		}
 		target := "job-options.md" // The test of package submit writes that page.
 		if !slices.Contains([]string{"sbatch", "srun", "salloc"}, m.name) {
 			target = "#" + m.name
-			fmt.Fprintf(&sections, "\n## %s\n\n| Option | Status | Variable | Meaning or reason |\n|---|---|---|---|\n%s", m.name, rows.String())
+			fmt.Fprintf(&sections, "\n## %s\n\n| Option | Meaning |\n|---|---|\n%s", m.name, m.markdownRows(&shared))
+		}
+		counts := map[string]int{}
+		for _, o := range m.options {
+			status, _ := m.describe(o)
+			counts[status]++
 		}
 		fmt.Fprintf(&summary, "| [%s](%s) | %d | %d | %d |\n", m.name, target, counts["works"], counts["differs"], counts["refused"])
 	}
-	return strings.ReplaceAll(optionsIntro, "~", "`") + "\n| Command | Works | Differs | Refused |\n|---|---|---|---|\n" + summary.String() + sections.String()
+	return strings.ReplaceAll(optionsIntro, "~", "`") + "\n| Command | Works | Differs | Refused |\n|---|---|---|---|\n" + summary.String() +
+		"\n## Shared options\n\n| Option | Commands | Meaning |\n|---|---|---|\n" + shared.markdown() + sections.String()
+}
+
+// markdownRows returns the rows of the command's own options, and adds the others to shared. A synonym joins the row of its option.
+func (m manual) markdownRows(shared *sharedRows) string {
+	var rows strings.Builder
+	for _, o := range m.options {
+		if isSynonym(o) {
+			continue
+		}
+		forms, variables := spellings(o), o.Env
+		for _, other := range m.options {
+			if isSynonym(other) && other.Same == o.Long {
+				forms, variables = append(forms, spellings(other)...), variables+","+other.Env
+			}
+		}
+		var inParentheses string
+		if names := strings.Fields(strings.ReplaceAll(variables, ",", " ")); len(names) > 0 {
+			inParentheses = " (" + code(names) + ")"
+		}
+		status, text := m.describe(o)
+		if status == "refused" {
+			text = "Refused: " + text
+		}
+		text = strings.NewReplacer("|", `\|`, "*", `\*`, "<", `\<`, "[", `\[`).Replace(text)
+		if slices.Contains(sharedOptions, o.Long) {
+			shared.add(code(forms), text, m.name+inParentheses)
+		} else {
+			fmt.Fprintf(&rows, "| %s%s | %s |\n", code(forms), inParentheses, text)
+		}
+	}
+	return rows.String()
+}
+
+func isSynonym(o option.Option) bool { return o.Same != "" && o.Help == "" }
+
+func code(words []string) string {
+	return "`" + strings.ReplaceAll(strings.Join(words, "`, `"), "|", `\|`) + "`"
+}
+
+// sharedRow is an option that several commands spell and describe alike.
+type sharedRow struct {
+	forms, text string
+	commands    []string
+}
+
+type sharedRows []sharedRow
+
+func (rows *sharedRows) add(forms, text, command string) {
+	i := slices.IndexFunc(*rows, func(r sharedRow) bool { return r.forms == forms && r.text == text })
+	if i < 0 {
+		i, *rows = len(*rows), append(*rows, sharedRow{forms: forms, text: text})
+	}
+	(*rows)[i].commands = append((*rows)[i].commands, command)
+}
+
+// markdown returns the rows in the order of their long names.
+func (rows sharedRows) markdown() string {
+	longName := func(r sharedRow) string { return r.forms[strings.Index(r.forms, "--"):] }
+	slices.SortStableFunc(rows, func(a, b sharedRow) int { return strings.Compare(longName(a), longName(b)) })
+	var text strings.Builder
+	for _, r := range rows {
+		fmt.Fprintf(&text, "| %s | %s | %s |\n", r.forms, strings.Join(r.commands, ", "), r.text)
+	}
+	return text.String()
 }
 
 // roff escapes text. The zero-width character keeps a line from being read as a request.

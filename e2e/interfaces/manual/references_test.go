@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -22,8 +23,8 @@ var references = []struct {
 }{
 	{
 		page: "docs/reference/muster.md", title: "The muster command", programs: []string{"muster"},
-		introduction: `This page has the help of every subcommand of ~muster~.
-A subcommand also takes the global flags ~--json~, ~--socket~ and ~--timeout~, which the first section describes.
+		introduction: `This page has the help of every subcommand of ~muster~. A subcommand also takes the global flags ~--json~, ~--socket~
+and ~--timeout~, which the first section describes. Flags that several commands share are described at the first of them.
 For the Slurm commands, see [job options](job-options.md) and [the other options](slurm-options.md).`,
 	},
 	{
@@ -40,9 +41,19 @@ var (
 	listedCommand = regexp.MustCompile(`(?m)^  ([a-z][a-z-]*) +[A-Z][a-z]`)
 	// commonFlag matches the flags that every subcommand of muster inherits or gets from cobra.
 	commonFlag = regexp.MustCompile(`(?m)^ +(-h, --help|--json +print JSON$|--socket socket|--timeout .*MUSTER_TIMEOUT).*\n`)
-	// leftOver matches the headings that are empty without those flags, and cobra's last line.
-	leftOver = regexp.MustCompile(`(?m)^(Global )?Flags:\n(\n|\z)|^Use ".* for more information about a command\.`)
+	// subcommandList matches the list of the sections that follow anyway, and cobra's last line.
+	subcommandList = regexp.MustCompile(`(?m)^Available Commands:\n(  .*\n)+|^Use ".* for more information about a command\.`)
+	// bareUsage matches a usage line that names no argument, and so repeats the section's title.
+	bareUsage = regexp.MustCompile(`(?m)^  muster[a-z -]* \[(flags|command)\]\n`)
+	// describedFlag matches a flag with its description, which may go on in further lines. The group is the flag's name.
+	describedFlag = regexp.MustCompile(`(?m)^(?:  |      |  -\w, )(--[a-z0-9-]+).*\n(?: {7,}\S.*\n)*`)
+	// emptyHeading matches a heading whose lines were all left out.
+	emptyHeading = regexp.MustCompile(`(?m)^(Usage|Options|(Global )?Flags):\n(\n|\z)`)
+	blankLines   = regexp.MustCompile(`\n{3,}`)
 )
+
+// jobCommands have their flags in the page of job options, which is generated from the same table.
+var jobCommands = []string{"muster submit", "muster run"}
 
 func TestReferencesShowTheProgramsHelp(t *testing.T) {
 	for _, reference := range references {
@@ -51,7 +62,7 @@ func TestReferencesShowTheProgramsHelp(t *testing.T) {
 		for _, program := range reference.programs {
 			// `muster cluster upgrade` has the program's version as a default.
 			version := strings.Fields(runIsolated(t, program+" version"))[1]
-			want += strings.ReplaceAll(describeCommand(t, program),
+			want += strings.ReplaceAll(describeCommand(t, program, flagOrigins{}),
 				"(default "+strconv.Quote(version)+")", "(default: the version of this program)")
 		}
 		path := filepath.Join(repository, reference.page)
@@ -67,7 +78,7 @@ func TestReferencesShowTheProgramsHelp(t *testing.T) {
 }
 
 // describeCommand returns a section with a command's help, and one for each subcommand that the help lists.
-func describeCommand(t *testing.T, command string) string {
+func describeCommand(t *testing.T, command string, origins flagOrigins) string {
 	help := runIsolated(t, command+" --help")
 	_, usage, _ := strings.Cut(help, "Usage:")
 	if !strings.Contains(usage, command) {
@@ -75,15 +86,57 @@ func describeCommand(t *testing.T, command string) string {
 	}
 	depth := strings.Count(command, " ")
 	if depth > 0 {
-		help = leftOver.ReplaceAllString(commonFlag.ReplaceAllString(help, ""), "")
+		for _, repeated := range []*regexp.Regexp{commonFlag, subcommandList, bareUsage} {
+			help = repeated.ReplaceAllString(help, "")
+		}
 	}
-	section := fmt.Sprintf("\n##%s %s\n\n```text\n%s\n```\n", strings.Repeat("#", depth), command, strings.TrimSpace(help))
+	help, references := origins.replaceSharedFlags(command, help)
+	if slices.Contains(jobCommands, command) {
+		help = describedFlag.ReplaceAllString(help, "")
+		references = "\n[Job options](job-options.md) lists the flags.\n"
+	}
+	help = blankLines.ReplaceAllString(emptyHeading.ReplaceAllString(help, ""), "\n\n")
+	section := fmt.Sprintf("\n##%s %s\n\n```text\n%s\n```\n%s", strings.Repeat("#", depth), command, strings.TrimSpace(help), references)
 	for _, match := range listedCommand.FindAllStringSubmatch(usage, -1) {
 		if name := match[1]; name != "help" {
-			section += describeCommand(t, command+" "+name)
+			section += describeCommand(t, command+" "+name, origins)
 		}
 	}
 	return section
+}
+
+// flagOrigins maps the text of a flag to the command under which the page first shows it.
+type flagOrigins map[string]string
+
+// replaceSharedFlags takes the flags that an earlier command has described out of help, and returns links in their place.
+// A single such flag stays, because a link would be no shorter.
+func (origins flagOrigins) replaceSharedFlags(command, help string) (shortened, references string) {
+	var earlier []string
+	shared := map[string][][]string{}
+	for _, match := range describedFlag.FindAllStringSubmatch(help, -1) {
+		text := strings.Join(strings.Fields(match[0]), " ")
+		origin, isKnown := origins[text]
+		if !isKnown {
+			origins[text] = command
+			continue
+		}
+		if shared[origin] == nil {
+			earlier = append(earlier, origin)
+		}
+		shared[origin] = append(shared[origin], match)
+	}
+	for _, origin := range earlier {
+		if len(shared[origin]) == 1 {
+			continue
+		}
+		var names []string
+		for _, match := range shared[origin] {
+			help = strings.Replace(help, match[0], "", 1)
+			names = append(names, "`"+match[1]+"`")
+		}
+		references += fmt.Sprintf("\nAs for [%s](#%s): %s.\n", origin, strings.ReplaceAll(origin, " ", "-"), strings.Join(names, ", "))
+	}
+	return help, references
 }
 
 // runIsolated runs a program of bin without the caller's variables, home or agent, which would change its defaults.

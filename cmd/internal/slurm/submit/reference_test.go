@@ -24,6 +24,7 @@ const referenceIntro = `# Job options
 The options of 'sbatch', 'srun', 'salloc', 'muster submit' ("submit") and 'muster run' ("run"). A man page, such as
 'man muster-sbatch', lists those of one command alphabetically. The other Slurm commands have [their own page](slurm-options.md).
 
+- **Commands.** "all" stands for these five commands, and "Slurm" for the first three.
 - **Status.** An option works as in Slurm 24.11, unless its row says **Unlike Slurm** or **No effect**. The last two tables have the options
   that are [ignored with a warning](#ignored-with-a-warning) or [refused](#refused-options). Options marked † are not in Slurm.
 - **Variable.** '*_QOS' stands for 'SBATCH_QOS' in 'sbatch', 'SALLOC_QOS' in 'salloc' and 'SLURM_QOS' in 'srun'. Only 'srun' reads names that
@@ -58,10 +59,17 @@ func referencePage() string {
 	page.WriteString(strings.ReplaceAll(referenceIntro, "'", "`"))
 	for _, s := range sections() {
 		fmt.Fprintf(&page, "\n## %s\n\n| Option | Commands | Variable | Per | Meaning |\n|---|---|---|---|---|\n", s.title)
+		var adviceAbove string
 		for _, r := range s.rows {
-			if r.help != "" {
-				writeCells(&page, spellingCell(&r), commandsCell(r.commands), variablesCell(&r), scopeCell(r.scope), meaningCell(&r))
+			if r.help == "" {
+				continue
 			}
+			advice := r.advice
+			if advice != "" && advice == adviceAbove {
+				r.advice = "as above"
+			}
+			adviceAbove = advice
+			writeCells(&page, spellingCell(&r), commandsCell(r.commands), variablesCell(&r), scopeCell(r.scope), meaningCell(&r))
 		}
 	}
 	page.WriteString("\n## Refused options\n\n| Options | Commands | Variables | Reason or alternative |\n|---|---|---|---|\n")
@@ -145,6 +153,9 @@ func spellingCell(r *row) string {
 func commandsCell(commands Command) string {
 	if commands == allCommands {
 		return "all"
+	}
+	if commands == slurmCommands {
+		return "Slurm"
 	}
 	var names []string
 	for _, c := range []Command{Sbatch, Srun, Salloc, MusterSubmit, MusterRun} {
