@@ -37,7 +37,8 @@ func Supervise(ctx context.Context, name string, loop func(context.Context)) {
 		loop(ctx)
 		return
 	}
-	for pause := firstRestart; ; pause = min(2*pause, lastRestart) {
+	restart := NewBackoff(firstRestart, lastRestart)
+	for {
 		began := time.Now()
 		err := Catch(func() { loop(ctx) })
 		if err == nil {
@@ -45,9 +46,9 @@ func Supervise(ctx context.Context, name string, loop func(context.Context)) {
 		}
 		wasStable := time.Since(began) >= stableAfter
 		if handle(name, err) || wasStable {
-			pause = firstRestart
+			restart.Reset()
 		}
-		if !Sleep(ctx, pause) {
+		if !Sleep(ctx, restart.NextBackOff()) {
 			return
 		}
 	}
