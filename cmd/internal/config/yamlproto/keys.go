@@ -4,9 +4,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/agnivade/levenshtein"
 	"google.golang.org/protobuf/reflect/protoreflect"
-
-	"github.com/muster-hpc/muster/cmd/internal/config/editdistance"
 )
 
 // unit is what a field's number counts, as the end of its name says.
@@ -85,7 +84,7 @@ func Suggest(wrong string, known []string) string {
 		if tooLong {
 			continue
 		}
-		if distance := editdistance.Between(folded, Fold(word)); distance < bestDistance {
+		if distance := levenshtein.ComputeDistance(folded, Fold(word)); distance < bestDistance {
 			best, bestDistance = word, distance
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-hpc/muster/cmd/internal/config/editdistance"
+	"github.com/agnivade/levenshtein"
 )
 
 // ErrInvalid matches the errors of Load, and those of Locate if there is a file. Starting the daemon again would not cure them.
@@ -154,7 +154,7 @@ func (o *Options) describeUnknown(name string) error {
 func (o *Options) findSimilar(name string) string {
 	similar, fewest := "", 3
 	o.flags.VisitAll(func(f *flag.Flag) {
-		if edits := editdistance.Between(name, f.Name); edits < fewest && o.inFile[f.Name] != nil {
+		if edits := levenshtein.ComputeDistance(name, f.Name); edits < fewest && o.inFile[f.Name] != nil {
 			similar, fewest = f.Name, edits
 		}
 	})
