@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"unicode"
+
+	"github.com/moby/sys/mountinfo"
 )
 
 // maxDescriptors bounds the open files that are looked at in a process.
@@ -53,7 +55,7 @@ type process struct {
 	hints       []string
 	// identity changes with the program and its directory. names, hints and mounts are read again only then.
 	identity string
-	mounts   []mount
+	mounts   []*mountinfo.Info
 }
 
 func readText(path string) string {
@@ -77,7 +79,7 @@ func belongsTo(uid uint32, pid int) bool {
 
 // readProcess returns false if the process is gone. p is what was read of it before, if anything. inherited are the variables
 // that the job has not set itself.
-func readProcess(pid int, p process, host []mount, inherited []string) (process, bool) {
+func readProcess(pid int, p process, host []*mountinfo.Info, inherited []string) (process, bool) {
 	proc := fmt.Sprintf("/proc/%d/", pid)
 	program, _ := os.Readlink(proc + "exe")
 	cwd, err := os.Readlink(proc + "cwd")

@@ -187,11 +187,11 @@ func TestOldRunsDoNotUseUpTheSearch(t *testing.T) {
 }
 
 func TestAContainersPathsAreTranslated(t *testing.T) {
-	host := parseMounts("1 0 8:1 / / rw\n2 1 0:50 /export /data rw")
-	inside := parseMounts(`3 0 0:99 / / rw
-4 3 0:50 /export/my\040run /workspace rw
-5 3 8:1 /var/muster/tmp/7 /tmp rw
-6 3 8:1 /home/a /home/a rw`)
+	host := parseMounts("1 0 8:1 / / rw - ext4 /dev/sda1 rw\n2 1 0:50 /export /data rw - nfs fs:/ rw")
+	inside := parseMounts(`3 0 0:99 / / rw - overlay overlay rw
+4 3 0:50 /export/my\040run /workspace rw - nfs fs:/ rw
+5 3 8:1 /var/muster/tmp/7 /tmp rw - ext4 /dev/sda1 rw
+6 3 8:1 /home/a /home/a rw - ext4 /dev/sda1 rw`)
 	for path, want := range map[string]string{
 		"/workspace/out": "/data/my run/out", "/home/a/out": "/home/a/out", "/tmp/out": "", "/data/out": "", "/workspaces": "",
 	} {

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/ops/host/mounts"
 )
 
 // Detection is where to look.
@@ -68,38 +70,29 @@ func (d Detection) mounts(named ...string) (map[string]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("finding the cgroup mounts: %w", err)
 	}
-	mounts := make(map[string]string)
-	for line := range strings.Lines(string(b)) {
-		f := strings.Fields(line)
-		if len(f) < 4 {
-			continue
-		}
+	points := make(map[string]string)
+	for _, entry := range mounts.Parse(string(b)) {
 		// The first one counts: others may be in a user's reach.
 		add := func(controller string) {
-			if mounts[controller] == "" {
-				mounts[controller] = unescape(f[1])
+			if points[controller] == "" {
+				points[controller] = entry.Point
 			}
 		}
-		switch f[2] {
+		switch entry.Type {
 		case "cgroup2":
 			add(Unified)
 		case "cgroup":
-			for option := range strings.SplitSeq(f[3], ",") {
+			for _, option := range entry.Options {
 				if slices.Contains(listed, option) || slices.Contains(named, option) {
 					add(option)
 				}
 			}
 		}
 	}
-	if len(mounts) == 0 {
+	if len(points) == 0 {
 		return nil, errors.New("no hierarchy is mounted")
 	}
-	return mounts, nil
-}
-
-// unescape reads the octal escapes of a list of mounts.
-func unescape(s string) string {
-	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(s)
+	return points, nil
 }
 
 // own is this process's group: by controller in version 1, under Unified in version 2.

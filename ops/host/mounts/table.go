@@ -32,27 +32,15 @@ func Configured() []string {
 	return parseTable(string(data)).Points()
 }
 
-// unescape undoes the escapes of fstab(5).
-var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
-
-// parseTable reads the format of fstab(5), which /proc/self/mounts shares.
 func parseTable(text string) Table {
 	t := Table{mounted: map[string]bool{}, automounts: map[string]bool{}}
-	for line := range strings.Lines(text) {
-		fields := strings.Fields(line)
-		if len(fields) < 4 || strings.HasPrefix(fields[0], "#") {
-			continue
-		}
-		if strings.Contains(fields[1], `\`) { // the replacer builds its tables on first use, which sbatch would pay for
-			fields[1] = unescape.Replace(fields[1])
-		}
-		point, kind, options := filepath.Clean(fields[1]), fields[2], strings.Split(fields[3], ",")
+	for _, entry := range Parse(text) {
 		switch {
-		case !filepath.IsAbs(point), isNodeLocal(point), slices.ContainsFunc(options, isOptional):
-		case kind == "autofs":
-			t.automounts[point] = true
+		case !filepath.IsAbs(entry.Point), isNodeLocal(entry.Point), slices.ContainsFunc(entry.Options, isOptional):
+		case entry.Type == "autofs":
+			t.automounts[entry.Point] = true
 		default:
-			t.mounted[point] = true
+			t.mounted[entry.Point] = true
 		}
 	}
 	return t
