@@ -8,9 +8,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
+	"github.com/gofrs/flock"
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
@@ -69,17 +69,16 @@ func (s *seed) abandon() {
 
 // lockLog takes the lock that a running member holds on its log.
 func lockLog(dir string) (unlock func(), err error) {
-	f, err := os.Open(dbPath(dir))
-	if errors.Is(err, fs.ErrNotExist) {
+	lock := flock.New(dbPath(dir), flock.SetFlag(os.O_RDONLY))
+	switch isLocked, err := lock.TryLock(); {
+	case errors.Is(err, fs.ErrNotExist):
 		return func() {}, nil
-	}
-	if err != nil {
+	case err != nil:
 		return nil, err
+	case !isLocked:
+		return nil, errInUse(dbPath(dir))
 	}
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		return nil, errors.Join(errInUse(dbPath(dir)), f.Close())
-	}
-	return func() { _ = f.Close() }, nil
+	return func() { _ = lock.Close() }, nil
 }
 
 // write stores a view as the snapshot of a cluster whose only voter is the new member.

@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/muster-hpc/muster/node/run/container/named"
 	"github.com/muster-hpc/muster/node/run/container/taskenv"
+	"github.com/muster-hpc/muster/ops/host/filelock"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
@@ -58,6 +58,6 @@ func (s *session) redirectTriton(running *instance, image *supervisorv1.Containe
 func (s *session) holdCompileCache(running *instance) {
 	if dir, err := os.Open(running.CompileCache); err == nil {
 		s.held = append(s.held, dir)
-		_ = named.Lock(dir, unix.LOCK_SH) // Without locks the cache still lasts as long as its own job.
+		_ = filelock.Lock(dir, unix.LOCK_SH) // Without locks the cache still lasts as long as its own job.
 	}
 }

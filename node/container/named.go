@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/node/run/container/named"
+	"github.com/muster-hpc/muster/ops/host/filelock"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
@@ -123,7 +124,7 @@ func (s *session) holdImage(image *supervisorv1.ContainerImage) error {
 	}
 	s.held = append(s.held, root)
 	// Other errors mean a file system without locks, which holds no cache.
-	if err := named.Lock(root, unix.LOCK_SH|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
+	if err := filelock.Lock(root, unix.LOCK_SH|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
 		return fmt.Errorf("the image %s is being removed from this node's cache", image.GetReference())
 	}
 	return nil
@@ -135,7 +136,7 @@ func (s *session) publish(dir string, running *instance) error {
 	if err == nil {
 		// First in the list: the lock must go before the namespaces do.
 		s.held = append([]io.Closer{file}, s.held...)
-		err = errors.Join(named.Lock(file, unix.LOCK_EX), json.NewEncoder(file).Encode(running))
+		err = errors.Join(filelock.Lock(file, unix.LOCK_EX), json.NewEncoder(file).Encode(running))
 	}
 	if err != nil {
 		return fmt.Errorf("recording that the container %s runs: %w", s.options.GetName(), err)
@@ -163,7 +164,7 @@ func (s *session) joinHolder(path string) *instance {
 		return nil
 	}
 	defer file.Close()
-	isAlive := func() bool { return named.Lock(file, unix.LOCK_SH|unix.LOCK_NB) != nil }
+	isAlive := func() bool { return filelock.Lock(file, unix.LOCK_SH|unix.LOCK_NB) != nil }
 	if !isAlive() {
 		_ = os.Remove(path) // The next step tries again.
 		return nil

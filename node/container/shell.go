@@ -20,6 +20,7 @@ import (
 	"github.com/muster-hpc/muster/node/run/container/named"
 	"github.com/muster-hpc/muster/node/run/container/oci"
 	"github.com/muster-hpc/muster/node/run/container/taskenv"
+	"github.com/muster-hpc/muster/ops/host/filelock"
 	"github.com/muster-hpc/muster/ops/host/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
@@ -50,7 +51,7 @@ func Shell(args []string) error {
 		return err
 	}
 	running, err := s.open()
-	if err = cmp.Or(err, named.Lock(cache, unix.LOCK_UN)); err != nil {
+	if err = cmp.Or(err, filelock.Lock(cache, unix.LOCK_UN)); err != nil {
 		return err
 	}
 	enter := slices.Concat(s.enterCommand(running.Tasks), []string{"/bin/sh", "-c", `cd "$0"; exec "$@"`, s.workDir(running)}, args[1:])
@@ -84,7 +85,7 @@ func lockShellCache() (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w; set MUSTER_ENV_CACHE to another directory on a local disk", err)
 	}
-	return dir, named.Lock(dir, unix.LOCK_EX)
+	return dir, filelock.Lock(dir, unix.LOCK_EX)
 }
 
 func planShell(options *apiv1.Container, cache string) (*supervisorv1.ContainerPlan, error) {
@@ -112,7 +113,7 @@ func removeUnused(images string) error {
 	entries, err := os.ReadDir(images)
 	for _, entry := range entries {
 		if root, missing := os.Open(filepath.Join(images, entry.Name(), imagespec.RootName)); missing == nil {
-			isUsed := named.Lock(root, unix.LOCK_EX|unix.LOCK_NB) != nil
+			isUsed := filelock.Lock(root, unix.LOCK_EX|unix.LOCK_NB) != nil
 			if root.Close(); isUsed {
 				continue
 			}

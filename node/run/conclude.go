@@ -10,11 +10,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-hpc/muster/node/run/cgroup"
+	"github.com/muster-hpc/muster/ops/host/filelock"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
-
-	"github.com/muster-hpc/muster/node/internal/flock"
-	"github.com/muster-hpc/muster/node/run/cgroup"
 )
 
 // Conclude returns how the step in a directory ended, when no supervisor lives there any more (ErrAlive if one does).
@@ -41,7 +40,7 @@ func conclude(ctx context.Context, dir string, abandon bool) (*supervisorv1.Step
 	if err != nil {
 		return nil, fmt.Errorf("concluding a step: %w", err)
 	}
-	defer flock.Release(lock)
+	defer filelock.Release(lock)
 	if state, err := ReadResult(dir); err == nil || !errors.Is(err, fs.ErrNotExist) {
 		return state, err
 	}

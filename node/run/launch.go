@@ -11,10 +11,10 @@ import (
 	"path/filepath"
 	"strconv"
 
-	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"golang.org/x/sys/unix"
 
-	"github.com/muster-hpc/muster/node/internal/flock"
+	"github.com/muster-hpc/muster/ops/host/filelock"
+	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
 // ErrGone means that no supervisor lives in the directory: Conclude tells how the step ended.
@@ -59,7 +59,7 @@ func launchIn(ctx context.Context, dir string, plan *supervisorv1.StepPlan, star
 		return nil, fmt.Errorf("launching a supervisor: %w", err)
 	}
 	if err := prepareLaunch(dir, plan); err != nil {
-		return nil, errors.Join(err, flock.Release(lock))
+		return nil, errors.Join(err, filelock.Release(lock))
 	}
 	defer lock.Close() // The supervisor's copy keeps the lock.
 	return connect(dir, lock, start)
@@ -165,7 +165,7 @@ func Lock(dir string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening the supervisor's lock: %w", err)
 	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	if err := filelock.Lock(f, unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		if errors.Is(err, unix.EWOULDBLOCK) {
 			err = ErrAlive
 		}
@@ -183,7 +183,7 @@ func Alive(dir string) (bool, error) {
 	case err != nil:
 		return false, err
 	}
-	if err := flock.Release(f); err != nil {
+	if err := filelock.Release(f); err != nil {
 		return false, fmt.Errorf("checking for a running supervisor in %s: %w", dir, err)
 	}
 	return false, nil

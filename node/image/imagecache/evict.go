@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/image/imagespec"
 	"github.com/muster-hpc/muster/node/rights"
+	"github.com/muster-hpc/muster/ops/host/filelock"
 )
 
 // spareShare is the part of the cache that a fetch gets beyond its need, if that is free. It saves a message for each file.
@@ -144,12 +145,8 @@ func (c *Cache) isLocked(ctx context.Context, image *entry) bool {
 		if err != nil {
 			return err
 		}
-		defer dir.Close()
-		if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-			return err
-		}
-		// Closing is not enough: a child that the agent is starting shares the lock until its exec.
-		return syscall.Flock(int(dir.Fd()), syscall.LOCK_UN)
+		defer filelock.Release(dir)
+		return filelock.Lock(dir, syscall.LOCK_EX|syscall.LOCK_NB)
 	})
 	return errors.Is(err, syscall.EWOULDBLOCK) || ctx.Err() != nil
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/node/image/imagespec"
+	"github.com/muster-hpc/muster/ops/host/filelock"
 	"github.com/muster-hpc/muster/ops/host/mounts"
 	"github.com/muster-hpc/muster/proto/imageref"
 )
@@ -107,7 +108,7 @@ func (f *File) rememberedDigest(ctx context.Context, digestDir string, report fu
 	}
 	defer memo.Close()
 	// The jobs of an array start together, and only one of them should read the file.
-	if err := syscall.Flock(int(memo.Fd()), syscall.LOCK_EX); err != nil {
+	if err := filelock.Lock(memo, syscall.LOCK_EX); err != nil {
 		return "", fmt.Errorf("lock %s: %w", memo.Name(), err)
 	}
 	if known, err := io.ReadAll(io.LimitReader(memo, 128)); err == nil && imageref.IsDigest(string(known)) {

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/gofrs/flock"
 	"golang.org/x/sys/unix"
 
 	"github.com/muster-hpc/muster/node/internal/localsets"
@@ -88,10 +89,8 @@ func linkFromPrivateTmp(plan *supervisorv1.StepPlan, dir string) error {
 
 // IsMounted reports whether a running container has locked a job's cache.
 func (c *Caches) IsMounted(job uint32) bool {
-	dir, err := os.Open(c.Dir(job))
-	if err != nil {
-		return false
-	}
-	defer dir.Close()
-	return errors.Is(unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK)
+	lock := flock.New(c.Dir(job), flock.SetFlag(os.O_RDONLY))
+	defer lock.Close()
+	isFree, err := lock.TryLock()
+	return err == nil && !isFree
 }

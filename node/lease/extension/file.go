@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/muster-hpc/muster/ops/host/filelock"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -119,10 +120,10 @@ func (f *File) Raise(end time.Duration) error {
 		return errNotJoined
 	}
 	if f.own == supervisorSlot { // The supervisors share it.
-		if err := unix.Flock(int(f.file.Fd()), unix.LOCK_EX); err != nil {
+		if err := filelock.Lock(f.file, unix.LOCK_EX); err != nil {
 			return err
 		}
-		defer func() { _ = unix.Flock(int(f.file.Fd()), unix.LOCK_UN) }() // Close unlocks too
+		defer func() { _ = filelock.Lock(f.file, unix.LOCK_UN) }() // Close unlocks too
 	}
 	stored, err := f.read(f.own)
 	if err != nil || end <= time.Duration(stored) {

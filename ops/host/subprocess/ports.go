@@ -9,6 +9,8 @@ import (
 	"os"
 	"strconv"
 	"syscall"
+
+	"github.com/muster-hpc/muster/ops/host/filelock"
 )
 
 // Ports come from below the range from which the kernel gives ports to outgoing connections (32768 upwards), so that a
@@ -71,7 +73,7 @@ func takeTurn(path string, count int) int {
 		return offset
 	}
 	defer file.Close()
-	if !isPrivateFile(file) || syscall.Flock(int(file.Fd()), syscall.LOCK_EX) != nil {
+	if !isPrivateFile(file) || filelock.Lock(file, syscall.LOCK_EX) != nil {
 		return offset
 	}
 	var recorded uint16

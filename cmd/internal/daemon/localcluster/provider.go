@@ -9,10 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/muster-hpc/muster/ops/host/subprocess"
-	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/pki/enroll"
 	"github.com/muster-hpc/muster/ops/pool/provider"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -165,16 +163,11 @@ func (l *localProvider) findMachine(s *State, machine provider.Machine) *Process
 // withState calls change with the lock held. It gives up when ctx ends: `muster dev down` holds the lock until this
 // controller has exited.
 func (l *localProvider) withState(ctx context.Context, change func(*State) error) error {
-	file, err := os.OpenFile(lockPath(l.dir), os.O_CREATE|os.O_RDWR, 0o644)
-	if err != nil {
+	lock := newLock(l.dir)
+	if _, err := lock.TryLockContext(ctx, 2*pollInterval); err != nil {
 		return fmt.Errorf("lock the local cluster: %w", err)
 	}
-	defer file.Close()
-	for syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil {
-		if !wake.Sleep(ctx, 2*pollInterval) {
-			return fmt.Errorf("lock the local cluster: %w", context.Cause(ctx))
-		}
-	}
+	defer lock.Close()
 	s, err := Load(l.dir)
 	if err != nil {
 		return err

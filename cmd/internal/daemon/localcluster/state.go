@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
+	"github.com/gofrs/flock"
 
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -115,21 +115,15 @@ func (s *State) Save() error {
 
 // Lock keeps other commands from changing the cluster until the returned function is called.
 func Lock(dir string) (unlock func(), err error) {
-	file, err := os.OpenFile(lockPath(dir), os.O_CREATE|os.O_RDWR, 0o644)
-	if err != nil {
+	lock := newLock(dir)
+	if err := lock.Lock(); err != nil {
 		return nil, fmt.Errorf("lock the local cluster: %w", err)
 	}
-	for {
-		err = unix.Flock(int(file.Fd()), unix.LOCK_EX)
-		if !errors.Is(err, unix.EINTR) {
-			break
-		}
-	}
-	if err != nil {
-		file.Close()
-		return nil, fmt.Errorf("lock the local cluster: %w", err)
-	}
-	return func() { file.Close() }, nil
+	return func() { _ = lock.Close() }, nil
+}
+
+func newLock(dir string) *flock.Flock {
+	return flock.New(lockPath(dir), flock.SetFlag(os.O_CREATE|os.O_RDWR), flock.SetPermissions(0o644))
 }
 
 // Controllers returns the controllers in order of their names.

@@ -8,9 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/gofrs/flock"
 )
 
 // sharedDirs are the directories that every user must be able to enter, to reach the socket and a job's script.
@@ -34,19 +33,18 @@ func (h *Host) Lock() (unlock func(), _ error) {
 	if err != nil {
 		return nil, err
 	}
-	dir, err := os.Open(h.Layout.ConfigDir())
-	if err != nil {
-		return nil, err
-	}
-	if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		_ = dir.Close()
-		return nil, fmt.Errorf("another muster command is setting up this host (lock %s: %w): wait for it to finish", dir.Name(), err)
+	lock := flock.New(h.Layout.ConfigDir(), flock.SetFlag(os.O_RDONLY))
+	switch isLocked, err := lock.TryLock(); {
+	case err != nil:
+		return nil, fmt.Errorf("lock %s: %w", lock.Path(), err)
+	case !isLocked:
+		return nil, fmt.Errorf("another muster command is setting up this host (%s is locked): wait for it to finish", lock.Path())
 	}
 	return func() {
 		for _, path := range slices.Backward(created) {
 			_ = os.Remove(path) // fails for a directory that is in use
 		}
-		_ = dir.Close()
+		_ = lock.Close()
 	}, nil
 }
 
@@ -73,19 +71,12 @@ func makeSharedDirs(dirs ...string) (created []string, _ error) {
 
 // lockFile waits for an exclusive lock on a file, which it creates.
 func lockFile(ctx context.Context, path string) (unlock func(), _ error) {
-	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
+	lock := flock.New(path, flock.SetFlag(os.O_RDWR|os.O_CREATE), flock.SetPermissions(0o600))
+	switch _, err := lock.TryLockContext(ctx, pollInterval); {
+	case errors.Is(err, fs.ErrPermission):
 		return nil, fmt.Errorf("%w; run this command as the user who set up the host", err)
+	case err != nil:
+		return nil, fmt.Errorf("lock %s: %w", path, err)
 	}
-	for {
-		err := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-		if err == nil {
-			return func() { _ = file.Close() }, nil
-		}
-		if !errors.Is(err, unix.EWOULDBLOCK) || ctx.Err() != nil {
-			_ = file.Close()
-			return nil, fmt.Errorf("lock %s: %w", path, err)
-		}
-		time.Sleep(pollInterval)
-	}
+	return func() { _ = lock.Close() }, nil
 }

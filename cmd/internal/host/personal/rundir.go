@@ -6,7 +6,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"syscall"
+
+	"github.com/gofrs/flock"
 
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
 	"github.com/muster-hpc/muster/ops/pki"
@@ -80,27 +81,22 @@ func (d runDir) claim() (unlock func() error, _ error) {
 	if err := os.Chmod(string(d), 0o700); err != nil {
 		return nil, err
 	}
-	lock, err := os.OpenFile(d.path("lock"), os.O_CREATE|os.O_RDWR, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	switch err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); {
-	case errors.Is(err, syscall.EWOULDBLOCK):
-		return nil, errors.Join(fmt.Errorf("another `muster start` uses %s; give each run its own --dir", d), lock.Close())
+	lock := flock.New(d.path("lock"), flock.SetFlag(os.O_CREATE|os.O_RDWR), flock.SetPermissions(0o600))
+	switch isLocked, err := lock.TryLock(); {
 	case err != nil:
-		return nil, errors.Join(fmt.Errorf("lock %s: %w; give --dir a place on a file system with flock", d, err), lock.Close())
+		return nil, fmt.Errorf("lock %s: %w; give --dir a place on a file system with flock", d, err)
+	case !isLocked:
+		return nil, fmt.Errorf("another `muster start` uses %s; give each run its own --dir", d)
 	}
 	return lock.Close, nil
 }
 
 // isAbandoned reports whether no coordinator on this machine has the lock.
 func (d runDir) isAbandoned() bool {
-	lock, err := os.Open(d.path("lock"))
-	if err != nil {
-		return false
-	}
+	lock := flock.New(d.path("lock"), flock.SetFlag(os.O_RDONLY))
 	defer lock.Close()
-	return syscall.Flock(int(lock.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) == nil
+	isFree, _ := lock.TryRLock() // After an error the coordinator may be alive.
+	return isFree
 }
 
 // ensureCA creates the cluster's CA at the first start.

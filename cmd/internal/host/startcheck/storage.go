@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/doctor"
+	"github.com/muster-hpc/muster/ops/host/filelock"
 )
 
 const (
@@ -104,7 +105,7 @@ func CheckStateStorage(dir string) doctor.Finding {
 	var delay time.Duration
 	var stat unix.Statfs_t
 	try := func(file *os.File) (err error) {
-		if err := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		if err := filelock.Lock(file, unix.LOCK_EX|unix.LOCK_NB); err != nil {
 			return fmt.Errorf("flock: %w", err)
 		}
 		delay, err = measureSync(func() error { return cmp.Or(writeBlock(file), file.Sync()) })

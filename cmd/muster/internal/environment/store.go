@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/filelock"
 	"github.com/muster-hpc/muster/proto/containerspec"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -58,7 +59,7 @@ func (s store) lock() (unlock func() error, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
+	if err = filelock.Lock(file, syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
 		err = fmt.Errorf("the environment of partition %s is being changed; try again after that (`squeue --name=%s` shows an edit)", s.Name, editJobName)
 	}
 	if err != nil {

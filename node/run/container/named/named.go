@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/muster-hpc/muster/ops/host/filelock"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -128,17 +129,8 @@ func openLocked(path string, flags, how int) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := Lock(file, how); err != nil {
+	if err := filelock.Lock(file, how); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
 	return file, nil
-}
-
-// Lock is flock(2), repeated when a signal interrupts it.
-func Lock(file *os.File, how int) error {
-	for {
-		if err := unix.Flock(int(file.Fd()), how); !errors.Is(err, unix.EINTR) {
-			return err
-		}
-	}
 }

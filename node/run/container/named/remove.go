@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/ops/host/filelock"
 )
 
 const (
@@ -71,7 +73,7 @@ func renameIdle(root *os.Root, how int, isSelected selector) (removed []string, 
 		return nil, err
 	}
 	defer listing.Close()
-	if err := Lock(listing, how); err != nil {
+	if err := filelock.Lock(listing, how); err != nil {
 		return nil, err
 	}
 	entries, err := listing.Readdir(-1)
@@ -98,7 +100,7 @@ func isInUse(root *os.Root, name string) bool {
 		return false
 	}
 	defer dir.Close()
-	return Lock(dir, unix.LOCK_EX|unix.LOCK_NB) != nil
+	return filelock.Lock(dir, unix.LOCK_EX|unix.LOCK_NB) != nil
 }
 
 // RemoveTree removes parent/name with all it holds, including directories that a container made read-only. It follows no link.

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofrs/flock"
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 
@@ -77,12 +78,10 @@ func readContainers(parent, scope string) ([]Container, error) {
 
 // isInUse reports whether a step holds its shared lock on a container's directory.
 func isInUse(dir string) bool {
-	file, err := os.Open(dir)
-	if err != nil {
-		return false
-	}
-	defer file.Close()
-	return errors.Is(named.Lock(file, unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK)
+	lock := flock.New(dir, flock.SetFlag(os.O_RDONLY))
+	defer lock.Close()
+	isFree, err := lock.TryLock()
+	return err == nil && !isFree
 }
 
 // readReference returns the name of a container's image; empty while the container is being created.
