@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 const (
@@ -193,7 +195,9 @@ func (p *child) end(patience time.Duration) string {
 
 // wait waits for the end of the process, up to a limit.
 func (p *child) wait(limit time.Duration) string {
-	for began, pause := time.Now(), time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
+	began := time.Now()
+	poll := wake.NewBackoff(time.Millisecond, 50*time.Millisecond)
+	for {
 		gone, status := collect(p.pid)
 		switch {
 		case gone:
@@ -205,7 +209,7 @@ func (p *child) wait(limit time.Duration) string {
 		case time.Since(began) >= limit:
 			return "still running"
 		}
-		time.Sleep(min(pause, limit))
+		time.Sleep(min(poll.NextBackOff(), limit))
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/ops/host/clustertime"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
@@ -105,7 +106,7 @@ func Open(cfg Config) *Monitor {
 // Run watches the GPUs until the context ends, and returns when its probe has ended or was left behind as stuck.
 func (m *Monitor) Run(ctx context.Context) {
 	defer m.write()
-	pause := retryMin
+	retry := wake.NewBackoff(retryMin, retryMax)
 	for ctx.Err() == nil {
 		watching, done := m.pauses.admit(ctx)
 		if watching == nil {
@@ -116,17 +117,13 @@ func (m *Monitor) Run(ctx context.Context) {
 		if done(); wasInterrupted {
 			continue
 		}
+		if answered {
+			retry.Reset()
+		}
+		pause := retry.NextBackOff()
 		m.cfg.Log.Warn("the GPU probe is not responding; restarting it", "reason", unknown.Sentence, "again_in", pause)
 		m.unknown(unknown)
-		if answered {
-			pause = retryMin
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pause):
-		}
-		pause = min(2*pause, retryMax)
+		wake.Sleep(ctx, pause)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/procowner"
 	"github.com/muster-hpc/muster/node/run/cgroup"
 	"github.com/muster-hpc/muster/ops/host/procstat"
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // ErrUnkillable means that a process was still there when the time was over, though it was sent KILL.
@@ -30,7 +31,8 @@ func KillLeftovers(ctx context.Context, cookie string) (int, error) {
 	}
 	mark := []byte(CookieVariable + "=" + cookie)
 	seen := make(map[int]bool)
-	for pause := time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
+	retry := wake.NewBackoff(time.Millisecond, 100*time.Millisecond)
+	for {
 		left, err := killMarked(mark)
 		if err != nil {
 			return len(seen), fmt.Errorf("killing leftovers: %w", err)
@@ -41,10 +43,8 @@ func KillLeftovers(ctx context.Context, cookie string) (int, error) {
 		if len(left) == 0 {
 			return len(seen), nil
 		}
-		select {
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, retry.NextBackOff()) {
 			return len(seen), fmt.Errorf("killing leftovers: %w: process ids %v: %w", ErrUnkillable, left, ctx.Err())
-		case <-time.After(pause):
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/rights"
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
@@ -133,7 +134,7 @@ func (r *reader) close() {
 }
 
 func (r *reader) run(ctx context.Context) error {
-	pause := pollMin
+	poll := wake.NewBackoff(pollMin, pollMax)
 	for {
 		changed := r.s.host.Changed()
 		// Over is read before the files: what is in them afterwards is all there will ever be.
@@ -163,14 +164,15 @@ func (r *reader) run(ctx context.Context) error {
 			return nil
 		}
 		if moved {
-			pause = pollMin
-		} else if pause == pollMax { // Tasks may be waiting for room.
+			poll.Reset()
+		}
+		pause := poll.NextBackOff()
+		if pause == pollMax { // Tasks may be waiting for room.
 			r.trim()
 		}
 		if err := r.pause(ctx, changed, pause); err != nil {
 			return err
 		}
-		pause = min(2*pause, pollMax)
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/tracecontext"
 	"github.com/muster-hpc/muster/rpc"
@@ -115,7 +115,7 @@ type attempts struct {
 	wrong   map[*target]bool
 	renewed bool
 	hinted  int // hints followed in this round, so that two controllers that name each other end it
-	backoff time.Duration
+	backoff *wake.Backoff
 	pause   <-chan time.Time // set between rounds
 	unclear bool             // a try has ended that may have had an effect
 	quorum  error            // the newest answer that says that there is no quorum
@@ -141,7 +141,7 @@ func (u *unary) run() ([]byte, error) {
 		return data, err
 	}
 	a := &attempts{u: u, ctx: ctx, unclear: outcome == agentsocket.Unknown, answers: make(chan answer), running: map[*target]bool{},
-		said: map[string]error{}, wrong: map[*target]bool{}, refused: map[*target]bool{}, backoff: firstBackoff}
+		said: map[string]error{}, wrong: map[*target]bool{}, refused: map[*target]bool{}, backoff: wake.NewBackoff(firstBackoff, maxBackoff)}
 	data, err = a.loop()
 	cancel()
 	for range a.running { // the losers end at once, by cancellation
@@ -290,9 +290,7 @@ func (a *attempts) failed(got answer) error {
 		return nil
 	}
 	a.hinted = 0
-	wait := a.backoff/2 + rand.N(a.backoff/2+1)
-	a.backoff = min(2*a.backoff, maxBackoff)
-	a.pause = time.After(wait)
+	a.pause = time.After(wake.Jitter(a.backoff.NextBackOff()))
 	return nil
 }
 

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"sync"
 	"time"
 
 	"connectrpc.com/connect/v2"
 
+	"github.com/muster-hpc/muster/ops/host/wake"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
@@ -48,16 +48,15 @@ func (v *voucher) insist(ctx context.Context) (*nodev1.VouchResponse, error) {
 	began := time.Now()
 	_, inJob := os.LookupEnv("SLURM_JOB_ID")
 	missing := !inJob // until now
-	for pause := firstVouchPause; ; pause = min(2*pause, maxVouchPause) {
+	retry := wake.NewBackoff(firstVouchPause, maxVouchPause)
+	for {
 		answer, later, err := v.ask(ctx)
 		missing = missing && v.missing()
 		if err == nil || !later || missing && time.Since(began) >= noSocketPatience {
 			return answer, err
 		}
-		select {
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, wake.Jitter(retry.NextBackOff())) {
 			return nil, err
-		case <-time.After(pause/2 + rand.N(pause/2+1)):
 		}
 	}
 }

@@ -257,7 +257,7 @@ func awaitsEarlierCleanup(v *fsm.View, key workKey) bool {
 // backOff delays the next proposal about this work after one was made.
 func (w *waiting) backOff(at time.Time) {
 	w.tries++
-	w.notUntil = at.Add(backoff(w.tries, startFirst, startMost))
+	w.notUntil = at.Add(wake.BackoffAfter(w.tries, startFirst, startMost))
 }
 
 // followState keeps works equal to what prepares in the state.

@@ -286,7 +286,7 @@ func setArrayIndex(v *fsm.View, w *sched.Placement, p *logv1.Place) {
 // refuse keeps a job whose placement was refused from being considered for a while, which it returns.
 func (p *planning) refuse(id sched.JobID, at sched.Time) time.Duration {
 	p.refused[id]++
-	wait := backoff(p.refused[id], staleFirst, staleMost)
+	wait := wake.BackoffAfter(p.refused[id], staleFirst, staleMost)
 	p.mirror.View().Defer(id, at+sched.Time(wait.Milliseconds()))
 	return wait
 }

@@ -76,7 +76,7 @@ func (r *leaderTerm) power(ctx context.Context) error {
 				running--
 				x.busy = false
 				x.tries++
-				x.notUntil = time.Now().Add(backoff(x.tries, powerFirst, powerMost))
+				x.notUntil = time.Now().Add(wake.BackoffAfter(x.tries, powerFirst, powerMost))
 				if x.sentence = ""; err != nil && ctx.Err() == nil {
 					x.sentence = err.Error()
 					r.log.Warn("could not power off an unresponsive node", "node", n.Spec.Name, "tries", x.tries, "error", err)

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/shape"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
@@ -122,7 +123,7 @@ func (r *resizer) noteProposal(j *runningJob) {
 	if r.proposed == nil {
 		r.proposed = map[uint32]resizeProposal{}
 	}
-	r.proposed[j.job.Id] = resizeProposal{j.attempt.Revision, tries, j.at.Add(backoff(tries, staleFirst, resizeRetryMost))}
+	r.proposed[j.job.Id] = resizeProposal{j.attempt.Revision, tries, j.at.Add(wake.BackoffAfter(tries, staleFirst, resizeRetryMost))}
 }
 
 // newRunningJob returns nil if the job's nodes cannot change now.

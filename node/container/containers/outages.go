@@ -7,14 +7,13 @@ import (
 	"os/exec"
 	"time"
 
-	"github.com/muster-hpc/muster/proto/containerspec"
-	"github.com/muster-hpc/muster/proto/imageref"
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-
 	"github.com/muster-hpc/muster/node/image/imagespec"
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/run/container/oci"
 	"github.com/muster-hpc/muster/ops/host/wake"
+	"github.com/muster-hpc/muster/proto/containerspec"
+	"github.com/muster-hpc/muster/proto/imageref"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
 // A job that has used an image before is not failed when a node cannot get that image. The node retries, or reports a storage
@@ -63,7 +62,8 @@ func shouldWaitForImage(order *nodev1.DesiredAttempt, reference imageref.Referen
 // awaitImage repeats fetch during an outage. It leaves the waiting to the controllers if that frees the job's nodes or finds better ones.
 func (m *Manager) awaitImage(ctx context.Context, order *nodev1.DesiredAttempt, reference imageref.Reference, progress *fetchProgress,
 	fetch func() (imagespec.Image, error)) (imagespec.Image, error) {
-	for delay := firstImageRetry; ; delay = min(2*delay, maxImageRetry) {
+	retry := wake.NewBackoff(firstImageRetry, maxImageRetry)
+	for {
 		image, err := fetch()
 		if err == nil {
 			return image, nil
@@ -81,7 +81,7 @@ func (m *Manager) awaitImage(ctx context.Context, order *nodev1.DesiredAttempt, 
 			return imagespec.Image{}, m.imageFault(order, failure)
 		}
 		progress.setFailure(failure.Message)
-		if !wake.Sleep(ctx, delay) {
+		if !wake.Sleep(ctx, retry.NextBackOff()) {
 			return imagespec.Image{}, m.imageFault(order, failure)
 		}
 	}

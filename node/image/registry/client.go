@@ -22,6 +22,7 @@ const (
 	// With these, a request is repeated for about 10 s: enough for a registry to restart, and short for a mistyped port.
 	maxAttempts  = 5
 	firstBackoff = 500 * time.Millisecond
+	maxBackoff   = 4 * time.Second
 	// stallTimeout ends a request that receives nothing, so that it is repeated before the fetch's time limit.
 	stallTimeout = time.Minute
 )
@@ -136,7 +137,7 @@ func (c *Client) copyBlob(ctx context.Context, blob v1.Descriptor, destination i
 
 // retry repeats a request while its failure may be temporary, and returns the last failure with its cause.
 func (c *Client) retry(ctx context.Context, request func() error) error {
-	backoff := c.backoff
+	retry := wake.NewBackoff(c.backoff, maxBackoff)
 	for attempt := 1; ; attempt++ {
 		err := request()
 		if err == nil {
@@ -149,10 +150,10 @@ func (c *Client) retry(ctx context.Context, request func() error) error {
 			}
 			return failure
 		}
+		pause := retry.NextBackOff()
 		// The nodes of a job fail together; the jitter spreads their next requests.
-		if !wake.Sleep(ctx, backoff+rand.N(backoff/2)) {
+		if !wake.Sleep(ctx, pause+rand.N(pause/2)) {
 			return ctx.Err()
 		}
-		backoff *= 2
 	}
 }

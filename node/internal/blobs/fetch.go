@@ -8,9 +8,8 @@ import (
 	"log/slog"
 	"time"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-
 	"github.com/muster-hpc/muster/ops/host/wake"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // retryMin and retryMax bound the back-off between fetches. The caller's prepare timeout bounds their number.
@@ -37,7 +36,8 @@ func (f *Fetcher) Fetch(ctx context.Context, job uint32, hash string) ([]byte, e
 	if data, ok := f.Cache.get(hash); ok {
 		return data, nil
 	}
-	for delay := retryMin; ; delay = min(2*delay, retryMax) {
+	retry := wake.NewBackoff(retryMin, retryMax)
+	for {
 		data, err := f.fetchOnce(ctx, job, hash)
 		if err == nil {
 			f.Cache.put(hash, data)
@@ -46,6 +46,7 @@ func (f *Fetcher) Fetch(ctx context.Context, job uint32, hash string) ([]byte, e
 		if detail := f.Refusal(err); isPermanent(detail) {
 			return nil, fmt.Errorf("the controllers refused the request: %s", detail.GetSentence())
 		}
+		delay := retry.NextBackOff()
 		f.Log.Warn("cannot fetch a blob", "sha256", hash, "job", job, "retry_in", delay, "err", err)
 		if !wake.Sleep(ctx, wake.Jitter(delay)) {
 			return nil, fmt.Errorf("%w; last error: %w", ctx.Err(), err)

@@ -9,10 +9,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-
-	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 const (
@@ -86,7 +85,9 @@ type joinState struct {
 func (c *Client) Join(ctx context.Context, applicant Applicant) (Admission, error) {
 	applicant.Spec = proto.CloneOf(applicant.Spec) // dropNewField changes it
 	j := &joinState{Applicant: applicant, afterEpoch: new(uint32)}
-	for delay := joinRetryMin; ; delay = min(2*delay, joinRetryMax) {
+	retry := wake.NewBackoff(joinRetryMin, joinRetryMax)
+	for {
+		delay := retry.NextBackOff()
 		address := c.cfg.Members.Select()
 		req := &nodev1.JoinRequest{Spec: j.Spec, Instance: j.Instance, HighestJobId: j.HighestJob(), AfterEpoch: j.afterEpoch}
 		if address != j.legacyAddress {
@@ -95,7 +96,7 @@ func (c *Client) Join(ctx context.Context, applicant Applicant) (Admission, erro
 		req.RebootFailure = j.rebootFailure
 		address, res, err := c.callJoinWithHedges(ctx, address, req)
 		if errors.Is(err, errRedirected) {
-			delay = joinRetryMin
+			retry.Reset()
 			continue
 		}
 		if res.GetReboot() {
@@ -148,7 +149,7 @@ func (c *Client) Join(ctx context.Context, applicant Applicant) (Admission, erro
 		case <-ctx.Done():
 			return Admission{}, ctx.Err()
 		case <-c.cfg.Members.Redirected():
-			delay = joinRetryMin
+			retry.Reset()
 		case <-time.After(wake.Jitter(delay)):
 		}
 	}

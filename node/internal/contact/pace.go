@@ -65,8 +65,7 @@ func (l *syncLoop) backOff(failed result, rounds int, endsRound bool) time.Durat
 	sinceGrant := l.cfg.Now() - l.lastGrant
 	switch {
 	case !l.pace.isCrowded():
-		doublings := min(rounds-1, 10) // more could overflow
-		return wake.Jitter(min(syncRetryMin<<doublings, syncRetryMax))
+		return wake.Jitter(wake.BackoffAfter(rounds, syncRetryMin, syncRetryMax))
 	case l.cfg.Now() < failed.call.leaseEnd:
 		return wake.Jitter(min(l.pace.retry, l.pace.lease/leasedRetryShare))
 	case !couldNotConnect(failed.err) || sinceGrant/2 <= l.pace.retry:

@@ -21,7 +21,7 @@ const (
 type relaySearch struct {
 	probing   bool
 	notBefore time.Duration
-	delay     time.Duration
+	failures  int
 }
 
 // searchRelay follows a failed Sync. It gives up a relay that failed, and probes for one beside the next direct try.
@@ -47,8 +47,9 @@ func (l *syncLoop) finishProbe(r result) (routeChanged bool) {
 		return l.setRelayed(c.relayed, c.address)
 	}
 	if c.relayed {
-		delay := min(max(2*l.search.delay, relayRetryMin), relayRetryMax)
-		l.search = relaySearch{delay: delay, notBefore: l.cfg.Now() + wake.Jitter(delay)}
+		failures := l.search.failures + 1
+		delay := wake.BackoffAfter(failures, relayRetryMin, relayRetryMax)
+		l.search = relaySearch{failures: failures, notBefore: l.cfg.Now() + wake.Jitter(delay)}
 		l.cfg.Relay.Turn()
 		l.cfg.Log.Debug("found no relay to a controller", "controller", c.address, "retry_in", delay, "err", r.err)
 	}

@@ -164,15 +164,15 @@ func (s *session) run(ctx context.Context, previous <-chan struct{}) {
 	}
 	close(s.loaded)
 	var failed part
-	for pause := retryFirst; ctx.Err() == nil; {
+	retry := wake.NewBackoff(retryFirst, retryMost)
+	for ctx.Err() == nil {
 		plan, err := s.report(ctx, failed)
 		if err != nil {
 			s.log.Debug("cannot report local checkpoints to the job's first node; retrying", "err", err)
-			wake.Sleep(ctx, wake.Jitter(pause))
-			pause = min(2*pause, retryMost)
+			wake.Sleep(ctx, wake.Jitter(retry.NextBackOff()))
 			continue
 		}
-		pause = retryFirst
+		retry.Reset()
 		if plan != nil {
 			s.pinned = plan.Pinned
 			s.store.pin(setOf(plan.Pinned))

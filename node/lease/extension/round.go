@@ -6,10 +6,9 @@ import (
 	"slices"
 	"time"
 
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-
 	"github.com/muster-hpc/muster/node/lease/witness"
 	"github.com/muster-hpc/muster/ops/host/wake"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
 // greetingShare divides the lease. That part of it lies between the calls that open the connections to two witnesses.
@@ -50,13 +49,14 @@ func (e *Extender) runRound(ctx context.Context, list *nodev1.WitnessList) {
 				delay = hedge
 			}
 			e.calls.Go(func() {
+				retry := wake.NewBackoff(hedge, lease.Length/2+hedge)
 				// A call outlives the round: cancelling it would close its connection.
-				for pause := hedge; wake.Sleep(asking, delay); pause = min(2*pause, lease.Length/2+hedge) {
+				for wake.Sleep(asking, delay) {
 					if response, ok := e.call(ctx, round.Timeout, w, address, round.Request); ok {
 						deliver(asking, responses, response)
 						return
 					}
-					delay = wake.Jitter(pause)
+					delay = wake.Jitter(retry.NextBackOff())
 				}
 			})
 		}
@@ -101,11 +101,13 @@ func (e *Extender) keepOpen(ctx context.Context, list *nodev1.WitnessList, lease
 			if !wake.Sleep(ctx, wake.Jitter(time.Duration(i)*lease.Length/greetingShare)) {
 				return
 			}
-			for pause := max(lease.Length, time.Second); e.currentList() == list && !e.greet(ctx, list, w); pause *= 2 {
+			retry := wake.NewBackoff(max(lease.Length, time.Second), longestGreetingPause)
+			for e.currentList() == list && !e.greet(ctx, list, w) {
+				pause := min(retry.NextBackOff(), longestGreetingPause) // A lease may be longer.
 				if pause >= longestGreetingPause/2 && pause < longestGreetingPause {
 					e.cfg.Log.Info("a witness does not answer", "witness", w.GetName(), "addresses", w.GetAddresses())
 				}
-				if pause = min(pause, longestGreetingPause); !wake.Sleep(retrying, wake.Jitter(pause)) {
+				if !wake.Sleep(retrying, wake.Jitter(pause)) {
 					return
 				}
 			}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 const (
@@ -212,7 +214,8 @@ func (g *Group) remove(ctx context.Context, kill bool) ([]Process, error) {
 		}
 		left = append(left, dir)
 	}
-	for pause := removePause; ; pause = min(2*pause, removePauseMost) {
+	retry := wake.NewBackoff(removePause, removePauseMost)
+	for {
 		if kill {
 			if err := g.Kill(); err != nil {
 				return nil, err
@@ -237,11 +240,9 @@ func (g *Group) remove(ctx context.Context, kill bool) ([]Process, error) {
 				return nil, err
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, retry.NextBackOff()) {
 			stuck := holder.Stuck()
 			return stuck, fmt.Errorf("%w: %s", failure, Describe(stuck))
-		case <-time.After(pause):
 		}
 	}
 }

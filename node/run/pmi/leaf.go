@@ -10,6 +10,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // Leaf is the exchange at every node but the first. It connects to the root, and again whenever the connection ends.
@@ -144,11 +146,11 @@ func (f *Leaf) fail(failure Failure) {
 
 // run keeps a connection until the root has ended, or knows that the leaf has.
 func (f *Leaf) run() {
-	pause := f.c.Times.Retry
+	retry := wake.NewBackoff(f.c.Times.Retry, f.c.Times.RetryMax)
 	for {
 		l, err := f.connect()
 		if err == nil {
-			pause = f.c.Times.Retry
+			retry.Reset()
 			stop := context.AfterFunc(f.ctx, func() { _ = l.conn.Close() }) // wakes the receiver
 			f.wait.Go(l.sendAll)
 			f.join(l)
@@ -163,12 +165,9 @@ func (f *Leaf) run() {
 		}
 		f.c.Log.Warn("no connection to the step's first node", "address", f.address, "error", err)
 		f.lookLost(err)
-		select {
-		case <-f.ctx.Done():
+		if !wake.Sleep(f.ctx, retry.NextBackOff()) {
 			return
-		case <-time.After(pause):
 		}
-		pause = min(2*pause, f.c.Times.RetryMax)
 	}
 }
 

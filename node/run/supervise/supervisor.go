@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/cgroup"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
@@ -99,7 +100,7 @@ type supervisor struct {
 	killAt      bootTime // KILL is due
 	killed      bootTime // of the first KILL; 0 before
 	killAgain   bootTime
-	killPause   time.Duration
+	killBackoff *wake.Backoff
 	period      gracePeriod
 	leftovers   leftovers
 	savesAt     bootTime           // of the next look at the saves of the tasks
@@ -349,7 +350,7 @@ func (s *supervisor) end(grace time.Duration, line string) {
 // kill sends KILL to everything; it is repeated until nothing is left, because processes may be born meanwhile.
 func (s *supervisor) kill(t bootTime) {
 	if s.killed == 0 {
-		s.killed, s.killPause = t, s.times.KillAgain
+		s.killed, s.killBackoff = t, wake.NewBackoff(s.times.KillAgain, s.times.KillAgainMax)
 		s.phase, s.changed = supervisorv1.Phase_PHASE_ENDING, true
 	}
 	for _, t := range s.tasks {
@@ -357,8 +358,7 @@ func (s *supervisor) kill(t bootTime) {
 	}
 	s.tree.signal(s.groups(), unix.SIGKILL)
 	s.ready.groups.kill(s.log)
-	s.killAgain = t.add(s.killPause)
-	s.killPause = min(2*s.killPause, s.times.KillAgainMax)
+	s.killAgain = t.add(s.killBackoff.NextBackOff())
 	if s.killed.add(s.times.Stuck).reached(t) {
 		s.complain(t)
 	}

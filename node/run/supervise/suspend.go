@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // stopAgainMost bounds the pause between rounds of STOP. Processes may be forked or continued meanwhile.
@@ -15,9 +17,9 @@ type suspension struct {
 	// since is 0 while they run; before is for how long they were stopped until then.
 	since  bootTime
 	before time.Duration
-	// again is when STOP is sent once more, for processes that were being born and those that somebody continued; pause is the time to the round after it.
-	again bootTime
-	pause time.Duration
+	// again is when STOP is sent once more, for processes that were being born and those that somebody continued.
+	again   bootTime
+	backoff *wake.Backoff
 }
 
 // afterRunning returns when the tasks will have run for so long; 0 while they are stopped.
@@ -34,7 +36,8 @@ func (s *supervisor) suspend() {
 		return
 	}
 	s.log.Info("the step is suspended")
-	s.suspension.since, s.suspension.pause, s.changed = now(), s.times.KillAgain, true
+	s.suspension.since, s.changed = now(), true
+	s.suspension.backoff = wake.NewBackoff(s.times.KillAgain, stopAgainMost)
 	s.stopAll(now())
 }
 
@@ -43,8 +46,7 @@ func (s *supervisor) stopAll(t bootTime) {
 	for _, pid := range s.tree.members() {
 		_ = unix.Kill(pid, unix.SIGSTOP) // It may be gone.
 	}
-	s.suspension.again = t.add(s.suspension.pause)
-	s.suspension.pause = min(2*s.suspension.pause, stopAgainMost)
+	s.suspension.again = t.add(s.suspension.backoff.NextBackOff())
 }
 
 // resume lets stopped processes go on, children first.

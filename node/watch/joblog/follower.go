@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/rights"
 	"github.com/muster-hpc/muster/node/watch/trainlog"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -228,16 +229,15 @@ func (f *Follower) Run(ctx context.Context) {
 	defer close(f.done)
 	defer f.files.release()
 	f.files.memory.load()
-	pause := firstInterval
+	poll := wake.NewBackoff(firstInterval, interval)
 	for {
 		var q question
 		select {
 		case <-ctx.Done():
 			return
 		case q = <-f.asked:
-			pause = firstInterval
-		case <-time.After(pause):
-			pause = min(2*pause, interval)
+			poll.Reset()
+		case <-time.After(poll.NextBackOff()):
 		}
 		f.runRound(ctx, q)
 		if q.read != nil {

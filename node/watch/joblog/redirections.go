@@ -41,7 +41,8 @@ func (r *Redirections) Watch(
 		return all
 	}
 	s := search{wantsStderr: func(path string) bool { return !slices.Contains(named, path) && r.hasRoomFor(path) }}
-	for pause := firstInterval; wake.Sleep(ctx, pause); {
+	poll := wake.NewBackoff(firstInterval, maxRedirectionPause)
+	for pause := poll.NextBackOff(); wake.Sleep(ctx, pause); {
 		if threads.calls == nil {
 			owner, err := user()
 			if err != nil { // The name service may come back.
@@ -54,7 +55,7 @@ func (r *Redirections) Watch(
 			r.add(n, began)
 		}
 		if hasProcesses.Load() {
-			pause = min(2*pause, maxRedirectionPause)
+			pause = poll.NextBackOff()
 		}
 	}
 }

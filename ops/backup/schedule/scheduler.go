@@ -108,18 +108,17 @@ func (s *Scheduler) Run(ctx context.Context) {
 }
 
 func (s *Scheduler) repeatRounds(ctx context.Context) {
-	retry := firstRetry
+	retry := wake.NewBackoff(firstRetry, lastRetry)
 	for ctx.Err() == nil {
 		wait, err := s.runRound(ctx, clustertime.Now())
 		if ctx.Err() != nil {
 			return
 		}
 		if err == nil {
-			retry = firstRetry
+			retry.Reset()
 			s.watchNewest(ctx, wait)
 		} else {
-			wait = min(retry, intervalOf(s.Cluster.View().BackupSchedule()))
-			retry = min(2*retry, lastRetry)
+			wait = min(retry.NextBackOff(), intervalOf(s.Cluster.View().BackupSchedule()))
 			s.Log.Warn("the scheduled backup failed", "error", err, "retry_in", wait)
 			wake.Sleep(ctx, wait)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm/pools"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/pool/provider"
 	"github.com/muster-hpc/muster/proto/nodestatus"
 )
@@ -24,11 +25,7 @@ const (
 
 // RetryDelay is the pause after the given number of consecutive failures.
 func RetryDelay(failures int) time.Duration {
-	delay := firstRetry
-	for ; failures > 1 && delay < lastRetry; failures-- {
-		delay *= 2
-	}
-	return min(delay, lastRetry)
+	return wake.BackoffAfter(failures, firstRetry, lastRetry)
 }
 
 func (d *decision) decideStops(stopping []Node) {

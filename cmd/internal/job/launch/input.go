@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
 // foregroundPause is how often a background process tries its terminal again; no signal announces a move to the foreground.
@@ -26,7 +28,7 @@ func readInput(ctx context.Context, input io.Reader, buffer []byte) (int, error)
 		if !errors.Is(err, unix.EIO) || !isControllingTerminal(terminal.in) {
 			return n, err
 		}
-		sleep(ctx, foregroundPause)
+		wake.Sleep(ctx, foregroundPause)
 	}
 	return 0, ctx.Err()
 }

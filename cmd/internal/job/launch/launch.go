@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
@@ -532,19 +533,22 @@ func (a *attachment) tell(ctx context.Context, e event) {
 
 // watch asks the controllers for the step's end until it is known.
 func (a *attachment) watch(ctx context.Context) {
-	pause, question := retryFirst, a.question(stepPoll)
+	retry := wake.NewBackoff(retryFirst, retryMost)
+	question := a.question(stepPoll)
 	question.SeenNotice = new(string)
 	said := false
 	if a.options.Created != nil { // the record is new
-		sleep(ctx, watchAfter)
+		wake.Sleep(ctx, watchAfter)
 	}
 	for ctx.Err() == nil {
 		if a.placing.Err() == nil {
 			question.WaitEndMs = uint32(placePoll.Milliseconds())
 		}
 		answer, err := a.cluster.Jobs().GetStep(ctx, question)
+		pause := retry.NextBackOff()
 		switch {
 		case err == nil:
+			retry.Reset()
 			pause, said = retryFirst, false
 			question = a.question(stepPoll)
 			question.SeenNotice = proto.String(answer.GetNotice())
@@ -565,17 +569,6 @@ func (a *attachment) watch(ctx context.Context) {
 			}
 		}
 		// A server that does not hold the question must not be asked in a tight loop.
-		sleep(ctx, pause)
-		if err != nil {
-			pause = min(2*pause, retryMost)
-		}
-	}
-}
-
-// sleep waits for d or for the end of ctx.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
+		wake.Sleep(ctx, pause)
 	}
 }

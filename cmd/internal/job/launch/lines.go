@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/job/wholelines"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
@@ -47,7 +48,7 @@ func (p *printer) showUnfinishedLines(ctx context.Context) {
 		case <-p.lineWaits:
 		}
 		for isWaiting := true; isWaiting && ctx.Err() == nil; {
-			sleep(ctx, wholelines.RedrawDelay)
+			wake.Sleep(ctx, wholelines.RedrawDelay)
 			isWaiting = p.advanceLines(wholelines.RedrawDelay)
 		}
 	}

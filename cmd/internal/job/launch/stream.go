@@ -10,6 +10,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -24,7 +25,7 @@ type source struct {
 // read copies the output of one node until the exits of its tasks are known.
 func (a *attachment) read(ctx context.Context, reader *nodeReader) {
 	offsets := a.skipped(reader)
-	pause := retryFirst
+	retry := wake.NewBackoff(retryFirst, retryMost)
 	for ctx.Err() == nil {
 		placed := a.placing.Err() != nil
 		exits, progress, err := a.readOnce(ctx, reader, offsets)
@@ -37,8 +38,7 @@ func (a *attachment) read(ctx context.Context, reader *nodeReader) {
 		switch {
 		case exits != nil && !placed && !reader.started.Load() && (exits[0].GetEndedBySupervisor() || unprepared(exits[0])):
 			// Another node may take the place of this one, or this one prepare again beside another.
-			sleep(a.placing, pause)
-			pause = min(2*pause, retryMost)
+			wake.Sleep(a.placing, retry.NextBackOff())
 			continue
 		case exits != nil:
 			a.tell(ctx, event{reader: reader, exits: exits})
@@ -50,13 +50,12 @@ func (a *attachment) read(ctx context.Context, reader *nodeReader) {
 			return
 		}
 		if progress {
-			pause = retryFirst
+			retry.Reset()
 		}
 		if err != nil && rpc.Detail(err) == nil { // nobody answered there
 			reader.switchAddress()
 		}
-		sleep(ctx, pause)
-		pause = min(2*pause, retryMost)
+		wake.Sleep(ctx, retry.NextBackOff())
 	}
 }
 
@@ -199,12 +198,13 @@ func (a *attachment) input(ctx context.Context, node *nodeReader, offset uint64,
 	if len(data) > 0 {
 		node.unanswered.Store(&inputByte{offset, data[0]})
 	}
-	for pause := retryFirst; ctx.Err() == nil; pause = min(2*pause, retryMost) {
+	retry := wake.NewBackoff(retryFirst, retryMost)
+	for ctx.Err() == nil {
 		if a.offerInput(ctx, node, offset, data, end) {
 			node.unanswered.Store(nil)
 			return
 		}
-		sleep(ctx, pause)
+		wake.Sleep(ctx, retry.NextBackOff())
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/job/launch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
@@ -77,7 +78,8 @@ func (t *transfer) request() *nodev1.PutFileRequest {
 
 // run sends all pieces and then the end, going on after broken calls as long as there is progress.
 func (t *transfer) run(ctx context.Context) error {
-	offset, pause, progress := int64(0), retryFirst, time.Now()
+	offset, progress := int64(0), time.Now()
+	retry := wake.NewBackoff(retryFirst, retryMost)
 	for {
 		next, done, err := t.step(ctx, offset)
 		switch {
@@ -85,7 +87,8 @@ func (t *transfer) run(ctx context.Context) error {
 			return nil
 		case err == nil:
 			if next != offset {
-				progress, pause = time.Now(), retryFirst
+				progress = time.Now()
+				retry.Reset()
 			}
 			offset = next
 			continue
@@ -99,11 +102,7 @@ func (t *transfer) run(ctx context.Context) error {
 			t.abort(ctx)
 			return errors.Join(ctx.Err(), err)
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
-		pause = min(2*pause, retryMost)
+		wake.Sleep(ctx, retry.NextBackOff())
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/request"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 	"github.com/muster-hpc/muster/rpc"
@@ -218,7 +219,8 @@ func (g *groupSet) awaitRelease(ctx context.Context, index uint32) bool {
 	g.countHeld(1)
 	defer g.countHeld(-1)
 	isThisGroup := func(s *apiv1.StoppedGroup) bool { return s.Index == index }
-	for wait := time.Second; g.pause(wait); wait = min(2*wait, releasePoll) {
+	poll := wake.NewBackoff(time.Second, releasePoll)
+	for g.pause(poll.NextBackOff()) {
 		answer, _ := g.cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: g.run.job}) // After an error it asks again.
 		if attempts := answer.GetAttempts(); len(attempts) > 0 && !slices.ContainsFunc(attempts[len(attempts)-1].StoppedGroups, isThisGroup) {
 			return true

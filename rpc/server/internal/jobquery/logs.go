@@ -48,7 +48,8 @@ func (s logService) ReadLog(ctx context.Context, request *apiv1.ReadLogRequest) 
 	if err != nil {
 		return nil, err
 	}
-	for poll := firstLogPoll; ; poll = min(2*poll, lastLogPoll) {
+	poll := wake.NewBackoff(firstLogPoll, lastLogPoll)
+	for {
 		response, err := s.readLogOnce(ctx, view, request)
 		if err != nil {
 			return nil, err
@@ -57,7 +58,7 @@ func (s logService) ReadLog(ctx context.Context, request *apiv1.ReadLogRequest) 
 		if hasNews || !time.Now().Before(until) {
 			return response, nil
 		}
-		if !wake.SleepOrWake(ctx, min(poll, time.Until(until)), s.core.Serving.Done()) {
+		if !wake.SleepOrWake(ctx, min(poll.NextBackOff(), time.Until(until)), s.core.Serving.Done()) {
 			return nil, ctx.Err()
 		}
 		if s.core.Serving.Err() != nil {

@@ -35,8 +35,8 @@ type sender struct {
 	delivered, acknowledged uint64
 	// acknowledgeBy is when the unacknowledged deliveries must be reported.
 	acknowledgeBy time.Time
-	// backoff is the last pause; 0 while deliveries succeed.
-	backoff time.Duration
+	// backoff is nil while deliveries succeed.
+	backoff *wake.Backoff
 }
 
 // run delivers until ctx ends.
@@ -122,22 +122,22 @@ func (s *sender) noteDelivery() {
 		s.acknowledgeBy = time.Now().Add(acknowledgeAfter)
 	}
 	s.delivered++
-	if s.backoff > 0 {
+	if s.backoff != nil {
 		s.log.Info("webhook deliveries succeed again")
-		s.backoff = 0
+		s.backoff = nil
 	}
 }
 
 // backOff reports a failure and pauses. The event is never given up: the backlog's bound limits what a dead receiver costs.
 func (s *sender) backOff(ctx context.Context, status *apiv1.WebhookStatus, failure error) {
-	if s.backoff == 0 {
+	if s.backoff == nil {
+		s.backoff = wake.NewBackoff(firstBackoff, maxBackoff)
 		s.log.Warn("webhook delivery failed; retrying", "sequence", s.delivered+1, "error", failure)
 	}
 	if s.delivered > s.acknowledged || status.FailureMessage != failure.Error() {
 		s.acknowledge(ctx, failure)
 	}
-	s.backoff = min(max(2*s.backoff, firstBackoff), maxBackoff)
-	wake.Sleep(ctx, retryDelay(s.backoff, failure))
+	wake.Sleep(ctx, retryDelay(s.backoff.NextBackOff(), failure))
 }
 
 func retryDelay(backoff time.Duration, failure error) time.Duration {
