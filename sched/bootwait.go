@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 // NodeRequest asks for the machines of nodes that are powered down: all that one job or array element lacks.
@@ -101,18 +102,12 @@ func (w *bootWait) reason() Reason {
 	if len(names) == 0 { // The pass stopped before the job's turn.
 		return Reason{Code: NodesStarting}
 	}
-	return Reason{NodesStarting, fmt.Sprintf("waits for %s to start: %s", plural(len(names), "node"), abbreviated(notation.Fold(names)))}
+	list := textfmt.Truncate(notation.Fold(names), maxListBytes, "...")
+	return Reason{NodesStarting, fmt.Sprintf("waits for %s to start: %s", textfmt.Plural(len(names), "node"), list)}
 }
 
 // maxListBytes bounds a host list in a reason, which is stored with the job.
 const maxListBytes = 200
-
-func abbreviated(list string) string {
-	if len(list) <= maxListBytes {
-		return list
-	}
-	return list[:maxListBytes] + "..."
-}
 
 // ExpectedStarts returns when and where pending jobs are expected to start: first the jobs that wait for nodes to
 // boot, by id, and then the backfill reservations. It is valid until the view changes.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/proto/constraint"
 	"github.com/muster-hpc/muster/proto/fabric"
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 // constraints is what a job asks of its nodes besides their size, as the nodes are now. nil asks for nothing.
@@ -123,7 +124,7 @@ func wordsOf(r *Request) string {
 		words = append(words, fmt.Sprintf("each %d of them in one block", r.Segment))
 	}
 	if r.limitsSwitches() {
-		words = append(words, "at no more than "+plural(int(r.Switches), "switch")+map[bool]string{true: "es"}[r.Switches > 1])
+		words = append(words, "at no more than "+textfmt.Plural(r.Switches, "switch")+map[bool]string{true: "es"}[r.Switches > 1])
 	}
 	if r.Contiguous {
 		words = append(words, "that follow one another by name")
@@ -357,7 +358,7 @@ func (inv *inventory) impossibleAsked(s *classShape) string {
 		})
 		all, together = all+n, max(together, n)
 	}
-	what := fmt.Sprintf("needs %s; partition %s has %s that qualify", need(s), s.part.Name, plural(all, "node"))
+	what := fmt.Sprintf("needs %s; partition %s has %s that qualify", need(s), s.part.Name, textfmt.Plural(all, "node"))
 	if together < all {
 		what += fmt.Sprintf(", at most %d of them together", together)
 	}

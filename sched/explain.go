@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 // Obstacle is what is missing on some nodes that a job could use, the same on each of them.
@@ -275,7 +277,7 @@ func (o *obstacles) missing(n *node, f freeCapacity) string {
 	}
 	whole := o.v.idx.whole(n.usable, s.typ)
 	what := func(free, all int, name string, needs int) string {
-		return fmt.Sprintf("%d of %s free, needs %d", free, plural(all, name), needs)
+		return fmt.Sprintf("%d of %s free, needs %d", free, textfmt.Plural(all, name), needs)
 	}
 	switch {
 	case s.whole && !f.idle:

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/proto/fabric"
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 // This file applies the hard rules of the network (fabric.Rule) to a job that is placed as a whole. The rule's domains become sets of
@@ -346,5 +347,5 @@ func (inv *inventory) impossibleWithRule(s *classShape) string {
 		return fmt.Sprintf("asks for nodes that are not %s", s.constraints.rule)
 	}
 	return fmt.Sprintf("needs %s; partition %s has %s that qualify%s",
-		need(s), s.part.Name, plural(qualified.count(), "node"), s.constraints.describeRule(qualified))
+		need(s), s.part.Name, textfmt.Plural(qualified.count(), "node"), s.constraints.describeRule(qualified))
 }

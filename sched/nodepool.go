@@ -3,6 +3,8 @@ package sched
 import (
 	"fmt"
 	"slices"
+
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 // Pool is a set of nodes whose machines exist only on request.
@@ -125,7 +127,7 @@ func (p *nodePool) describeFailure() string {
 }
 
 func (p *nodePool) describeMaximum() string {
-	return fmt.Sprintf("pool %s may have %s at a time (max_nodes)", p.Name, plural(p.limit(), "node"))
+	return fmt.Sprintf("pool %s may have %s at a time (max_nodes)", p.Name, textfmt.Plural(p.limit(), "node"))
 }
 
 func inParentheses(text string) string {

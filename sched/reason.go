@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 // need describes a shape with all that it asks for: "4 nodes with 8 free GPUs, each 4 of them in one block".
@@ -60,7 +62,7 @@ func amounts(s *classShape, a amount) string {
 		parts = append(parts, gpus(s, a.gpus, "free "))
 	}
 	if a.cpus > 1 || a.gpus == 0 {
-		parts = append(parts, plural(int(a.cpus), "free "+s.cpuWord()))
+		parts = append(parts, textfmt.Plural(a.cpus, "free "+s.cpuWord()))
 	}
 	if s.memoryAll {
 		parts = append(parts, "all memory free")
@@ -76,16 +78,9 @@ func amounts(s *classShape, a amount) string {
 // gpus counts GPUs of the asked type; quality is a word in front of them.
 func gpus(s *classShape, n uint32, quality string) string {
 	if s.gpuType == "" {
-		return plural(int(n), quality+"GPU")
+		return textfmt.Plural(n, quality+"GPU")
 	}
-	return plural(int(n), quality+s.gpuType+" GPU")
-}
-
-func plural(n int, word string) string {
-	if n == 1 {
-		return "1 " + word
-	}
-	return fmt.Sprintf("%d %ss", n, word)
+	return textfmt.Plural(n, quality+s.gpuType+" GPU")
 }
 
 func isAre(n int) string {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/muster-hpc/muster/proto/textfmt"
 	"github.com/muster-hpc/muster/sched/internal/obstacle"
 )
 
@@ -99,7 +100,7 @@ func (e *explainer) describeFreeNodes(q *query, s *classShape) string {
 	case busy != nil:
 		return fmt.Sprintf("node %s, which it asks for, is not free", busy.Name)
 	case s.units > 1 && nodes > 0:
-		return fmt.Sprintf("capacity for %d is free now on %s", units*uint64(max(s.unit.tasks, 1)), plural(nodes, "node")) +
+		return fmt.Sprintf("capacity for %d is free now on %s", units*uint64(max(s.unit.tasks, 1)), textfmt.Plural(nodes, "node")) +
 			s.constraints.describeRule(free)
 	}
 	return isAre(nodes) + " free now" + s.constraints.describeRule(free)
@@ -109,7 +110,7 @@ func (e *explainer) describeFreeNodes(q *query, s *classShape) string {
 func (x *index) describeClaim(own *advanceReservation) string {
 	for _, w := range x.windows {
 		if w.ClaimOf == own.Name {
-			return fmt.Sprintf(", and reservation %s has claimed %s that other jobs still use", own.Name, plural(len(w.Nodes), "node"))
+			return fmt.Sprintf(", and reservation %s has claimed %s that other jobs still use", own.Name, textfmt.Plural(len(w.Nodes), "node"))
 		}
 	}
 	return ""
@@ -154,7 +155,7 @@ func (e *explainer) describeShares(q *query, s *classShape) string {
 	for _, w := range e.ledger.idx.windows {
 		if w.shares != nil && w.overlaps(e.ledger.now, q.clearUntil(w, e.ledger.now)) && Mask(w.slots).Overlaps(Mask(s.slots())) &&
 			(len(s.include) < int(s.nodesMax) || slices.ContainsFunc(s.include, w.slots.has)) {
-			return fmt.Sprintf(", and reservation %s has a part of %s", w.Name, plural(len(w.Nodes), "node"))
+			return fmt.Sprintf(", and reservation %s has a part of %s", w.Name, textfmt.Plural(len(w.Nodes), "node"))
 		}
 	}
 	return ""

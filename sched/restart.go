@@ -3,6 +3,8 @@ package sched
 import (
 	"fmt"
 	"slices"
+
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 // Keep is what a job still has of an attempt that ended, when the next attempt is to run on the same nodes.
@@ -269,5 +271,5 @@ func (r *restarter) awaitReplacements(q *query, rep *replacer, lost []Group, kep
 		names += fmt.Sprintf(" and %d more", len(lost)-1)
 	}
 	return Reason{why.Code, fmt.Sprintf("restarts when it has a node in place of %s: %s. It keeps %s until %s",
-		names, why.Sentence, plural(kept, "node"), q.job.Keep.Until.Stamp())}
+		names, why.Sentence, textfmt.Plural(kept, "node"), q.job.Keep.Until.Stamp())}
 }

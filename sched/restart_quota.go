@@ -1,6 +1,10 @@
 package sched
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/muster-hpc/muster/proto/textfmt"
+)
 
 // restartQuotas keeps the quota shares of restarting jobs during one pass. The replicated state stops counting a job
 // when its last attempt is cleaned up, so without this other jobs would take the share while the job waits for a node.
@@ -79,7 +83,7 @@ func (r *restartQuotas) checkOne(d quotaDraw, need, secured Use) Reason {
 func (r *restartQuotas) await(q *query, short *shortfall, kept int) Reason {
 	r.holds.addWaiter(q, short, false)
 	return Reason{short.reason.Code, fmt.Sprintf("%s; it keeps %s for its restart until %s",
-		short.reason.Sentence, plural(kept, "node"), q.job.Keep.Until.Stamp())}
+		short.reason.Sentence, textfmt.Plural(kept, "node"), q.job.Keep.Until.Stamp())}
 }
 
 // shareOf returns what one job's use counts against the quota: with the licence's units, unless the use is empty.

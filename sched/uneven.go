@@ -1,6 +1,10 @@
 package sched
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/muster-hpc/muster/proto/textfmt"
+)
 
 // uneven is tasks and GPUs in all that are dealt to a number of nodes, each by themselves, more to the first: where they can't go to nodes in the ratio
 // of the whole job. Nodes are looked for as if all had as much as the first.
@@ -53,7 +57,7 @@ func (inv *inventory) shapeFor(j *job, part *partition) classShape {
 		if s.never.Code == BadConstraints && !told {
 			// The first that some node could be part of says best what is missing.
 			told, even.never.Sentence = s.largest > 0, fmt.Sprintf("with its %s and %s on %s it %s",
-				plural(int(r.Tasks), "task"), plural(int(r.GPUsTotal), "GPU"), plural(int(n), "node"), s.never.Sentence)
+				textfmt.Plural(r.Tasks, "task"), textfmt.Plural(r.GPUsTotal, "GPU"), textfmt.Plural(n, "node"), s.never.Sentence)
 		}
 		if s.never.Code != BadConstraints && s.nodesMin == n {
 			if s.uneven = (&uneven{nodes: n, tasks: r.Tasks, gpus: r.GPUsTotal, minCPUs: r.MinCPUs}); !r.Overcommit {

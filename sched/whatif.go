@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 // Forecast is when and where a job is expected to begin.
@@ -301,7 +303,8 @@ func (t *trial) nodes() {
 		}
 	}
 	if least > 0 {
-		t.keep(Change{Sentence: fmt.Sprintf("%s instead of %d", plural(int(least), "node"), r.NodesMin), Options: fmt.Sprintf("--nodes=%d", least), Job: with(least)}, t.now)
+		message := fmt.Sprintf("%s instead of %d", textfmt.Plural(least, "node"), r.NodesMin)
+		t.keep(Change{Sentence: message, Options: fmt.Sprintf("--nodes=%d", least), Job: with(least)}, t.now)
 	}
 }
 

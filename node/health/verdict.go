@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 	"unicode"
-	"unicode/utf8"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 // Defaults are what a finding is where the program does not say it.
@@ -253,13 +253,5 @@ func Line(s string) string {
 		}
 		return -1
 	}, strings.ToValidUTF8(s, ""))
-	text := strings.Join(strings.Fields(printable), " ")
-	if len(text) > maxReason {
-		cut := maxReason - len("…")
-		for cut > 0 && !utf8.RuneStart(text[cut]) {
-			cut--
-		}
-		text = text[:cut] + "…"
-	}
-	return text
+	return textfmt.Truncate(strings.Join(strings.Fields(printable), " "), maxReason, "…")
 }

@@ -1,6 +1,10 @@
 package imagespec
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/dustin/go-humanize"
+)
 
 // Request is the agent's first message.
 type Request struct {
@@ -72,12 +76,4 @@ func (p Progress) String() string {
 }
 
 // FormatBytes writes a size for a message, such as "1.5 GiB".
-func FormatBytes(bytes int64) string {
-	size, unit := float64(bytes)/1024, "KiB"
-	for _, larger := range []string{"MiB", "GiB", "TiB"} {
-		if size >= 1024 {
-			size, unit = size/1024, larger
-		}
-	}
-	return fmt.Sprintf("%.1f %s", size, unit)
-}
+func FormatBytes(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }

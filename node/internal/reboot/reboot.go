@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
 	"github.com/muster-hpc/muster/ops/host/subprocess"
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 const (
@@ -129,7 +130,7 @@ func (r *Runner) awaitExit(cmd *exec.Cmd, epoch uint32) {
 
 // fail records a failure as one printable line. r.mu is held.
 func (r *Runner) fail(why string) {
-	why = strings.ToValidUTF8(why[:min(len(why), maxFailureBytes)], "")
+	why = textfmt.Truncate(why, maxFailureBytes, "")
 	words := strings.FieldsFunc(why, func(c rune) bool { return unicode.IsSpace(c) || !unicode.IsPrint(c) })
 	r.failure = strings.Join(words, " ")
 	r.cfg.Log.Error("the reboot failed", "err", r.failure)

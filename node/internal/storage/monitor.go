@@ -17,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/mounts"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 // Owner is the owner of this package's node conditions.
@@ -148,7 +149,7 @@ func (m *Monitor) recheck(ctx context.Context) int {
 
 // Printable makes a text with users' paths fit to be shown to others.
 func Printable(text string) string {
-	text = strings.ToValidUTF8(text[:min(len(text), maxMessageBytes)], "?")
+	text = textfmt.Truncate(strings.ToValidUTF8(text, "?"), maxMessageBytes, "")
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
 			return '?'

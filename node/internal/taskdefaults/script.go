@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 var (
@@ -23,7 +25,7 @@ func HookScript(script []byte, defaults []string) []byte {
 	if !strings.HasSuffix(file, "/muster-hook.sh") || header == nil || plainBash.Match(script) {
 		return script
 	}
-	quoted := "'" + strings.ReplaceAll(file, "'", `'\''`) + "'"
+	quoted := textfmt.ShellQuote(file)
 	hook, body := []byte("[ ! -r "+quoted+" ] || . "+quoted+"; "), script[len(header):]
 	isAlsoPython := bytes.IndexAny(body, `'"`) == 0 && !bytes.HasPrefix(body, []byte(`"$`)) // '''exec' python "$0"
 	if isAlsoPython || bytes.HasPrefix(body, hook) {

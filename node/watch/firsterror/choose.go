@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 // This file chooses among the errors in a node's streams.
@@ -218,7 +219,7 @@ func fingerprint(message string) uint64 {
 
 // printable returns at most limit bytes of valid text, without anything that a terminal would obey.
 func printable(text string, limit int) string {
-	text = strings.ToValidUTF8(text[:min(len(text), limit)], "")
+	text = textfmt.Truncate(text, limit, "")
 	return strings.TrimSpace(strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
 			return ' '

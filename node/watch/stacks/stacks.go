@@ -33,6 +33,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 const (
@@ -252,7 +253,7 @@ func shorten(lines []string) string {
 	}
 	for i, line := range lines {
 		line = health.Line(line)
-		lines[i] = strings.ToValidUTF8(line[:min(len(line), maxBytes/len(lines)-1)], "")
+		lines[i] = textfmt.Truncate(line, maxBytes/len(lines)-1, "")
 	}
 	return strings.Join(lines, "\n")
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/ops/pool/provider"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 // maxMessageBytes keeps a provider's text short enough for the reason of a pending job.
@@ -90,9 +91,7 @@ func foldNames(names []string) string {
 
 // shorten makes a provider's text one bounded line of valid UTF-8 without control characters.
 func shorten(message string) string {
-	if len(message) > maxMessageBytes {
-		message = message[:maxMessageBytes] + "..."
-	}
+	message = textfmt.Truncate(message, maxMessageBytes, "...")
 	isSeparator := func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
-	return strings.Join(strings.FieldsFunc(strings.ToValidUTF8(message, ""), isSeparator), " ")
+	return strings.Join(strings.FieldsFunc(message, isSeparator), " ")
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/ops/host/subprocess"
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 const (
@@ -167,5 +168,5 @@ func quoteLastLine(text string) string {
 	if line == "" {
 		return ""
 	}
-	return ": " + strings.ToValidUTF8(line[:min(len(line), maxQuotedBytes)], "")
+	return ": " + textfmt.Truncate(line, maxQuotedBytes, "")
 }

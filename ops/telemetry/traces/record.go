@@ -3,13 +3,13 @@ package traces
 import (
 	"context"
 	"log/slog"
-	"strings"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/muster-hpc/muster/ops/telemetry/jobtrace"
+	"github.com/muster-hpc/muster/proto/textfmt"
 	"github.com/muster-hpc/muster/proto/tracecontext"
 )
 
@@ -68,7 +68,7 @@ func toAttributes(attributes []slog.Attr) []attribute.KeyValue {
 
 // clip also removes invalid UTF-8, which would make the export of the whole batch fail.
 func clip(text string) string {
-	return strings.ToValidUTF8(text[:min(len(text), maxTextBytes)], "")
+	return textfmt.Truncate(text, maxTextBytes, "")
 }
 
 func toSpanContext(c tracecontext.Context) trace.SpanContext {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 // command returns program and arguments of a process.
@@ -65,8 +66,8 @@ const rebootScript = "./reboot-program"
 
 // writeRebootScript wraps the reboot program, so that `muster dev` in it means this build and this cluster.
 func (s *State) writeRebootScript() error {
-	bin := strings.ReplaceAll(s.Bin, "'", `'\''`)
-	script := fmt.Sprintf("#!/bin/sh\nexport PATH='%s':\"$PATH\" MUSTER_DEV_DIR=\"$PWD\"\n%s\n", bin, s.RebootProgram)
+	bin := textfmt.ShellQuote(s.Bin)
+	script := fmt.Sprintf("#!/bin/sh\nexport PATH=%s:\"$PATH\" MUSTER_DEV_DIR=\"$PWD\"\n%s\n", bin, s.RebootProgram)
 	return atomicfile.Write(filepath.Join(s.Dir, rebootScript), []byte(script), 0o755)
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmlinks"
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 // These files are beside the cluster's commands. hook.sh names them too.
@@ -47,11 +48,10 @@ func (d runDir) installCommands(binDir string) error {
 	if srun, err := findSlurmProgram("srun"); err == nil && !slices.Contains(slurmDirs, filepath.Dir(srun)) {
 		slurmDirs = append(slurmDirs, filepath.Dir(srun))
 	}
-	quote := func(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
 	for i, dir := range slurmDirs {
-		slurmDirs[i] = quote(dir)
+		slurmDirs[i] = textfmt.ShellQuote(dir)
 	}
-	hook := strings.NewReplacer("@COMMANDS@", quote(d.commandsDir()), "@NAMES@", strings.Join(slurmlinks.Names, " "),
+	hook := strings.NewReplacer("@COMMANDS@", textfmt.ShellQuote(d.commandsDir()), "@NAMES@", strings.Join(slurmlinks.Names, " "),
 		"@SLURM_DIRS@", strings.Join(slurmDirs, " ")).Replace(shellHook)
 	return errors.Join(
 		relink(filepath.Join(binDir, "muster"), d.path("bin", "muster")),

@@ -3,6 +3,8 @@ package value
 import (
 	"fmt"
 	"strings"
+
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 // ShellWords splits a line at blanks outside of quotes (' or "); a backslash quotes the next character except within '.
@@ -50,7 +52,7 @@ func ShellLine(words ...string) string {
 	for i, word := range words {
 		quoted[i] = word
 		if word == "" || strings.Trim(word, plain) != "" {
-			quoted[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+			quoted[i] = textfmt.ShellQuote(word)
 		}
 	}
 	return strings.Join(quoted, " ")

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/roles"
+	"github.com/muster-hpc/muster/proto/textfmt"
 	"github.com/muster-hpc/muster/rpc/client"
 	"github.com/muster-hpc/muster/rpc/login"
 	"github.com/muster-hpc/muster/rpc/tokentext"
@@ -115,7 +116,7 @@ func createToken(ctx context.Context, a *cli.App, cluster *client.Client, reques
 		token.Id, token.User, roles.Name(token.Role), describe.ISOTime(token.ExpireTime.AsTime()))
 	if asEnvironment {
 		_, err = fmt.Fprintf(a.Out, "export %s=%s\nexport %s=%s\nexport %s=%s\n", login.TokenVariable, text,
-			login.ControllersVariable, quoteForShell(addresses), login.CAVariable, quoteForShell(answer.CaPem))
+			login.ControllersVariable, textfmt.ShellQuote(addresses), login.CAVariable, textfmt.ShellQuote(answer.CaPem))
 		return err
 	}
 	if cas, err := pki.ParseCertificates([]byte(answer.CaPem)); err == nil {
@@ -124,8 +125,6 @@ func createToken(ctx context.Context, a *cli.App, cluster *client.Client, reques
 	_, err = fmt.Fprintln(a.Out, text)
 	return err
 }
-
-func quoteForShell(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
 
 // listTokens returns the tokens that the caller may see, oldest first.
 func listTokens(ctx context.Context, cluster *client.Client, user string) ([]*apiv1.ServiceToken, error) {

@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"connectrpc.com/connect/v2"
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
@@ -106,7 +107,7 @@ func createBackup(ctx context.Context, a *cli.App, c *client.Client, target stor
 	if archive.Header.HasHistory {
 		history = ", and the history of older ones"
 	}
-	fmt.Fprintf(a.Out, "Wrote %s (%s): revision %s, %d jobs%s.\n", archive.Location, formatBackupSize(archive.Size),
+	fmt.Fprintf(a.Out, "Wrote %s (%s): revision %s, %d jobs%s.\n", archive.Location, humanize.IBytes(uint64(archive.Size)),
 		archive.Header.Revision(), archive.Header.Counts.Jobs, history)
 	return nil
 }

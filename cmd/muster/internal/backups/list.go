@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
@@ -97,7 +98,7 @@ func listBackups(ctx context.Context, a *cli.App, location string, s3 store.S3Op
 	}
 	t := cli.Table{Header: []string{"TIME", "CLUSTER", "REVISION", "JOBS", "SIZE", "KEY", "LOCATION"}, Right: map[int]bool{3: true, 4: true}}
 	for _, archive := range archives {
-		header, size := archive.Header, formatBackupSize(archive.Size)
+		header, size := archive.Header, humanize.IBytes(uint64(archive.Size))
 		if archive.Err != nil {
 			t.Add("-", "-", "-", "-", size, "-", fmt.Sprintf("%s (%v)", archive.Location, archive.Err))
 			continue
@@ -130,11 +131,4 @@ func describeArchive(archive store.Archive) archiveDescription {
 func isDirectory(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.IsDir()
-}
-
-func formatBackupSize(bytes int64) string {
-	if bytes < 1<<20 {
-		return fmt.Sprintf("%.1f KiB", float64(bytes)/(1<<10))
-	}
-	return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<<20))
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
@@ -205,7 +206,7 @@ func describeStoredBackup(stored *apiv1.StoredBackup) string {
 	if stored.Host != "" {
 		location = stored.Host + ":" + location
 	}
-	return fmt.Sprintf("%s, %s, %s", describe.Timestamp(stored.Time), formatBackupSize(int64(stored.SizeBytes)), location)
+	return fmt.Sprintf("%s, %s, %s", describe.Timestamp(stored.Time), humanize.IBytes(stored.SizeBytes), location)
 }
 
 func formatBackupInterval(seconds uint32) string {

@@ -8,6 +8,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
 	"google.golang.org/protobuf/types/known/timestamppb"
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
@@ -24,25 +26,10 @@ type Integer interface {
 }
 
 // Number formats an integer with separators: "12,345".
-func Number[T Integer](n T) string {
-	digits := fmt.Sprintf("%d", n)
-	first := 0
-	if n < 0 {
-		first = 1
-	}
-	for i := len(digits) - 3; i > first; i -= 3 {
-		digits = digits[:i] + "," + digits[i:]
-	}
-	return digits
-}
+func Number[T Integer](n T) string { return humanize.Comma(int64(n)) }
 
 // Count formats a number of things whose plural ends in s: "1 node", "2,000 nodes".
-func Count[T Integer](n T, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return Number(n) + " " + noun + "s"
-}
+func Count[T Integer](n T, noun string) string { return english.Plural(int(n), noun, noun+"s") }
 
 // Percent formats part as a percentage of whole. Only nothing is "0%", and only everything is "100%".
 func Percent(part, whole float64) string {

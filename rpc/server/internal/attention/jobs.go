@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/textfmt"
 	"github.com/muster-hpc/muster/rpc/internal/privacy"
 )
 
@@ -39,7 +40,7 @@ func listJobs(view *fsm.View, viewer *privacy.Viewer, caller *apiv1.Principal) [
 		item := &apiv1.AttentionItem{
 			Kind: apiv1.AttentionItem_KIND_JOBS, IsFailure: true, Reason: reason, Name: group.partition, Count: group.count,
 			Message: fmt.Sprintf("%s in partition %s %s a person (%s)",
-				countOf(group.count, "job"), group.partition, verb, strings.ReplaceAll(reason, "_", " ")),
+				textfmt.Plural(group.count, "job"), group.partition, verb, strings.ReplaceAll(reason, "_", " ")),
 		}
 		jobs := slices.Concat(group.own, group.others)
 		for _, job := range jobs[:min(len(jobs), maxItemJobs, room)] {

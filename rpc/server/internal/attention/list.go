@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
+	"github.com/muster-hpc/muster/proto/textfmt"
 	"github.com/muster-hpc/muster/rpc/internal/privacy"
 	"github.com/muster-hpc/muster/rpc/internal/summary"
 )
@@ -109,7 +110,7 @@ func listNodes(problems []*queryv1.NodeProblem, viewer *privacy.Viewer) []*apiv1
 		kind := nodeProblems[problem.Kind]
 		item := &apiv1.AttentionItem{
 			Kind: apiv1.AttentionItem_KIND_NODES, IsFailure: kind.isFailure, Reason: kind.reason, Count: problem.Count,
-			Message: countOf(problem.Count, "node") + " " + kind.words,
+			Message: textfmt.Plural(problem.Count, "node") + " " + kind.words,
 		}
 		for _, node := range problem.Newest {
 			example := &apiv1.AttentionExample{Name: node.Name, Message: viewer.Text(node.Reason), Since: node.Since}
@@ -124,7 +125,7 @@ func listPools(failing []*apiv1.PoolStatus, viewer *privacy.Viewer) []*apiv1.Att
 	var messages []string
 	for _, pool := range failing {
 		messages = append(messages, fmt.Sprintf("pool %s backs off after %s: %s",
-			pool.Name, countOf(pool.Failures, "failed request"), viewer.Text(pool.FailureMessage)))
+			pool.Name, textfmt.Plural(pool.Failures, "failed request"), viewer.Text(pool.FailureMessage)))
 	}
 	items := listMessages(apiv1.AttentionItem_KIND_POOL, messages)
 	for i, pool := range failing[:min(len(failing), maxMatters)] {
@@ -148,18 +149,11 @@ func describeUpgrade(cluster *apiv1.GetClusterResponse, otherAgents uint32) []st
 	case len(versions) > 1:
 		step = "the controllers run different versions"
 	case otherAgents > 0:
-		step = "the version of " + countOf(otherAgents, "agent") + " differs from that of the controllers"
+		step = "the version of " + textfmt.Plural(otherAgents, "agent") + " differs from that of the controllers"
 	case len(versions) == 1 && supported > cluster.Level:
 		step = fmt.Sprintf("the feature level is %d, but every controller supports %d", cluster.Level, supported)
 	default:
 		return nil
 	}
 	return []string{step + "; `muster upgrade` shows the next step"}
-}
-
-func countOf(n uint32, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprint(n, " ", noun)
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"connectrpc.com/connect/v2"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/ops/host/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/textfmt"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/internal/jobinput"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
@@ -147,11 +147,7 @@ const maxCommandLineBytes = 4096
 
 // shortenCommandLine cuts the displayed copy of a job's command. The job runs with JobSpec.args, which stay whole.
 func shortenCommandLine(line string) string {
-	const ellipsis = "..."
-	if len(line) <= maxCommandLineBytes {
-		return line
-	}
-	return strings.ToValidUTF8(line[:maxCommandLineBytes-len(ellipsis)], "") + ellipsis
+	return textfmt.Truncate(line, maxCommandLineBytes, "...")
 }
 
 // defaultUmask keeps the files of a job that names no umask from being writable by every user.

@@ -20,6 +20,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/notify"
 	"github.com/muster-hpc/muster/ops/version"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
 const (
@@ -131,8 +132,8 @@ func withoutURL(err error) error {
 		}
 		err = failed.Err
 	}
-	text := err.Error()
-	return errors.New(strings.ToValidUTF8(text[:min(len(text), maxErrorBytes)], "?"))
+	text := strings.ToValidUTF8(err.Error(), "?")
+	return errors.New(textfmt.Truncate(text, maxErrorBytes, ""))
 }
 
 // statusError is a response with a status other than 2xx.

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/shape"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/textfmt"
 	"github.com/muster-hpc/muster/sched"
 )
 
@@ -125,7 +126,7 @@ func explainSegment(q *fitQuery) *apiv1.ErrorDetail {
 		return nil
 	}
 	return q.refuse("REQUEST_INVALID", "--segment=%d does not divide %s; use --nodes=%d or another segment size",
-		segment, counted(least, "node"), max(least/segment, 1)*segment)
+		segment, textfmt.Plural(least, "node"), max(least/segment, 1)*segment)
 }
 
 // explainCPUsPerGPU notices that --cpus-per-gpu gives fewer CPUs than there are tasks.
@@ -142,7 +143,8 @@ func explainCPUsPerGPU(q *fitQuery) string {
 	if gpus == 1 {
 		verb = "gives"
 	}
-	return fmt.Sprintf("%d tasks need %d CPUs, but %s with --cpus-per-gpu=%d %s %d", tasks, tasks, counted(gpus, "GPU"), need.CPUsPerGPU, verb, cpus)
+	return fmt.Sprintf("%d tasks need %d CPUs, but %s with --cpus-per-gpu=%d %s %d",
+		tasks, tasks, textfmt.Plural(gpus, "GPU"), need.CPUsPerGPU, verb, cpus)
 }
 
 // explainTotals notices that the job needs more GPUs, CPUs or memory than the largest nodes that it may use have together.
@@ -169,8 +171,8 @@ func (c *idleCluster) explainTotals(q *fitQuery) string {
 		has    func(*sched.Node) uint64
 		format func(uint64) string
 	}{
-		{need.GPUs, func(n *sched.Node) uint64 { return countGPUs(n, q.request.GPUType) }, func(n uint64) string { return counted(n, gpu) }},
-		{need.CPUs, func(n *sched.Node) uint64 { return uint64(n.CPUs) }, func(n uint64) string { return counted(n, "CPU") }},
+		{need.GPUs, func(n *sched.Node) uint64 { return countGPUs(n, q.request.GPUType) }, func(n uint64) string { return textfmt.Plural(n, gpu) }},
+		{need.CPUs, func(n *sched.Node) uint64 { return uint64(n.CPUs) }, func(n uint64) string { return textfmt.Plural(n, "CPU") }},
 		{need.MemoryMB, func(n *sched.Node) uint64 { return n.MemoryMB }, func(n uint64) string { return memorySize(n) + " of memory" }},
 	} {
 		available := sumOfLargest(nodes, most, resource.has)
@@ -214,13 +216,6 @@ func countGPUs(n *sched.Node, gpuType string) (count uint64) {
 		}
 	}
 	return count
-}
-
-func counted(n uint64, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 // memorySize writes MiB as --mem takes them.

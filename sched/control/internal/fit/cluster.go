@@ -8,6 +8,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/textfmt"
 	"github.com/muster-hpc/muster/sched"
 	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
@@ -237,7 +238,7 @@ func (c *idleCluster) judge(q *fitQuery) *apiv1.ErrorDetail {
 	if most := c.partitions[q.partition].maxNodes; most > 0 {
 		if why := c.planner.Impossible(q.job(q.request, q.partition+maxNodesSuffix), nil); why.Code != sched.None {
 			return q.refuse("RESOURCES_IMPOSSIBLE", "the job does not fit on %s, the MaxNodes limit of partition %s; %s",
-				counted(uint64(most), "node"), q.partition, generalRemedy)
+				textfmt.Plural(most, "node"), q.partition, generalRemedy)
 		}
 	}
 	if len(q.limits) == 0 {
