@@ -10,6 +10,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	_ "github.com/muster-hpc/muster/proto/muster/query/v1" // registers its procedures
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func procedures() map[string]bool {
@@ -183,7 +184,7 @@ func TestAuthorisationMatrix(t *testing.T) {
 			if (err == nil) != allowed[name] {
 				t.Errorf("%s by %s: %v; allowed should be %t", procedure, name, err, allowed[name])
 			}
-			if err != nil && (Detail(err) == nil || Detail(err).Sentence == "") {
+			if err != nil && (errdetail.Of(err) == nil || errdetail.Of(err).Sentence == "") {
 				t.Errorf("%s by %s: the refusal %v has no sentence", procedure, name, err)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Bounds of the log lines about denied calls, which must neither fill the disk nor hide those of another caller.
@@ -35,7 +36,7 @@ func (g *Guard) noteDenial(ctx context.Context, procedure string, caller *apiv1.
 	if err == nil || g.Log == nil {
 		return
 	}
-	if Reason(err) == ReasonHostRemoved && g.IsStopping != nil && g.IsStopping(credential.Name) {
+	if errdetail.Reason(err) == ReasonHostRemoved && g.IsStopping != nil && g.IsStopping(credential.Name) {
 		g.Log.DebugContext(ctx, "a released machine still calls", "node", credential.Name, "procedure", procedure)
 		return
 	}
@@ -57,7 +58,7 @@ func (d *denialLog) note(ctx context.Context, log *slog.Logger, procedure string
 		address = info.PeerAddr
 	}
 	log.WarnContext(ctx, "call denied", "caller", name, "credential", DescribeCredential(caller), "address", address,
-		"procedure", procedure, "reason", Reason(err), "suppressed", suppressed)
+		"procedure", procedure, "reason", errdetail.Reason(err), "suppressed", suppressed)
 }
 
 // admit reports whether a denial gets a line, and how many have not since the last line.

@@ -10,15 +10,16 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func TestDetailSurvivesWrapping(t *testing.T) {
 	err := fmt.Errorf("submit: %w", rpc.Refuse(connect.CodeNotFound, "JOB_UNKNOWN", "job 7", "there is no job 7"))
-	detail := rpc.Detail(err)
-	if detail.GetReason() != "JOB_UNKNOWN" || detail.GetSubject() != "job 7" || rpc.Sentence(err) != "there is no job 7" {
-		t.Fatalf("detail %v, sentence %q", detail, rpc.Sentence(err))
+	detail := errdetail.Of(err)
+	if detail.GetReason() != "JOB_UNKNOWN" || detail.GetSubject() != "job 7" || errdetail.Sentence(err) != "there is no job 7" {
+		t.Fatalf("detail %v, sentence %q", detail, errdetail.Sentence(err))
 	}
-	if rpc.Detail(errors.New("plain")) != nil || rpc.Reason(errors.New("plain")) != "" {
+	if errdetail.Of(errors.New("plain")) != nil || errdetail.Reason(errors.New("plain")) != "" {
 		t.Error("a plain error has a detail")
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/internal/jwtform"
 	"github.com/muster-hpc/muster/rpc/tokentext"
 )
@@ -137,7 +138,7 @@ func (g *Guard) endWithToken(next connect.ServerFunc) connect.ServerFunc {
 			}
 		}
 		err := next(held, spec, revocableStream{ServerStream: stream, check: check})
-		if refusal := context.Cause(held); Detail(refusal) != nil && (err != nil || !isUnary) {
+		if refusal := context.Cause(held); errdetail.Of(refusal) != nil && (err != nil || !isUnary) {
 			return refusal
 		}
 		return err
@@ -161,11 +162,11 @@ func (g *Guard) RequireCredential(serve func(http.ResponseWriter, *http.Request,
 		switch connect.CodeOf(err) {
 		case connect.CodeUnauthenticated:
 			w.Header().Set("WWW-Authenticate", "Bearer")
-			http.Error(w, Sentence(err), http.StatusUnauthorized)
+			http.Error(w, errdetail.Sentence(err), http.StatusUnauthorized)
 		case connect.CodePermissionDenied:
-			http.Error(w, Sentence(err), http.StatusForbidden)
+			http.Error(w, errdetail.Sentence(err), http.StatusForbidden)
 		default:
-			http.Error(w, "the token cannot be checked: "+Sentence(err), http.StatusServiceUnavailable)
+			http.Error(w, "the token cannot be checked: "+errdetail.Sentence(err), http.StatusServiceUnavailable)
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"connectrpc.com/connect/v2/connecthttp"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/internal/bounded"
 	"github.com/muster-hpc/muster/rpc/internal/budget"
 )
@@ -171,11 +172,11 @@ func (g *Guard) wire(spec connect.Spec, err error) error {
 	if code == connect.CodeInternal {
 		g.Log.Error("a call failed", "procedure", spec.Procedure, "error", err)
 	}
-	if Detail(local) != nil {
+	if errdetail.Of(local) != nil {
 		return local
 	}
 	// What connect says of a request that it could not read.
-	switch text := Sentence(local); {
+	switch text := errdetail.Sentence(local); {
 	case errors.Is(err, bounded.ErrTooLarge), code == connect.CodeResourceExhausted && strings.Contains(text, "larger than configured max"):
 		return Refuse(connect.CodeInvalidArgument, ReasonRequestTooLarge, spec.Procedure,
 			fmt.Sprintf("the request has more than %d bytes, which is the limit: split it, or upload scripts and environments in pieces", MaxRequestBytes))
@@ -187,7 +188,7 @@ func (g *Guard) wire(spec connect.Spec, err error) error {
 	if code != connect.CodeInternal {
 		reason = strings.ToUpper(code.String())
 	}
-	return WithDetail(code, &apiv1.ErrorDetail{Reason: reason, Subject: spec.Procedure, Sentence: Sentence(local)})
+	return WithDetail(code, &apiv1.ErrorDetail{Reason: reason, Subject: spec.Procedure, Sentence: errdetail.Sentence(local)})
 }
 
 // FinishedCall describes a call that was answered or refused.

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func TestOneUserCannotKeepOthersOut(t *testing.T) {
@@ -24,7 +25,7 @@ func TestOneUserCannotKeepOthersOut(t *testing.T) {
 		}
 	}
 	for range 3 { // what is refused does not count
-		if err := enter(alice, false); Reason(err) != ReasonBusy {
+		if err := enter(alice, false); errdetail.Reason(err) != ReasonBusy {
 			t.Errorf("alice's next call: %v", err)
 		}
 	}
@@ -36,7 +37,7 @@ func TestOneUserCannotKeepOthersOut(t *testing.T) {
 			t.Errorf("an operator: %v", err)
 		}
 	}
-	if err := enter(bob, false); Reason(err) != ReasonBusy {
+	if err := enter(bob, false); errdetail.Reason(err) != ReasonBusy {
 		t.Errorf("beyond the bound for all: %v", err)
 	}
 	for _, leave := range leaves {

@@ -28,7 +28,7 @@ func newCA(t *testing.T) *pki.CA {
 	return ca
 }
 
-func issue(t *testing.T, ca *pki.CA, name string, role pki.Role) *pki.Identity {
+func issue(t *testing.T, ca *pki.CA, name string, role rpc.Role) *pki.Identity {
 	t.Helper()
 	identity, err := ca.Issue(name, role)
 	if err != nil {
@@ -77,7 +77,7 @@ func resign(t *testing.T, text string, change func(*nodev1.SignedToken)) string 
 func TestTokenOfANodeIsAccepted(t *testing.T) {
 	now := time.Now()
 	ca := newCA(t)
-	n1 := issue(t, ca, "n1", pki.RoleNode)
+	n1 := issue(t, ca, "n1", rpc.RoleNode)
 	got, err := rpc.VerifyToken(sign(t, aliceAt("n1", now), n1.Certificate), n1.Roots, controllers, now)
 	if err != nil {
 		t.Fatal(err)
@@ -90,9 +90,9 @@ func TestTokenOfANodeIsAccepted(t *testing.T) {
 func TestForgedTokensAreRefused(t *testing.T) {
 	now := time.Now()
 	ca := newCA(t)
-	n1, n2 := issue(t, ca, "n1", pki.RoleNode), issue(t, ca, "n2", pki.RoleNode)
-	c1 := issue(t, ca, "c1", pki.RoleController)
-	stranger := issue(t, newCA(t), "n1", pki.RoleNode)
+	n1, n2 := issue(t, ca, "n1", rpc.RoleNode), issue(t, ca, "n2", rpc.RoleNode)
+	c1 := issue(t, ca, "c1", rpc.RoleController)
+	stranger := issue(t, newCA(t), "n1", rpc.RoleNode)
 	good := sign(t, aliceAt("n1", now), n1.Certificate)
 	root := aliceAt("n1", now)
 	root.Uid = 0
@@ -141,7 +141,7 @@ func TestForgedTokensAreRefused(t *testing.T) {
 // A node that was taken over sees the tokens of users who read output there.
 func TestTokenIsGoodForItsAudienceOnly(t *testing.T) {
 	now := time.Now()
-	n1 := issue(t, newCA(t), "n1", pki.RoleNode)
+	n1 := issue(t, newCA(t), "n1", rpc.RoleNode)
 	unspecified := aliceAt("n1", now)
 	unspecified.Audience = nodev1.TokenAudience_TOKEN_AUDIENCE_UNSPECIFIED
 	if _, err := rpc.SignToken(unspecified, n1.Certificate); err == nil {
@@ -188,17 +188,17 @@ func signAnything(t *testing.T, token *nodev1.UserToken, certificate tls.Certifi
 func TestOnlyANodeSignsAndOnlyForItself(t *testing.T) {
 	now := time.Now()
 	ca := newCA(t)
-	if _, err := rpc.SignToken(aliceAt("c1", now), issue(t, ca, "c1", pki.RoleController).Certificate); err == nil {
+	if _, err := rpc.SignToken(aliceAt("c1", now), issue(t, ca, "c1", rpc.RoleController).Certificate); err == nil {
 		t.Error("a controller signed a token")
 	}
-	if _, err := rpc.SignToken(aliceAt("n2", now), issue(t, ca, "n1", pki.RoleNode).Certificate); err == nil {
+	if _, err := rpc.SignToken(aliceAt("n2", now), issue(t, ca, "n1", rpc.RoleNode).Certificate); err == nil {
 		t.Error("n1 signed for n2")
 	}
 }
 
 func TestTokenExpiresWithLeewayAlsoWhenRemembered(t *testing.T) {
 	now := time.Now()
-	n1 := issue(t, newCA(t), "n1", pki.RoleNode)
+	n1 := issue(t, newCA(t), "n1", rpc.RoleNode)
 	text := sign(t, aliceAt("n1", now), n1.Certificate)
 	clock := now
 	verifier := rpc.NewVerifier(n1.Roots, controllers, func() time.Time { return clock })
@@ -223,7 +223,7 @@ func TestTokenExpiresWithLeewayAlsoWhenRemembered(t *testing.T) {
 }
 
 func TestRememberedTokenCostsNoSignatureCheck(t *testing.T) {
-	n1 := issue(t, newCA(t), "n1", pki.RoleNode)
+	n1 := issue(t, newCA(t), "n1", rpc.RoleNode)
 	verifier := rpc.NewVerifier(n1.Roots, controllers, nil)
 	text := sign(t, aliceAt("n1", time.Now()), n1.Certificate)
 	first, err := verifier.Verify(text)
@@ -244,7 +244,7 @@ func BenchmarkVerifyRemembered(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	n1, err := ca.Issue("n1", pki.RoleNode)
+	n1, err := ca.Issue("n1", rpc.RoleNode)
 	if err != nil {
 		b.Fatal(err)
 	}

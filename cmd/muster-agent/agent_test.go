@@ -155,7 +155,7 @@ func newSiteAt(t *testing.T, address string) *site {
 	if err != nil {
 		t.Fatal(err)
 	}
-	identity, err := ca.Issue("c1", pki.RoleController)
+	identity, err := ca.Issue("c1", rpc.RoleController)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +194,7 @@ func newSiteAt(t *testing.T, address string) *site {
 
 func (s *site) node(name string) declared {
 	s.t.Helper()
-	identity, err := s.ca.Issue(name, pki.RoleNode)
+	identity, err := s.ca.Issue(name, rpc.RoleNode)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 // checkVerb is the first argument of the command that "muster host restart" runs before it stops the agent.
@@ -40,7 +41,7 @@ func (d *declared) checkMachine(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := pki.Open(filepath.Join(dir, "tls"), d.Name, pki.RoleNode); err != nil {
+	if _, err := pki.Open(filepath.Join(dir, "tls"), d.Name, rpc.RoleNode); err != nil {
 		return err
 	}
 	if err := checkSocketPath(d.Socket); err != nil || d.Login {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/rpc"
 
 	"github.com/muster-hpc/muster/node"
 	"github.com/muster-hpc/muster/node/ledger"
@@ -48,7 +49,7 @@ func keepNode(ctx context.Context, dir string, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	identity, err := pki.Open(filepath.Join(dir, "tls"), record.GetSpec().GetName(), pki.RoleNode)
+	identity, err := pki.Open(filepath.Join(dir, "tls"), record.GetSpec().GetName(), rpc.RoleNode)
 	if err != nil {
 		return err
 	}

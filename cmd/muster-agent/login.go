@@ -10,13 +10,14 @@ import (
 	"github.com/muster-hpc/muster/ops/deploy/systemd"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
 // serveLoginHost authenticates local users until ctx ends (nil) or it fails. It listens on no TCP port.
 func serveLoginHost(ctx context.Context, d *declared, dir string, identity *pki.Live, out *lines, log *slog.Logger) error {
 	clustertime.Inherit(node.SocketIn(dir))
-	calls := client.OpenDirect(client.Direct{Controllers: d.Controllers, TLS: identity.ClientTLS(pki.RoleController, ""), Log: log})
+	calls := client.OpenDirect(client.Direct{Controllers: d.Controllers, TLS: identity.ClientTLS(rpc.RoleController, ""), Log: log})
 	defer calls.Close()
 	agent, err := node.OpenLogin(node.LoginConfig{
 		Dir: dir, Name: d.Name, Addresses: d.Controllers, Log: log.With("host", d.Name),

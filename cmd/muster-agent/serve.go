@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/agentmetrics"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmlinks"
@@ -43,7 +44,7 @@ func serveNode(ctx context.Context, d declared, supervisors *run.Pool, blobs *no
 	if err != nil {
 		return err
 	}
-	identity, err := pki.Open(filepath.Join(dir, "tls"), d.Name, pki.RoleNode)
+	identity, err := pki.Open(filepath.Join(dir, "tls"), d.Name, rpc.RoleNode)
 	if err != nil {
 		return err
 	}
@@ -132,7 +133,7 @@ func runNode(ctx context.Context, identity *pki.Live, listener net.Listener, obs
 		defer publishTime(ctx, cfg.Dir)()
 	}
 	direct := client.Direct{
-		Controllers: cfg.Addresses, TLS: identity.ClientTLS(pki.RoleController, ""), NodeTLS: identity.ClientTLS(pki.RoleNode, ""),
+		Controllers: cfg.Addresses, TLS: identity.ClientTLS(rpc.RoleController, ""), NodeTLS: identity.ClientTLS(rpc.RoleNode, ""),
 		NodeName: cfg.Spec.GetName(), Log: cfg.Log,
 	}
 	calls := client.OpenForSyncs(direct)
@@ -145,7 +146,7 @@ func runNode(ctx context.Context, identity *pki.Live, listener net.Listener, obs
 	var agent *node.Agent // nobody is called before it runs
 	around := openDetour(direct, func() []*nodev1.Peer { return agent.Ways() })
 	defer around.Turn()
-	cfg.Controllers, cfg.Refusal, cfg.Detour, cfg.Peers = controllers{calls}, rpc.Detail, around, peers
+	cfg.Controllers, cfg.Refusal, cfg.Detour, cfg.Peers = controllers{calls}, errdetail.Of, around, peers
 	cfg.ControllersChanged = func(addresses []string) {
 		calls.SetControllers(addresses)
 		around.SetControllers(addresses)

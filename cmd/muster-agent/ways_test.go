@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/host/wake/waketest"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/rpc"
 
 	"github.com/muster-hpc/muster/e2e/harness/cluster"
 	"github.com/muster-hpc/muster/ops/pki"
@@ -72,7 +73,7 @@ func TestANodeWithoutAManagementNetworkKeepsItsLeaseThroughItsPeers(t *testing.T
 	if err != nil {
 		t.Fatal(err)
 	}
-	peers := client.OpenPeers(identity.ClientTLS(pki.RoleNode, "n2"))
+	peers := client.OpenPeers(identity.ClientTLS(rpc.RoleNode, "n2"))
 	defer peers.Close()
 	left := func() uint64 {
 		res, err := peers.Lease(t.Context(), "10.77.2.2:7002")

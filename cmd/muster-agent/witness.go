@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/rpc"
 
 	"github.com/muster-hpc/muster/node"
 	"github.com/muster-hpc/muster/node/lease/witness"
@@ -84,7 +85,7 @@ func askAround(ctx context.Context, dir string, limit, fenceDelay time.Duration)
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	witnesses := client.OpenWitnesses(identity.ClientTLS(pki.RoleNode, ""))
+	witnesses := client.OpenWitnesses(identity.ClientTLS(rpc.RoleNode, ""))
 	defer witnesses.Close()
 	if fenceDelay > 0 {
 		deadline, err := node.AskWitnessesAfterDeadline(ctx, dir, witnesses)
@@ -93,7 +94,7 @@ func askAround(ctx context.Context, dir string, limit, fenceDelay time.Duration)
 	if len(record.GetWitnesses().GetWitnesses()) > 0 {
 		return node.AskWitnesses(ctx, dir, witnesses)
 	}
-	peers := client.OpenPeers(identity.ClientTLS(pki.RoleNode, ""))
+	peers := client.OpenPeers(identity.ClientTLS(rpc.RoleNode, ""))
 	defer peers.Close()
 	deadline, ok := witness.GoOn(ctx, peers, record.GetBook(), window, clock)
 	if !ok {

@@ -14,7 +14,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/proto/muster/peer/v1/peerv1connect"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Bounds of founding a cluster.
@@ -110,7 +110,7 @@ func (c *controller) awaitTurnToFound(ctx context.Context) (exists bool, _ error
 			cancel()
 			switch {
 			case err != nil:
-				waitsFor = address + " does not answer: " + rpc.Sentence(err)
+				waitsFor = address + " does not answer: " + errdetail.Sentence(err)
 			case status.GetClusterId() != "" || status.GetRevision() != nil || status.GetTerm() > 0:
 				return true, nil
 			case status.GetMayBootstrap() && status.GetMember().GetName() < c.options.name:

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/subprocess"
 	"github.com/muster-hpc/muster/ops/host/wake/waketest"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 // empty kills a controller and removes everything from its directory but tls/.
@@ -160,7 +161,7 @@ func newEmptySite(t *testing.T, controllers int) *site {
 		p := &process{name: name, dir: filepath.Join(s.dir, name), listen: subprocess.MustFreeAddress(t).String(), raft: subprocess.MustFreeAddress(t).String()}
 		s.processes = append(s.processes, p)
 		var identity *pki.Identity
-		if identity, err = ca.Issue(name, pki.RoleController, "127.0.0.1"); err == nil {
+		if identity, err = ca.Issue(name, rpc.RoleController, "127.0.0.1"); err == nil {
 			err = identity.Save(filepath.Join(p.dir, "tls"))
 		}
 	}

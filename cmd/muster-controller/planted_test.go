@@ -15,7 +15,7 @@ import (
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func await(t *testing.T, what string, holds func() bool) {
@@ -53,7 +53,7 @@ func TestTheClusterComesBackByTheCommandThatItsLogNames(t *testing.T) {
 		t.Logf("%s: %s", p.name, &report)
 	}
 	s.startAll()
-	if _, err := submit(t.Context(), alice, "panic-in-apply"); err == nil || !strings.Contains(rpc.Sentence(err), "skipped-"+remedy[1]) {
+	if _, err := submit(t.Context(), alice, "panic-in-apply"); err == nil || !strings.Contains(errdetail.Sentence(err), "skipped-"+remedy[1]) {
 		t.Errorf("the same submission again: %v", err)
 	}
 	if after, err := submit(t.Context(), alice, "after"); err != nil || after != before+1 {

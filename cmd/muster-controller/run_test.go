@@ -23,6 +23,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // The test's own program is the controller too, so that it can be killed as a process.
@@ -67,7 +68,7 @@ func newSite(t *testing.T) *site {
 	for i := range 3 {
 		name := fmt.Sprintf("c%d", i+1)
 		p := &process{name: name, dir: filepath.Join(s.dir, name), listen: subprocess.MustFreeAddress(t).String(), raft: subprocess.MustFreeAddress(t).String()}
-		identity, err := ca.Issue(name, pki.RoleController, "127.0.0.1")
+		identity, err := ca.Issue(name, rpc.RoleController, "127.0.0.1")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -143,7 +144,7 @@ func (s *site) kill(p *process) {
 
 func (s *site) client(uid uint32, name string) *client.Client {
 	s.t.Helper()
-	n1, err := s.ca.Issue("n1", pki.RoleNode)
+	n1, err := s.ca.Issue("n1", rpc.RoleNode)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -170,7 +171,7 @@ func (s *site) voters(n int) {
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 		answer, err := c.Cluster().GetCluster(s.t.Context(), &apiv1.GetClusterRequest{})
 		if err != nil {
-			s.t.Fatal(rpc.Sentence(err))
+			s.t.Fatal(errdetail.Sentence(err))
 		}
 		last = answer.Members
 		voting := 0
@@ -192,7 +193,7 @@ func (s *site) leader() *process {
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
 		answer, err := s.client(0, "root").Cluster().GetCluster(s.t.Context(), &apiv1.GetClusterRequest{})
 		if err != nil {
-			s.t.Fatal(rpc.Sentence(err))
+			s.t.Fatal(errdetail.Sentence(err))
 		}
 		for _, m := range answer.Members {
 			for _, p := range s.processes {
@@ -241,7 +242,7 @@ func (s *site) load(clients int) *load {
 				name, begun := fmt.Sprintf("w%d.%d", w, i), time.Now().UnixNano()
 				id, err := submit(s.t.Context(), c, name)
 				if err != nil {
-					s.t.Errorf("%s: %s", name, rpc.Sentence(err))
+					s.t.Errorf("%s: %s", name, errdetail.Sentence(err))
 					return
 				}
 				l.mu.Lock()
@@ -278,7 +279,7 @@ func (s *site) check(l *load) {
 	for {
 		answer, err := c.Jobs().ListJobs(s.t.Context(), &apiv1.ListJobsRequest{Page: &apiv1.Page{Token: token}, Brief: true})
 		if err != nil {
-			s.t.Fatal(rpc.Sentence(err))
+			s.t.Fatal(errdetail.Sentence(err))
 		}
 		for _, job := range answer.Jobs {
 			exist[job.Spec.Name] = append(exist[job.Spec.Name], job.Id)
@@ -363,6 +364,6 @@ func TestWipedControllerRejoinsWithOneCommand(t *testing.T) {
 	s.start(p, "rejoin", "--join", s.processes[0].listen+","+s.processes[1].listen)
 	s.voters(3)
 	if _, err := submit(t.Context(), c, "after"); err != nil {
-		t.Fatal(rpc.Sentence(err))
+		t.Fatal(errdetail.Sentence(err))
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Bounds of questions to the controllers about who is an operator, which any user can cause.
@@ -56,7 +57,7 @@ func (s *nodeService) requireReader(ctx context.Context, job uint32, owner *apiv
 	}
 	message := fmt.Sprintf("job %d belongs to %s: only its owner and operators may %s", job, s.nameOwner(owner), action)
 	if err != nil {
-		message += "; the node could not ask the controllers whether you are an operator: " + rpc.Sentence(err)
+		message += "; the node could not ask the controllers whether you are an operator: " + errdetail.Sentence(err)
 	}
 	return rpc.Refuse(connect.CodePermissionDenied, ReasonNotOwner, fmt.Sprintf("job %d", job), message)
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Bounds of forwarding. A command that meets one calls the controllers itself.
@@ -133,7 +134,7 @@ func (f *Forwarder) forward(w http.ResponseWriter, r *http.Request) error {
 	}
 	tokens, err := f.tokens.issue(caller, originUnknown) // which has the rights of a job, and costs no look at the process
 	if err != nil {
-		return refuseForwarding(rpc.Sentence(err))
+		return refuseForwarding(errdetail.Sentence(err))
 	}
 	cluster, controllers := f.host.Cluster()
 	if len(controllers) == 0 {

@@ -26,6 +26,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const submitProcedure = apiv1connect.JobServiceSubmitJobsProcedure
@@ -47,7 +48,7 @@ func newForwardingHost(t *testing.T) *forwardingHost {
 		t.Fatal(err)
 	}
 	h := &forwardingHost{t: t, ca: ca, arrived: make(chan *http.Request, 2*maxForwards)}
-	h.identity = h.issue("n1", pki.RoleNode)
+	h.identity = h.issue("n1", rpc.RoleNode)
 	forwarder := NewForwarder(h, "n1", h.signer, func() *x509.CertPool { return h.identity.Roots }, slog.New(slog.DiscardHandler))
 	t.Cleanup(forwarder.Close)
 	h.handler = forwarder.Wrap(http.NotFoundHandler())
@@ -60,7 +61,7 @@ func (h *forwardingHost) signer() (tls.Certificate, []byte) {
 	return h.identity.Certificate, h.identity.CAPEM
 }
 
-func (h *forwardingHost) issue(name string, role pki.Role) *pki.Identity {
+func (h *forwardingHost) issue(name string, role rpc.Role) *pki.Identity {
 	identity, err := h.ca.Issue(name, role)
 	if err != nil {
 		h.t.Fatal(err)
@@ -68,7 +69,7 @@ func (h *forwardingHost) issue(name string, role pki.Role) *pki.Identity {
 	return identity
 }
 
-func (h *forwardingHost) addController(role pki.Role, answer http.HandlerFunc) *httptest.Server {
+func (h *forwardingHost) addController(role rpc.Role, answer http.HandlerFunc) *httptest.Server {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h.arrived <- r
 		answer(w, r)
@@ -124,7 +125,7 @@ func sendRaw(t *testing.T, path, request string) *http.Response {
 
 func TestAForwardedCallHasItsUsersIdentityAndNoOther(t *testing.T) {
 	h := newForwardingHost(t)
-	h.addController(pki.RoleController, echo)
+	h.addController(rpc.RoleController, echo)
 	response := sendRaw(t, h.socket().Path, "POST "+submitProcedure+"?uid=0 HTTP/1.1\r\nHost: elsewhere\r\nContent-Type: application/json\r\n"+
 		"Authorization: Bearer other\r\nMuster-Restored: 99\r\nX-Forwarded-User: root\r\nTraceparent: 00-1\r\nContent-Length: 2\r\n\r\n{}")
 	if body, _ := io.ReadAll(response.Body); string(body) != "{}" || response.Header.Get(agentsocket.ClusterHeader) != "test" {
@@ -151,7 +152,7 @@ func TestAForwardedCallHasItsUsersIdentityAndNoOther(t *testing.T) {
 
 func TestOnlyListedProceduresAndSmallRequestsAreForwarded(t *testing.T) {
 	h := newForwardingHost(t)
-	h.addController(pki.RoleController, echo)
+	h.addController(rpc.RoleController, echo)
 	client := h.socket()
 	for procedure, size := range map[string]int{
 		nodev1connect.AgentServiceSyncProcedure:                0,
@@ -164,14 +165,14 @@ func TestOnlyListedProceduresAndSmallRequestsAreForwarded(t *testing.T) {
 		}
 	}
 	_, err := client.Call(t.Context(), apiv1connect.JobServiceWatchJobsProcedure, nil)
-	if !strings.Contains(rpc.Sentence(err), "call a controller") {
+	if !strings.Contains(errdetail.Sentence(err), "call a controller") {
 		t.Errorf("the refusal names no remedy: %v", err)
 	}
 }
 
 func TestNoTokenGoesToAServerThatIsNoController(t *testing.T) {
 	h := newForwardingHost(t)
-	h.addController(pki.RoleNode, echo)
+	h.addController(rpc.RoleNode, echo)
 	if _, outcome, err := h.socket().Forward(t.Context(), submitProcedure, nil); outcome != agentsocket.NotSent || len(h.arrived) > 0 {
 		t.Errorf("outcome %d: %v", outcome, err)
 	}
@@ -179,7 +180,7 @@ func TestNoTokenGoesToAServerThatIsNoController(t *testing.T) {
 
 func TestCommandsShareAConnectionAndAToken(t *testing.T) {
 	h := newForwardingHost(t)
-	h.addController(pki.RoleController, echo)
+	h.addController(rpc.RoleController, echo)
 	client := h.socket()
 	seen := map[string]bool{}
 	const commands = 10
@@ -199,7 +200,7 @@ func TestCommandsShareAConnectionAndAToken(t *testing.T) {
 func TestOneUsersFloodLeavesRoomForOthers(t *testing.T) {
 	h := newForwardingHost(t)
 	release := make(chan struct{})
-	h.addController(pki.RoleController, func(w http.ResponseWriter, r *http.Request) {
+	h.addController(rpc.RoleController, func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength > 0 {
 			<-release
 		}
@@ -211,7 +212,7 @@ func TestOneUsersFloodLeavesRoomForOthers(t *testing.T) {
 		held.Go(func() { flooder.Call(t.Context(), submitProcedure, []byte("hold")) })
 		<-h.arrived
 	}
-	if _, err := flooder.Call(t.Context(), submitProcedure, nil); rpc.Reason(err) != agentsocket.ReasonNotForwarded {
+	if _, err := flooder.Call(t.Context(), submitProcedure, nil); errdetail.Reason(err) != agentsocket.ReasonNotForwarded {
 		t.Errorf("a call beyond the user's bound: %v", err)
 	}
 	if _, err := other.Call(t.Context(), submitProcedure, nil); err != nil {
@@ -249,7 +250,7 @@ func TestAUsersConnectionsAreBounded(t *testing.T) {
 func TestCallsFollowTheLeaderAndAvoidAControllerThatFailed(t *testing.T) {
 	h := newForwardingHost(t)
 	nameLeader := func(w http.ResponseWriter, _ *http.Request) { w.Header().Set(rpc.LeaderHeader, h.controllers[1]) }
-	follower, leader := h.addController(pki.RoleController, nameLeader), h.addController(pki.RoleController, nameLeader)
+	follower, leader := h.addController(rpc.RoleController, nameLeader), h.addController(rpc.RoleController, nameLeader)
 	client := h.socket()
 	wantCallAt := func(server *httptest.Server) {
 		t.Helper()
@@ -272,7 +273,7 @@ func TestCallsFollowTheLeaderAndAvoidAControllerThatFailed(t *testing.T) {
 
 func TestAResponseThatBreaksOffIsNoAnswer(t *testing.T) {
 	h := newForwardingHost(t)
-	h.addController(pki.RoleController, func(w http.ResponseWriter, _ *http.Request) {
+	h.addController(rpc.RoleController, func(w http.ResponseWriter, _ *http.Request) {
 		w.Write(make([]byte, 100_000))
 		panic(http.ErrAbortHandler)
 	})
@@ -298,7 +299,7 @@ func TestTokensAreReusedOnlyForTheSameUserCertificateAndMinute(t *testing.T) {
 		"another gid":           func() { caller.Gid++ },
 		"a minute":              func() { now = now.Add(tokenReuse) },
 		"a clock set back":      func() { now = now.Add(-time.Second) },
-		"a renewed certificate": func() { h.identity = h.issue("n1", pki.RoleNode) },
+		"a renewed certificate": func() { h.identity = h.issue("n1", rpc.RoleNode) },
 	} {
 		before := issue()
 		if issue() != before {

@@ -20,6 +20,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // informedHost is node n1 with rules about other hosts. Job 1 has the nodes n1 and n2.
@@ -49,7 +50,7 @@ func newHostSite(t *testing.T) hostSite {
 }
 
 func (s hostSite) issue(name string) *pki.Identity {
-	identity, err := s.ca.Issue(name, pki.RoleNode)
+	identity, err := s.ca.Issue(name, rpc.RoleNode)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -82,10 +83,10 @@ func (s hostSite) tryAsUser(url string, host *pki.Identity, user *apiv1.JobOwner
 	defer transport.CloseIdleConnections()
 	service := nodev1connect.NewNodeServiceClient(connect.NewClient(connecthttp.NewTransport(&http.Client{Transport: transport}, url)))
 	reason := func(err error) string {
-		if err != nil && rpc.Reason(err) == "" {
+		if err != nil && errdetail.Reason(err) == "" {
 			s.t.Fatal(err)
 		}
-		return rpc.Reason(err)
+		return errdetail.Reason(err)
 	}
 	ctx, info := connect.NewClientContext(s.t.Context())
 	info.RequestHeader().Set("Authorization", "Bearer "+token)
@@ -142,10 +143,10 @@ func TestRemovedHostsAreRefusedByOtherAgents(t *testing.T) {
 		if got, _ := s.tryAsUser(url, host, eva); got != want {
 			t.Errorf("a user of %s gets [%s], want [%s]", host.Name(), got, want)
 		}
-		transport := &http.Transport{TLSClientConfig: host.ClientTLS(pki.RoleNode, "n1")}
+		transport := &http.Transport{TLSClientConfig: host.ClientTLS(rpc.RoleNode, "n1")}
 		defer transport.CloseIdleConnections()
 		peer := nodev1connect.NewPeerServiceClient(connect.NewClient(connecthttp.NewTransport(&http.Client{Transport: transport}, url)))
-		if _, err := peer.Lease(t.Context(), &nodev1.LeaseRequest{}); rpc.Reason(err) != want {
+		if _, err := peer.Lease(t.Context(), &nodev1.LeaseRequest{}); errdetail.Reason(err) != want {
 			t.Errorf("the agent of %s gets %v, want [%s]", host.Name(), err, want)
 		}
 	}
@@ -162,7 +163,7 @@ func TestARemovedNameIsAcceptedOnlyForAControllerWithACertificateFromAfterTheRem
 		{Name: "c1", Key: "k", Role: rpc.RoleController, NotBefore: fresh.Add(-time.Hour)}: rpc.ReasonHostRemoved,
 		{Name: "c1", Key: "k", Role: rpc.RoleNode, NotBefore: fresh}:                       rpc.ReasonHostRemoved,
 	} {
-		if err := rules.CheckCredential(t.Context(), credential); rpc.Reason(err) != want {
+		if err := rules.CheckCredential(t.Context(), credential); errdetail.Reason(err) != want {
 			t.Errorf("%v gets %v, want [%s]", credential, err, want)
 		}
 	}

@@ -18,7 +18,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // theirs is a user besides root and the owner of job 1.
@@ -118,10 +118,10 @@ func TestAnotherHashLeavesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := p.put(&nodev1.PutFileRequest{Offset: 3, End: true, Sha256: hashText("abc")})
-	if rpc.Reason(err) != ReasonHashMismatch || p.names() != "" {
+	if errdetail.Reason(err) != ReasonHashMismatch || p.names() != "" {
 		t.Errorf("%v, there are %s", err, p.names())
 	}
-	if _, err := p.put(&nodev1.PutFileRequest{Offset: 3, Data: []byte("d")}); rpc.Reason(err) != ReasonTransferUnknown {
+	if _, err := p.put(&nodev1.PutFileRequest{Offset: 3, Data: []byte("d")}); errdetail.Reason(err) != ReasonTransferUnknown {
 		t.Errorf("then %v", err)
 	}
 }
@@ -144,7 +144,7 @@ func TestWhatIsThereIsReplacedOnlyIfAsked(t *testing.T) {
 	if err := errors.Join(os.WriteFile(secret, []byte("root's"), 0o600), os.Symlink(secret, p.at("file"))); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := p.put(&nodev1.PutFileRequest{Data: []byte("abc")}); rpc.Reason(err) != ReasonFileExists || !strings.Contains(rpc.Sentence(err), "--force") {
+	if _, err := p.put(&nodev1.PutFileRequest{Data: []byte("abc")}); errdetail.Reason(err) != ReasonFileExists || !strings.Contains(errdetail.Sentence(err), "--force") {
 		t.Errorf("without force: %v", err)
 	}
 	if os.Geteuid() == 0 {
@@ -175,14 +175,14 @@ func TestLinksOfOthersAreNotFollowed(t *testing.T) {
 		os.Symlink(target, p.at("planted")), os.Lchown(p.at("planted"), theirs, 0)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := p.put(&nodev1.PutFileRequest{Path: "/tmp/planted/file", Data: []byte("x")}); rpc.Reason(err) != ReasonPathRefused || !strings.Contains(rpc.Sentence(err), "symbolic link owned by another user") {
+	if _, err := p.put(&nodev1.PutFileRequest{Path: "/tmp/planted/file", Data: []byte("x")}); errdetail.Reason(err) != ReasonPathRefused || !strings.Contains(errdetail.Sentence(err), "symbolic link owned by another user") {
 		t.Errorf("a link that somebody else planted: %v", err)
 	}
 	// A hidden name that somebody else took is not written through either.
 	if err := errors.Join(os.Symlink("/etc/passwd", p.at(".file.transfer-1")), os.Lchown(p.at(".file.transfer-1"), theirs, 0)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := p.put(&nodev1.PutFileRequest{Data: []byte("x")}); rpc.Reason(err) != ReasonPathRefused {
+	if _, err := p.put(&nodev1.PutFileRequest{Data: []byte("x")}); errdetail.Reason(err) != ReasonPathRefused {
 		t.Errorf("a hidden name that was taken: %v", err)
 	}
 	if p.dir[0] == '/' && strings.HasPrefix(p.dir, "/tmp/") {
@@ -196,7 +196,7 @@ func TestLinksOfOthersAreNotFollowed(t *testing.T) {
 func TestOnlyWhatTheUserMayWriteIsWritten(t *testing.T) {
 	p := newPutter(t)
 	if os.Geteuid() == 0 {
-		if _, err := p.put(&nodev1.PutFileRequest{Path: "/etc/muster-test", Data: []byte("x")}); rpc.Reason(err) != ReasonPathRefused {
+		if _, err := p.put(&nodev1.PutFileRequest{Path: "/etc/muster-test", Data: []byte("x")}); errdetail.Reason(err) != ReasonPathRefused {
 			t.Errorf("a directory of root: %v", err)
 		}
 	}
@@ -204,7 +204,7 @@ func TestOnlyWhatTheUserMayWriteIsWritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, path := range []string{"/tmp/nosuch/file", "/tmp/dir", "/proc/self/fd/file"} {
-		if _, err := p.put(&nodev1.PutFileRequest{Path: path, Data: []byte("x"), Force: true}); rpc.Reason(err) != ReasonPathRefused {
+		if _, err := p.put(&nodev1.PutFileRequest{Path: path, Data: []byte("x"), Force: true}); errdetail.Reason(err) != ReasonPathRefused {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
@@ -224,11 +224,11 @@ func TestFilesAreForTheOwnerAndFiguresAlsoForOperators(t *testing.T) {
 		client := p.as(uid)
 		_, put := client.PutFile(t.Context(), &nodev1.PutFileRequest{JobId: 1, Path: "/tmp/file", Transfer: "transfer-1"})
 		usage, err := client.GetUsage(t.Context(), &nodev1.GetUsageRequest{JobId: 1, StepId: proto.Uint32(7)})
-		if (put == nil) != (uid == p.owner) || put != nil && rpc.Reason(put) != ReasonNotOwner || rpc.Reason(err) != want || want == "" && usage.GetTasks()[0].GetStepId() != 7 {
+		if (put == nil) != (uid == p.owner) || put != nil && errdetail.Reason(put) != ReasonNotOwner || errdetail.Reason(err) != want || want == "" && usage.GetTasks()[0].GetStepId() != 7 {
 			t.Errorf("user %d: %v, %v, %v", uid, put, usage, err)
 		}
 	}
-	if _, err := p.client.PutFile(t.Context(), &nodev1.PutFileRequest{JobId: 2, Path: "/tmp/file", Transfer: "transfer-1"}); rpc.Reason(err) != ReasonJobNotHere {
+	if _, err := p.client.PutFile(t.Context(), &nodev1.PutFileRequest{JobId: 2, Path: "/tmp/file", Transfer: "transfer-1"}); errdetail.Reason(err) != ReasonJobNotHere {
 		t.Errorf("another job: %v", err)
 	}
 }

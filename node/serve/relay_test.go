@@ -38,7 +38,7 @@ func newPassage(t *testing.T) *passage {
 	if err != nil {
 		t.Fatal(err)
 	}
-	identity, err := ca.Issue("n1", pki.RoleNode)
+	identity, err := ca.Issue("n1", rpc.RoleNode)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func newPassage(t *testing.T) *passage {
 }
 
 // ask sends a CONNECT with a certificate of the role, none if that is empty.
-func (p *passage) ask(role pki.Role, target string) (net.Conn, *http.Response) {
+func (p *passage) ask(role rpc.Role, target string) (net.Conn, *http.Response) {
 	p.t.Helper()
 	config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"http/1.1"}}
 	if role != "" {
@@ -78,7 +78,7 @@ func (p *passage) ask(role pki.Role, target string) (net.Conn, *http.Response) {
 		if err != nil {
 			p.t.Fatal(err)
 		}
-		config = identity.ClientTLS(pki.RoleNode, "n1")
+		config = identity.ClientTLS(rpc.RoleNode, "n1")
 		config.NextProtos = []string{"http/1.1"}
 	}
 	conn, err := tls.Dial("tcp", p.address, config)
@@ -104,7 +104,7 @@ func TestANodeIsLetThroughToControllersOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer elsewhere.Close()
-	conn, res := p.ask(pki.RoleNode, p.controller)
+	conn, res := p.ask(rpc.RoleNode, p.controller)
 	if res.StatusCode != http.StatusOK {
 		t.Fatalf("a node was answered %s", res.Status)
 	}
@@ -114,14 +114,14 @@ func TestANodeIsLetThroughToControllersOnly(t *testing.T) {
 	}
 	for _, c := range []struct {
 		what   string
-		role   pki.Role
+		role   rpc.Role
 		target string
 		says   string
 	}{
 		{"a caller without a certificate", "", p.controller, "only nodes"},
-		{"a controller", pki.RoleController, p.controller, "only nodes"},
-		{"another port", pki.RoleNode, elsewhere.Addr().String(), "not the API address"},
-		{"another name of the controller", pki.RoleNode, strings.Replace(p.controller, "127.0.0.1", "localhost", 1), "not the API address"},
+		{"a controller", rpc.RoleController, p.controller, "only nodes"},
+		{"another port", rpc.RoleNode, elsewhere.Addr().String(), "not the API address"},
+		{"another name of the controller", rpc.RoleNode, strings.Replace(p.controller, "127.0.0.1", "localhost", 1), "not the API address"},
 	} {
 		_, res := p.ask(c.role, c.target)
 		why, _ := io.ReadAll(io.LimitReader(res.Body, 200))
@@ -133,11 +133,11 @@ func TestANodeIsLetThroughToControllersOnly(t *testing.T) {
 
 func TestWhatIsLetThroughIsBoundedAndEndsWithTheAgent(t *testing.T) {
 	p := newPassage(t)
-	conn, _ := p.ask(pki.RoleNode, p.controller)
+	conn, _ := p.ask(rpc.RoleNode, p.controller)
 	for range maxRelays - 1 {
 		p.relay.slots <- struct{}{}
 	}
-	if _, res := p.ask(pki.RoleNode, p.controller); res.StatusCode != http.StatusServiceUnavailable {
+	if _, res := p.ask(rpc.RoleNode, p.controller); res.StatusCode != http.StatusServiceUnavailable {
 		t.Errorf("one too many was answered %s", res.Status)
 	}
 	p.relay.Close()
@@ -162,12 +162,12 @@ func TestOnlyNodesAreToldOfTheLease(t *testing.T) {
 		want  uint64
 	}{{0, 0}, {time.Microsecond, 1}, {3 * time.Second, 3000}} {
 		f.lease = c.lease
-		if res, err := ask(f.identity.ClientTLS(pki.RoleNode, "n1")); err != nil || res.GetLeftMs() != c.want || res.GetNode() != "n1" {
+		if res, err := ask(f.identity.ClientTLS(rpc.RoleNode, "n1")); err != nil || res.GetLeftMs() != c.want || res.GetNode() != "n1" {
 			t.Errorf("a lease of %v was told as %v, %v", c.lease, res, err)
 		}
 	}
 	f.lease = -1
-	if _, err := ask(f.identity.ClientTLS(pki.RoleNode, "n1")); connect.CodeOf(err) != connect.CodeUnavailable {
+	if _, err := ask(f.identity.ClientTLS(rpc.RoleNode, "n1")); connect.CodeOf(err) != connect.CodeUnavailable {
 		t.Errorf("an agent that has just begun answered %v", err)
 	}
 }

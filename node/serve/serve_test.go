@@ -24,6 +24,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
@@ -132,7 +133,7 @@ func newFixture(t *testing.T) *fixture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	identity, err := ca.Issue("n1", pki.RoleNode)
+	identity, err := ca.Issue("n1", rpc.RoleNode)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -366,14 +367,14 @@ func TestOnlyOwnerAndOperatorsRead(t *testing.T) {
 	f.write("out", 0, "secret")
 	for uid, want := range map[uint32]string{1000: "", 0: "", 500: "", 1001: ReasonNotOwner, 0xffffffff: rpc.ReasonUnauthenticated} {
 		g := f.read(t.Context(), f.as(uid), &nodev1.ReadOutputRequest{JobId: 1}, nil)
-		if rpc.Reason(g.err) != want || (g.data["out0"] == "secret") != (want == "") {
+		if errdetail.Reason(g.err) != want || (g.data["out0"] == "secret") != (want == "") {
 			t.Errorf("user %d got %q and %v", uid, g.data["out0"], g.err)
 		}
 		_, err := f.as(uid).WriteInput(t.Context(), &nodev1.WriteInputRequest{JobId: 1, Data: []byte("x")})
 		if want == "" && uid != 1000 {
 			want = ReasonNotOwner // not even root writes to another user's input
 		}
-		if rpc.Reason(err) != want {
+		if errdetail.Reason(err) != want {
 			t.Errorf("user %d may write: %v", uid, err)
 		}
 	}
@@ -398,7 +399,7 @@ func TestTokenForControllersIsRefusedByEveryProcedure(t *testing.T) {
 		t.Errorf("NodeService has %d procedures, %d are tested", methods.Len(), len(errs))
 	}
 	for procedure, err := range errs {
-		if rpc.Reason(err) != rpc.ReasonUnauthenticated {
+		if errdetail.Reason(err) != rpc.ReasonUnauthenticated {
 			t.Errorf("%s: %v", procedure, err)
 		}
 	}
@@ -407,14 +408,14 @@ func TestTokenForControllersIsRefusedByEveryProcedure(t *testing.T) {
 func TestAStepThatIsNotThereIsSaidOrWaitedFor(t *testing.T) {
 	f := newFixture(t)
 	g := f.read(t.Context(), f.as(1000), &nodev1.ReadOutputRequest{JobId: 1, StepId: batchStep}, nil)
-	if rpc.Reason(g.err) != ReasonStepUnknown || !strings.Contains(rpc.Sentence(g.err), "step batch of job 1") {
+	if errdetail.Reason(g.err) != ReasonStepUnknown || !strings.Contains(errdetail.Sentence(g.err), "step batch of job 1") {
 		t.Errorf("it gave %v", g.err)
 	}
 	g = f.read(t.Context(), f.as(1000), &nodev1.ReadOutputRequest{JobId: 1, WaitMs: 20}, nil)
-	if rpc.Reason(g.err) != ReasonStepUnknown {
+	if errdetail.Reason(g.err) != ReasonStepUnknown {
 		t.Errorf("after waiting it gave %v", g.err)
 	}
-	if _, err := f.as(1000).WriteInput(t.Context(), &nodev1.WriteInputRequest{JobId: 9}); rpc.Reason(err) != ReasonStepUnknown {
+	if _, err := f.as(1000).WriteInput(t.Context(), &nodev1.WriteInputRequest{JobId: 9}); errdetail.Reason(err) != ReasonStepUnknown {
 		t.Errorf("input for it gave %v", err)
 	}
 }
@@ -426,11 +427,11 @@ func TestInputIsTakenUntilTheStepIsOver(t *testing.T) {
 	if err != nil || res.GetOffset() != 3 || string(f.input) != "abc" {
 		t.Errorf("%d bytes were taken (%v)", res.GetOffset(), err)
 	}
-	if _, err := f.as(1000).WriteInput(t.Context(), &nodev1.WriteInputRequest{JobId: 1, Data: make([]byte, maxPiece+1)}); rpc.Reason(err) != rpc.ReasonTooLarge {
+	if _, err := f.as(1000).WriteInput(t.Context(), &nodev1.WriteInputRequest{JobId: 1, Data: make([]byte, maxPiece+1)}); errdetail.Reason(err) != rpc.ReasonTooLarge {
 		t.Errorf("too large a piece gave %v", err)
 	}
 	f.update(func() { f.steps[0].Over = true })
-	if _, err := f.as(1000).WriteInput(t.Context(), &nodev1.WriteInputRequest{JobId: 1, Data: []byte("d")}); rpc.Reason(err) != ReasonStepOver {
+	if _, err := f.as(1000).WriteInput(t.Context(), &nodev1.WriteInputRequest{JobId: 1, Data: []byte("d")}); errdetail.Reason(err) != ReasonStepOver {
 		t.Errorf("input after the end gave %v", err)
 	}
 }
@@ -452,12 +453,12 @@ func TestTerminalIsResizedByItsOwnerOnly(t *testing.T) {
 		"another user": {1001, 40, 120, ReasonNotOwner}, "no lines": {1000, 0, 120, ReasonNoTerminal}, "too many": {1000, 40, 70000, ReasonNoTerminal},
 		"an old supervisor": {1000, 66, 120, ReasonNoTerminal},
 	} {
-		if err := resize(c.uid, c.rows, c.columns); rpc.Reason(err) != c.reason {
+		if err := resize(c.uid, c.rows, c.columns); errdetail.Reason(err) != c.reason {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 	f.update(func() { f.steps[0].Over = true })
-	if err := resize(1000, 40, 120); rpc.Reason(err) != ReasonStepOver || len(f.sizes) != 1 {
+	if err := resize(1000, 40, 120); errdetail.Reason(err) != ReasonStepOver || len(f.sizes) != 1 {
 		t.Errorf("after the end: %v, sizes %v", err, f.sizes)
 	}
 }
@@ -488,7 +489,7 @@ func TestAFileThatTheUserNamedShowsOnlyWhatTheUserMayRead(t *testing.T) {
 		f.steps[0].Over = true
 	})
 	g := f.read(t.Context(), f.as(1000), &nodev1.ReadOutputRequest{JobId: 1}, nil)
-	if rpc.Reason(g.err) != "OUTPUT_UNREADABLE" || g.data["out0"] != "" {
+	if errdetail.Reason(g.err) != "OUTPUT_UNREADABLE" || g.data["out0"] != "" {
 		t.Errorf("a link to a file of root showed %q (%v)", g.data["out0"], g.err)
 	}
 	f.update(func() { f.steps[0].Tasks[0].Stdout.Path, f.steps[0].Tasks[0].Stderr.Path = own, own })
@@ -566,7 +567,7 @@ func TestWithoutTheKernelsWordNobodyIsVouchedFor(t *testing.T) {
 	server := httptest.NewServer(LocalHandler(f, "n1", f.identity.Certificate, nil, slog.New(slog.DiscardHandler))) // over TCP
 	defer server.Close()
 	client := nodev1connect.NewVouchServiceClient(connect.NewClient(connecthttp.NewTransport(http.DefaultClient, server.URL)))
-	if _, err := client.Vouch(t.Context(), &nodev1.VouchRequest{}); rpc.Reason(err) != rpc.ReasonUnauthenticated {
+	if _, err := client.Vouch(t.Context(), &nodev1.VouchRequest{}); errdetail.Reason(err) != rpc.ReasonUnauthenticated {
 		t.Errorf("it gave %v", err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // hostWithoutSteps is a node on which the job did not run.
@@ -62,7 +62,7 @@ func TestOutputFilesAreReadWithTheOwnersRights(t *testing.T) {
 		})
 		got := string(response.GetData())
 		if err != nil {
-			got = rpc.Sentence(err)
+			got = errdetail.Sentence(err)
 		}
 		if !strings.Contains(got, test.want) {
 			t.Errorf("%+v: got %q", test, got)
@@ -83,7 +83,7 @@ func TestHungFileSystemKeepsABoundedNumberOfThreads(t *testing.T) {
 	}
 	request := &nodev1.ReadTaskLogRequest{Owner: &apiv1.JobOwner{Uid: uint32(os.Geteuid())}, Path: "/hung/job.out"}
 	for range 2 * maxLogReadsPerOwner {
-		if _, err := service.ReadTaskLog(t.Context(), request); err == nil || !strings.Contains(rpc.Sentence(err), "does not answer") {
+		if _, err := service.ReadTaskLog(t.Context(), request); err == nil || !strings.Contains(errdetail.Sentence(err), "does not answer") {
 			t.Fatalf("got %v", err)
 		}
 	}

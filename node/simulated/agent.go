@@ -9,8 +9,8 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 
 	"github.com/muster-hpc/muster/node/internal/contact"
 	"github.com/muster-hpc/muster/node/internal/membership"
@@ -138,7 +138,7 @@ func New(cfg Config) (*Agent, error) {
 	a.lease = lease.New(a.uptime, noKeeper{})
 	a.leastDeadline = math.MaxInt64
 	a.contact = contact.New(contact.Config{
-		Direct: route{cfg.Client}, Wakeups: cfg.Client.Wakeups(), Refusal: rpc.Detail, Members: members, Now: a.uptime, Log: log,
+		Direct: route{cfg.Client}, Wakeups: cfg.Client.Wakeups(), Refusal: errdetail.Of, Members: members, Now: a.uptime, Log: log,
 	})
 	a.openWitnesses(cfg.Witnesses, log)
 	a.prober = peers.NewProber(cfg.Peers, a.news.Notify, log)

@@ -158,7 +158,7 @@ func (c *CA) Pin() Pin { return PinOf(c.cert) }
 
 // Issue makes an identity for a controller or node. Hosts are DNS names or IP addresses that tools other than Muster's
 // may check; Muster itself checks name and role.
-func (c *CA) Issue(name string, role Role, hosts ...string) (*Identity, error) {
+func (c *CA) Issue(name string, role rpc.Role, hosts ...string) (*Identity, error) {
 	key, err := NewHostKey()
 	if err != nil {
 		return nil, err
@@ -313,7 +313,7 @@ func (i *Identity) Save(dir string) error {
 func (i *Identity) Name() string { return i.Certificate.Leaf.Subject.CommonName }
 
 // Role returns the role of the certificate.
-func (i *Identity) Role() Role {
+func (i *Identity) Role() rpc.Role {
 	_, role, err := rpc.PeerOfCertificate(i.Certificate.Leaf)
 	if err != nil { // newIdentity checked it
 		return ""

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/muster-hpc/muster/rpc"
 )
 
 // minRSABits is the smallest RSA key that NIST SP 800-131A allows for signatures.
@@ -54,7 +56,7 @@ func checkCanSign(cert *x509.Certificate, now time.Time) error {
 
 // tryIssuing finds restrictions, such as an extended key usage, that would otherwise show in the first handshake.
 func (c *CA) tryIssuing() error {
-	probe, err := c.Issue("probe", RoleNode)
+	probe, err := c.Issue("probe", rpc.RoleNode)
 	if err != nil {
 		return err
 	}

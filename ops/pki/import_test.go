@@ -91,8 +91,8 @@ func TestImportAcceptsTheUsualForms(t *testing.T) {
 				t.Fatal(err)
 			}
 			c := must(LoadCA(dir))
-			c1, n1 := issue(t, c, "c1", RoleController), issue(t, c, "n1", RoleNode)
-			if _, _, err, clientErr := handshake(t, c1.ServerTLS(), n1.ClientTLS(RoleController, "c1")); err != nil || clientErr != nil {
+			c1, n1 := issue(t, c, "c1", rpc.RoleController), issue(t, c, "n1", rpc.RoleNode)
+			if _, _, err, clientErr := handshake(t, c1.ServerTLS(), n1.ClientTLS(rpc.RoleController, "c1")); err != nil || clientErr != nil {
 				t.Errorf("handshake: %v, %v", err, clientErr)
 			}
 			if leaf := n1.Certificate.Leaf; leaf.NotAfter.After(c.Certificate().NotAfter) {
@@ -132,16 +132,16 @@ func TestImportNamesWhatIsWrong(t *testing.T) {
 func TestImportedIntermediateDoesNotTrustItsRootOrSiblings(t *testing.T) {
 	root := newSiteCA("root", newECKey(), nil, nil)
 	ours, sibling := newSiteCA("ours", newECKey(), root, nil), newSiteCA("sibling", newECKey(), root, nil)
-	c1 := issue(t, must(ImportCA(slices.Concat(ours.certPEM(), root.certPEM()), ours.keyPEM())), "c1", RoleController)
+	c1 := issue(t, must(ImportCA(slices.Concat(ours.certPEM(), root.certPEM()), ours.keyPEM())), "c1", rpc.RoleController)
 	for _, other := range []*siteCA{root, sibling} {
-		stranger := issue(t, must(ImportCA(other.certPEM(), other.keyPEM())), "c2", RoleController)
+		stranger := issue(t, must(ImportCA(other.certPEM(), other.keyPEM())), "c2", rpc.RoleController)
 		stranger.Certificate.Certificate = append(stranger.Certificate.Certificate, other.cert.Raw)
 		insistent := withoutCheck(stranger) // by default a client withholds a certificate that the server did not ask for
 		insistent.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &stranger.Certificate, nil }
 		if _, _, err, _ := handshake(t, c1.ServerTLS(), insistent); err == nil {
 			t.Errorf("a client from CA %s was accepted", other.cert.Subject)
 		}
-		if _, _, _, err := handshake(t, stranger.ServerTLS(), rpc.CheckingTLS(c1.Roots, RoleController, "")); !errors.Is(err, rpc.ErrWrongPeer) {
+		if _, _, _, err := handshake(t, stranger.ServerTLS(), rpc.CheckingTLS(c1.Roots, rpc.RoleController, "")); !errors.Is(err, rpc.ErrWrongPeer) {
 			t.Errorf("a server from CA %s: %v", other.cert.Subject, err)
 		}
 	}
@@ -149,12 +149,12 @@ func TestImportedIntermediateDoesNotTrustItsRootOrSiblings(t *testing.T) {
 
 func TestSigningTakesOnlyTheKeyFromARequest(t *testing.T) {
 	c := ca(t)
-	subject := Subject{Name: "n1", Role: RoleNode}
-	greedy := &x509.CertificateRequest{Subject: pkix.Name{CommonName: "c1", OrganizationalUnit: []string{string(RoleController)}}, DNSNames: []string{"c1"}}
+	subject := Subject{Name: "n1", Role: rpc.RoleNode}
+	greedy := &x509.CertificateRequest{Subject: pkix.Name{CommonName: "c1", OrganizationalUnit: []string{string(rpc.RoleController)}}, DNSNames: []string{"c1"}}
 	key := newECKey()
 	csr := must(x509.CreateCertificateRequest(rand.Reader, greedy, key))
 	identity := must(NewIdentity(c.PEM(), must(c.Sign(csr, subject)), must(encodeKey(key))))
-	if names := identity.Certificate.Leaf.DNSNames; identity.Name() != "n1" || identity.Role() != RoleNode || !slices.Equal(names, []string{"n1"}) {
+	if names := identity.Certificate.Leaf.DNSNames; identity.Name() != "n1" || identity.Role() != rpc.RoleNode || !slices.Equal(names, []string{"n1"}) {
 		t.Errorf("issued to %s %s with names %v", identity.Role(), identity.Name(), names)
 	}
 	damaged := slices.Clone(csr)

@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/muster-hpc/muster/rpc"
 )
 
 // CAExpiryNotice is how long before its expiry a CA is reported: a site's PKI may take months to issue another.
@@ -13,7 +15,7 @@ const CAExpiryNotice = 180 * 24 * time.Hour
 // Report describes a tls directory. Fields that could not be read are zero.
 type Report struct {
 	Name string
-	Role Role
+	Role rpc.Role
 	// KeyType is "ECDSA", "RSA" or "Ed25519".
 	KeyType string
 	Expires time.Time
@@ -49,7 +51,7 @@ func Inspect(dir string, now time.Time) Report {
 	_, err = LoadCA(dir)
 	report.HasCAKey = err == nil
 	if identity.checkKeyType() != nil {
-		report.add(report.Role == RoleNode, fmt.Sprintf("the host key is an %s key, but Muster needs ECDSA", report.KeyType), keyTypeRemedy)
+		report.add(report.Role == rpc.RoleNode, fmt.Sprintf("the host key is an %s key, but Muster needs ECDSA", report.KeyType), keyTypeRemedy)
 	}
 	report.checkIssuer(identity, now)
 	report.checkValidity(identity, now)

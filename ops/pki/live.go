@@ -40,7 +40,7 @@ type contents struct {
 
 // Open loads the tls directory of the daemon with the given name and role. An expired certificate is accepted, because
 // the daemon can renew it.
-func Open(dir, name string, role Role) (*Live, error) {
+func Open(dir, name string, role rpc.Role) (*Live, error) {
 	identity, err := Load(dir)
 	if err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func Open(dir, name string, role Role) (*Live, error) {
 		return nil, fmt.Errorf("the certificate in %s %w", dir, err)
 	}
 	// Only nodes sign users' tokens. A controller works with any key, though only a site can renew its certificate then.
-	if err := identity.checkKeyType(); err != nil && role == RoleNode {
+	if err := identity.checkKeyType(); err != nil && role == rpc.RoleNode {
 		return nil, fmt.Errorf("the certificates in %s: %w", dir, err)
 	}
 	live := &Live{dir: dir}
@@ -59,7 +59,7 @@ func Open(dir, name string, role Role) (*Live, error) {
 	return live, nil
 }
 
-func (i *Identity) checkOwner(name string, role Role) error {
+func (i *Identity) checkOwner(name string, role rpc.Role) error {
 	if i.Name() == name && i.Role() == role {
 		return nil
 	}
@@ -120,7 +120,7 @@ func (l *Live) assemble(caPEM, certPEM, keyPEM []byte) (*Identity, error) {
 func (l *Live) publish(identity *Identity) error {
 	previous := l.current.Load()
 	var keyFiles [][]byte
-	if identity.Role() == RoleController {
+	if identity.Role() == rpc.RoleController {
 		keyFiles = readCAKeyFiles(l.dir)
 	}
 	if previous != nil && previous.identity == identity && slices.EqualFunc(previous.keys.files, keyFiles, bytes.Equal) {
@@ -194,7 +194,7 @@ func (l *Live) ServerTLS() *tls.Config {
 }
 
 // AnonymousTLS checks a server as ClientTLS does, but shows no certificate.
-func (l *Live) AnonymousTLS(role Role, name string) *tls.Config {
+func (l *Live) AnonymousTLS(role rpc.Role, name string) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
 		InsecureSkipVerify: true, // VerifyConnection checks the chain
@@ -205,7 +205,7 @@ func (l *Live) AnonymousTLS(role Role, name string) *tls.Config {
 }
 
 // ClientTLS is Identity.ClientTLS for the identity in force at each handshake.
-func (l *Live) ClientTLS(role Role, name string) *tls.Config {
+func (l *Live) ClientTLS(role rpc.Role, name string) *tls.Config {
 	config := l.AnonymousTLS(role, name)
 	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		return &l.Current().Certificate, nil
@@ -215,7 +215,7 @@ func (l *Live) ClientTLS(role Role, name string) *tls.Config {
 
 // RaftTLS is Identity.RaftTLS for the identity in force at each handshake.
 func (l *Live) RaftTLS() *tls.Config {
-	config := l.ClientTLS(RoleController, "")
+	config := l.ClientTLS(rpc.RoleController, "")
 	config.ClientAuth = tls.RequireAnyClientCert
 	config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		return &l.Current().Certificate, nil

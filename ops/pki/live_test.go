@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/muster-hpc/muster/rpc"
 )
 
 func check(t *testing.T, err error) {
@@ -19,11 +21,11 @@ func check(t *testing.T, err error) {
 	}
 }
 
-func openLive(t *testing.T, c *CA, name string, role Role) *Live {
+func openLive(t *testing.T, c *CA, name string, role rpc.Role) *Live {
 	t.Helper()
 	dir := t.TempDir()
 	check(t, issue(t, c, name, role).Save(dir))
-	if role == RoleController {
+	if role == rpc.RoleController {
 		check(t, c.Save(dir))
 	}
 	return must(Open(dir, name, role))
@@ -36,9 +38,9 @@ func reissue(t *testing.T, c *CA, live *Live, lifetime time.Duration) {
 
 func TestConfigurationsAndFilesFollowARotation(t *testing.T) {
 	old, next := ca(t), ca(t)
-	c1, c2, n1 := openLive(t, old, "c1", RoleController), openLive(t, old, "c2", RoleController), openLive(t, old, "n1", RoleNode)
+	c1, c2, n1 := openLive(t, old, "c1", rpc.RoleController), openLive(t, old, "c2", rpc.RoleController), openLive(t, old, "n1", rpc.RoleNode)
 	retired := c2.Current()
-	server, client, raft1, raft2 := c1.ServerTLS(), n1.ClientTLS(RoleController, "c1"), c1.RaftTLS(), c2.RaftTLS()
+	server, client, raft1, raft2 := c1.ServerTLS(), n1.ClientTLS(rpc.RoleController, "c1"), c1.RaftTLS(), c2.RaftTLS()
 	trust := func(cas ...*CA) func(*Live) {
 		var bundle []byte
 		for _, c := range cas {
@@ -80,14 +82,14 @@ func TestConfigurationsAndFilesFollowARotation(t *testing.T) {
 
 func TestChangesThatWouldBreakTheSetAreRefused(t *testing.T) {
 	c, other := ca(t), ca(t)
-	n1 := openLive(t, c, "n1", RoleNode)
+	n1 := openLive(t, c, "n1", rpc.RoleNode)
 	leaf := n1.Current().Certificate.Leaf
 	renamed := *leaf
 	renamed.Subject.CommonName = "n2"
 	for name, err := range map[string]error{
 		"a list without the issuer":        n1.ReplaceTrusted(other.PEM()),
 		"a certificate of an untrusted CA": n1.ReplaceCertificate(must(other.Renew(leaf, 0))),
-		"a certificate for another key":    n1.ReplaceCertificate(issue(t, c, "n1", RoleNode).CertPEM),
+		"a certificate for another key":    n1.ReplaceCertificate(issue(t, c, "n1", rpc.RoleNode).CertPEM),
 		"a certificate with another name":  n1.ReplaceCertificate(must(c.Renew(&renamed, 0))),
 	} {
 		if err == nil {
@@ -101,9 +103,9 @@ func TestChangesThatWouldBreakTheSetAreRefused(t *testing.T) {
 
 func TestFilesThatASiteReplacesTakeEffectOnceTheyMatch(t *testing.T) {
 	c := ca(t)
-	n1 := openLive(t, c, "n1", RoleNode)
+	n1 := openLive(t, c, "n1", rpc.RoleNode)
 	before, changed := n1.Current(), n1.Changed()
-	replacement := issue(t, c, "n1", RoleNode)
+	replacement := issue(t, c, "n1", rpc.RoleNode)
 	check(t, os.WriteFile(filepath.Join(n1.Dir(), certFile), replacement.CertPEM, 0o644))
 	if err := n1.Reload(); err == nil || n1.Current() != before {
 		t.Fatalf("a certificate without its key took effect: %v", err)
@@ -122,7 +124,7 @@ func TestFilesThatASiteReplacesTakeEffectOnceTheyMatch(t *testing.T) {
 
 func TestStagedKeysAreDeletedWhenTheirCAIsAbandoned(t *testing.T) {
 	c, aborted, refused := ca(t), ca(t), ca(t)
-	c1 := openLive(t, c, "c1", RoleController)
+	c1 := openLive(t, c, "c1", rpc.RoleController)
 	check(t, c1.Stage(aborted))
 	check(t, c1.Stage(refused))
 	check(t, c1.ReplaceTrusted(slices.Concat(c.PEM(), aborted.PEM())))
@@ -141,7 +143,7 @@ func TestRenewalIsDueAfterAboutTwoThirds(t *testing.T) {
 	c := ca(t)
 	times := map[time.Duration]bool{}
 	for range 20 {
-		leaf := issue(t, c, "n1", RoleNode).Certificate.Leaf
+		leaf := issue(t, c, "n1", rpc.RoleNode).Certificate.Leaf
 		left := leaf.NotAfter.Sub(RenewalTime(leaf))
 		times[left] = true
 		if share := float64(left) / float64(CertificateLifetime); share < 0.29 || share > 0.39 {
@@ -155,14 +157,14 @@ func TestRenewalIsDueAfterAboutTwoThirds(t *testing.T) {
 
 func TestControllerRenewsItsOwnExpiredCertificate(t *testing.T) {
 	c := must(ImportCA(longLivedSite.certPEM(), longLivedSite.keyPEM()))
-	c1 := openLive(t, c, "c1", RoleController)
+	c1 := openLive(t, c, "c1", rpc.RoleController)
 	if must(c1.RenewLocally(time.Now())) {
 		t.Error("a new certificate was renewed")
 	}
-	template := must(c.newHostTemplate(Subject{Name: "c1", Role: RoleController, Lifetime: time.Hour}, time.Now().Add(-24*time.Hour)))
+	template := must(c.newHostTemplate(Subject{Name: "c1", Role: rpc.RoleController, Lifetime: time.Hour}, time.Now().Add(-24*time.Hour)))
 	expired := encodeCert(must(x509.CreateCertificate(rand.Reader, template, c.cert, c1.Current().Certificate.Leaf.PublicKey, c.key)))
 	check(t, os.WriteFile(filepath.Join(c1.Dir(), certFile), expired, 0o644))
-	c1 = must(Open(c1.Dir(), "c1", RoleController))
+	c1 = must(Open(c1.Dir(), "c1", rpc.RoleController))
 	if problems := Inspect(c1.Dir(), time.Now()).Problems; len(problems) != 1 || !strings.Contains(problems[0].Cause, "expired") {
 		t.Errorf("problems before: %v", problems)
 	}
@@ -176,10 +178,10 @@ var longLivedSite = newSiteCA("site", newECKey(), nil, func(c *x509.Certificate)
 func TestRSAHostKeyIsRefusedWithTheRemedy(t *testing.T) {
 	c, dir := ca(t), t.TempDir()
 	key := must(rsa.GenerateKey(rand.Reader, 2048))
-	template := must(c.newHostTemplate(Subject{Name: "n1", Role: RoleNode}, time.Now()))
+	template := must(c.newHostTemplate(Subject{Name: "n1", Role: rpc.RoleNode}, time.Now()))
 	certPEM := encodeCert(must(x509.CreateCertificate(rand.Reader, template, c.cert, key.Public(), c.key)))
 	check(t, must(newIdentity(c.PEM(), certPEM, must(encodeKey(key)))).Save(dir))
-	if _, err := Open(dir, "n1", RoleNode); err == nil || !strings.Contains(err.Error(), "RSA") || !strings.Contains(err.Error(), "prime256v1") {
+	if _, err := Open(dir, "n1", rpc.RoleNode); err == nil || !strings.Contains(err.Error(), "RSA") || !strings.Contains(err.Error(), "prime256v1") {
 		t.Errorf("Open: %v", err)
 	}
 	if report := Inspect(dir, time.Now()); report.KeyType != "RSA" || len(report.Problems) != 1 || !report.Problems[0].Fatal {
@@ -191,10 +193,10 @@ func TestRSAHostKeyIsRefusedWithTheRemedy(t *testing.T) {
 func TestAControllerStartsWithAnRSAKey(t *testing.T) {
 	c, dir := ca(t), t.TempDir()
 	key := must(rsa.GenerateKey(rand.Reader, 2048))
-	template := must(c.newHostTemplate(Subject{Name: "c1", Role: RoleController}, time.Now()))
+	template := must(c.newHostTemplate(Subject{Name: "c1", Role: rpc.RoleController}, time.Now()))
 	certPEM := encodeCert(must(x509.CreateCertificate(rand.Reader, template, c.cert, key.Public(), c.key)))
 	check(t, must(newIdentity(c.PEM(), certPEM, must(encodeKey(key)))).Save(dir))
-	must(Open(dir, "c1", RoleController))
+	must(Open(dir, "c1", rpc.RoleController))
 	if report := Inspect(dir, time.Now()); len(report.Problems) != 1 || report.Problems[0].Fatal {
 		t.Errorf("Inspect: %+v", report)
 	}
@@ -210,7 +212,7 @@ func TestInspectFindsEachProblem(t *testing.T) {
 		"overdue":             func(string) time.Time { return now.Add(CertificateLifetime - time.Hour) },
 		"the CA expires":      func(string) time.Time { return now.Add(CALifetime - time.Hour) },
 	} {
-		dir := openLive(t, ca(t), "n1", RoleNode).Dir()
+		dir := openLive(t, ca(t), "n1", rpc.RoleNode).Dir()
 		problems := Inspect(dir, damage(dir)).Problems
 		if len(problems) == 0 || !strings.Contains(problems[0].Cause, want) || problems[0].Remedy == "" {
 			t.Errorf("want %q, got %v", want, problems)

@@ -21,7 +21,7 @@ func ca(t *testing.T) *CA {
 	return c
 }
 
-func issue(t *testing.T, c *CA, name string, role Role) *Identity {
+func issue(t *testing.T, c *CA, name string, role rpc.Role) *Identity {
 	t.Helper()
 	i, err := c.Issue(name, role, "127.0.0.1", "localhost")
 	if err != nil {
@@ -31,7 +31,7 @@ func issue(t *testing.T, c *CA, name string, role Role) *Identity {
 }
 
 // handshake returns the errors of both sides, and whom the server saw.
-func handshake(t *testing.T, server, client *tls.Config) (name string, role Role, serverErr, clientErr error) {
+func handshake(t *testing.T, server, client *tls.Config) (name string, role rpc.Role, serverErr, clientErr error) {
 	t.Helper()
 	a, b := net.Pipe()
 	defer a.Close()
@@ -58,12 +58,12 @@ func handshake(t *testing.T, server, client *tls.Config) (name string, role Role
 
 func TestNamesAndRolesAreProvedByHandshake(t *testing.T) {
 	c := ca(t)
-	c1, n1 := issue(t, c, "c1", RoleController), issue(t, c, "n1", RoleNode)
-	name, role, err, clientErr := handshake(t, c1.ServerTLS(), n1.ClientTLS(RoleController, ""))
-	if err != nil || clientErr != nil || name != "n1" || role != RoleNode {
+	c1, n1 := issue(t, c, "c1", rpc.RoleController), issue(t, c, "n1", rpc.RoleNode)
+	name, role, err, clientErr := handshake(t, c1.ServerTLS(), n1.ClientTLS(rpc.RoleController, ""))
+	if err != nil || clientErr != nil || name != "n1" || role != rpc.RoleNode {
 		t.Fatalf("node to controller: %q %q, %v, %v", name, role, err, clientErr)
 	}
-	name, _, err, clientErr = handshake(t, c1.ServerTLS(), rpc.CheckingTLS(n1.Roots, RoleController, ""))
+	name, _, err, clientErr = handshake(t, c1.ServerTLS(), rpc.CheckingTLS(n1.Roots, rpc.RoleController, ""))
 	if err != nil || clientErr != nil || name != "" {
 		t.Fatalf("user to controller: %q, %v, %v", name, err, clientErr)
 	}
@@ -71,13 +71,13 @@ func TestNamesAndRolesAreProvedByHandshake(t *testing.T) {
 
 func TestWrongPeersAreRefused(t *testing.T) {
 	c, other := ca(t), ca(t)
-	c1, c2, n1 := issue(t, c, "c1", RoleController), issue(t, c, "c2", RoleController), issue(t, c, "n1", RoleNode)
-	x1 := issue(t, other, "c1", RoleController)
+	c1, c2, n1 := issue(t, c, "c1", rpc.RoleController), issue(t, c, "c2", rpc.RoleController), issue(t, c, "n1", rpc.RoleNode)
+	x1 := issue(t, other, "c1", rpc.RoleController)
 	for name, config := range map[string][2]*tls.Config{
-		"a node answers as a controller":        {n1.ServerTLS(), c1.ClientTLS(RoleController, "")},
-		"another controller than expected":      {c2.ServerTLS(), n1.ClientTLS(RoleController, "c1")},
-		"a server of another cluster":           {x1.ServerTLS(), n1.ClientTLS(RoleController, "")},
-		"a user meets another cluster":          {x1.ServerTLS(), rpc.CheckingTLS(c1.Roots, RoleController, "")},
+		"a node answers as a controller":        {n1.ServerTLS(), c1.ClientTLS(rpc.RoleController, "")},
+		"another controller than expected":      {c2.ServerTLS(), n1.ClientTLS(rpc.RoleController, "c1")},
+		"a server of another cluster":           {x1.ServerTLS(), n1.ClientTLS(rpc.RoleController, "")},
+		"a user meets another cluster":          {x1.ServerTLS(), rpc.CheckingTLS(c1.Roots, rpc.RoleController, "")},
 		"a Raft port that is a node":            {n1.RaftTLS(), c1.RaftTLS()},
 		"a Raft port that is another cluster's": {x1.RaftTLS(), c1.RaftTLS()},
 	} {
@@ -117,7 +117,7 @@ func TestFilesSurviveAndKeysArePrivate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n1 := issue(t, loaded, "n1", RoleNode)
+	n1 := issue(t, loaded, "n1", rpc.RoleNode)
 	tlsDir := filepath.Join(dir, "tls")
 	if err := n1.Save(tlsDir); err != nil {
 		t.Fatal(err)
@@ -126,7 +126,7 @@ func TestFilesSurviveAndKeysArePrivate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again.Name() != "n1" || again.Role() != RoleNode {
+	if again.Name() != "n1" || again.Role() != rpc.RoleNode {
 		t.Fatalf("loaded %q, %q", again.Name(), again.Role())
 	}
 	for _, path := range []string{filepath.Join(dir, "ca-key.pem"), filepath.Join(tlsDir, "key.pem")} {
@@ -143,10 +143,10 @@ func TestFilesSurviveAndKeysArePrivate(t *testing.T) {
 func TestDamagedFilesAreRefusedWithASentence(t *testing.T) {
 	c := ca(t)
 	dir := t.TempDir()
-	if err := issue(t, c, "n1", RoleNode).Save(dir); err != nil {
+	if err := issue(t, c, "n1", rpc.RoleNode).Save(dir); err != nil {
 		t.Fatal(err)
 	}
-	other := issue(t, c, "n2", RoleNode)
+	other := issue(t, c, "n2", rpc.RoleNode)
 	if err := os.WriteFile(filepath.Join(dir, "key.pem"), other.KeyPEM, 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/ops/host/clustertime"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 // DefaultHostLifetime is the lifetime of a joined host's certificate unless the cluster sets another. Hosts renew after
@@ -82,7 +83,7 @@ func ParseCSR(der []byte) (*ecdsa.PublicKey, error) {
 // Subject is what a CA certifies about a key.
 type Subject struct {
 	Name string
-	Role Role
+	Role rpc.Role
 	// Hosts are DNS names or IP addresses that other tools may check. Muster itself checks name and role.
 	Hosts []string
 	// Lifetime is DefaultHostLifetime if zero. A certificate never outlasts its CA.
@@ -116,7 +117,7 @@ func (c *CA) newHostTemplate(subject Subject, now time.Time) (*x509.Certificate,
 	if name == "" {
 		return nil, errors.New("issue a certificate: the name is empty")
 	}
-	if subject.Role != RoleController && subject.Role != RoleNode {
+	if subject.Role != rpc.RoleController && subject.Role != rpc.RoleNode {
 		return nil, fmt.Errorf("issue a certificate for %s: unknown role %q", name, subject.Role)
 	}
 	if now.After(c.cert.NotAfter) {

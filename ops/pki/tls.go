@@ -22,7 +22,7 @@ func (i *Identity) ServerTLS() *tls.Config {
 
 // ClientTLS is for calls to a server of the given role: it shows this identity and checks chain and role of the other.
 // If name is not empty the other must have that name as well.
-func (i *Identity) ClientTLS(role Role, name string) *tls.Config {
+func (i *Identity) ClientTLS(role rpc.Role, name string) *tls.Config {
 	config := rpc.CheckingTLS(i.Roots, role, name)
 	config.Certificates = []tls.Certificate{i.Certificate}
 	return config
@@ -30,7 +30,7 @@ func (i *Identity) ClientTLS(role Role, name string) *tls.Config {
 
 // RaftTLS is for both ends of the connections of the Raft port: both must be controllers of this cluster.
 func (i *Identity) RaftTLS() *tls.Config {
-	config := i.ClientTLS(RoleController, "")
+	config := i.ClientTLS(rpc.RoleController, "")
 	config.ClientAuth = tls.RequireAndVerifyClientCert
 	config.ClientCAs = i.Roots
 	return config

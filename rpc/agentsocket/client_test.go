@@ -18,6 +18,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const submit = apiv1connect.JobServiceSubmitJobsProcedure
@@ -106,7 +107,7 @@ func TestOutcomeOfAForwardedCall(t *testing.T) {
 		if outcome != test.want || err == nil {
 			t.Errorf("%s: outcome %d, want %d: %v", name, outcome, test.want, err)
 		}
-		if outcome == agentsocket.Answered && (rpc.Detail(err).GetSubject() != "job 7" || connect.CodeOf(err) != connect.CodeNotFound) {
+		if outcome == agentsocket.Answered && (errdetail.Of(err).GetSubject() != "job 7" || connect.CodeOf(err) != connect.CodeNotFound) {
 			t.Errorf("%s: the refusal has changed: %v", name, err)
 		}
 	}

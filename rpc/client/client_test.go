@@ -18,12 +18,12 @@ import (
 	"connectrpc.com/connect/v2/connecthttp"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func TestSilentControllerIsHedged(t *testing.T) {
@@ -134,7 +134,7 @@ func TestRefusalIsFinal(t *testing.T) {
 		}
 		c := s.client(s.start(&fake{name: "c1", submit: refuse}), s.start(&fake{name: "c2"}))
 		_, err := submit(t, c)
-		if rpc.Reason(err) != rpc.ReasonNotAllowed || connect.CodeOf(err) != connect.CodePermissionDenied || rpc.Sentence(err) != "no" {
+		if errdetail.Reason(err) != rpc.ReasonNotAllowed || connect.CodeOf(err) != connect.CodePermissionDenied || errdetail.Sentence(err) != "no" {
 			t.Errorf("got %v", err)
 		}
 		if n := len(s.arrivals()); n != 1 {
@@ -179,8 +179,8 @@ func TestDeadlineNamesEverybodyAndWhatTheySaid(t *testing.T) {
 			t.Fatalf("got %v", err)
 		}
 		for _, part := range []string{"cluster test", dead, "refused", paused, "no answer", busy, "there is no leader here"} {
-			if !strings.Contains(rpc.Sentence(err), part) {
-				t.Errorf("%q is missing in: %s", part, rpc.Sentence(err))
+			if !strings.Contains(errdetail.Sentence(err), part) {
+				t.Errorf("%q is missing in: %s", part, errdetail.Sentence(err))
 			}
 		}
 	})
@@ -210,7 +210,7 @@ func TestImpostorIsNamedAtOnce(t *testing.T) {
 		c := s.client(other.start(&fake{name: "c1"}))
 		began := time.Now()
 		_, err := submit(t, c)
-		if rpc.Reason(err) != "WRONG_PEER" {
+		if errdetail.Reason(err) != "WRONG_PEER" {
 			t.Errorf("got %v", err)
 		}
 		if took := time.Since(began); took > 2*time.Second {
@@ -280,7 +280,7 @@ func TestStreamBeginsElsewhereIfAControllerIsSilent(t *testing.T) {
 			t.Fatalf("message %d: %v, %v", i, message, err)
 		}
 	}
-	if _, err := stream.Receive(); rpc.Reason(err) != rpc.ReasonShuttingDown {
+	if _, err := stream.Receive(); errdetail.Reason(err) != rpc.ReasonShuttingDown {
 		t.Errorf("the end of the stream: %v", err)
 	}
 }
@@ -296,7 +296,7 @@ func TestRefusedStreamIsFinal(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer stream.Close()
-		if _, err := stream.Receive(); rpc.Reason(err) != rpc.ReasonMalformed {
+		if _, err := stream.Receive(); errdetail.Reason(err) != rpc.ReasonMalformed {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -414,7 +414,7 @@ func TestEachSideSeesItsOwnTokenAlsoAfterRenewal(t *testing.T) {
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, services)
 	node := httptest.NewUnstartedServer(mux)
-	node.TLS = s.issue("n1", pki.RoleNode).ServerTLS()
+	node.TLS = s.issue("n1", rpc.RoleNode).ServerTLS()
 	node.StartTLS()
 	t.Cleanup(node.Close)
 	a := &agent{answer: func(n int) (*nodev1.VouchResponse, error) {
@@ -517,7 +517,7 @@ func TestAgentThatStaysAwayIsGivenUpInTime(t *testing.T) {
 			}
 			began := time.Now()
 			_, err := Open(t.Context(), Config{Socket: socket, Timeout: c.timeout})
-			if took := time.Since(began); rpc.Reason(err) != "NO_AGENT" || took < c.least || took > c.most {
+			if took := time.Since(began); errdetail.Reason(err) != "NO_AGENT" || took < c.least || took > c.most {
 				t.Errorf("in job %q: %v after %v", c.job, err, took)
 			}
 		}
@@ -529,7 +529,7 @@ func TestMissingAgentIsExplained(t *testing.T) {
 		socket := filepath.Join(t.TempDir(), "none.sock")
 		_, err := Open(t.Context(), Config{Socket: socket})
 		for _, part := range []string{socket, "muster-agent", SocketVariable} {
-			if !strings.Contains(rpc.Sentence(err), part) {
+			if !strings.Contains(errdetail.Sentence(err), part) {
 				t.Errorf("%q is missing in: %v", part, err)
 			}
 		}
@@ -544,7 +544,7 @@ func TestTimeoutFromTheEnvironment(t *testing.T) {
 		}
 	}
 	t.Setenv(TimeoutVariable, "soon")
-	if _, err := timeoutOf(0); err == nil || !strings.Contains(rpc.Sentence(err), "soon") {
+	if _, err := timeoutOf(0); err == nil || !strings.Contains(errdetail.Sentence(err), "soon") {
 		t.Errorf("nonsense: %v", err)
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 var errSilent = errors.New("no answer")
@@ -21,12 +21,12 @@ func (f *failures) add(address string, err error) {
 	if f.addresses == nil {
 		f.addresses = map[string][]string{}
 	}
-	message := rpc.Sentence(err)
+	message := errdetail.Sentence(err)
 	if f.addresses[message] == nil {
 		f.messages = append(f.messages, message)
 	}
 	f.addresses[message] = append(f.addresses[message], address)
-	f.hasRefusal = f.hasRefusal || rpc.Detail(err) != nil
+	f.hasRefusal = f.hasRefusal || errdetail.Of(err) != nil
 }
 
 func (f *failures) String() string {

@@ -11,6 +11,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func TestControllersThatRefuseAreNotSaidToBeSilent(t *testing.T) {
@@ -29,7 +30,7 @@ func TestControllersThatRefuseAreNotSaidToBeSilent(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 			_, err := c.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: NewRequestID()})
 			cancel()
-			if said := rpc.Sentence(err); strings.Count(said, want) != 1 || strings.Contains(said, "responded") {
+			if said := errdetail.Sentence(err); strings.Count(said, want) != 1 || strings.Contains(said, "responded") {
 				t.Errorf("%s: got %q, want %q once", reason, said, want)
 			}
 		}

@@ -62,7 +62,7 @@ func (s *site) listen(address string) net.Listener {
 	return listener
 }
 
-func (s *site) issue(name string, role pki.Role) *pki.Identity {
+func (s *site) issue(name string, role rpc.Role) *pki.Identity {
 	s.t.Helper()
 	identity, err := s.ca.Issue(name, role)
 	if err != nil {
@@ -145,7 +145,7 @@ func (s *site) startAt(f *fake, address string) string {
 		s.t.Fatal(err)
 	}
 	server.Listener = s.listen(address)
-	server.TLS = s.issue(f.name, pki.RoleController).ServerTLS()
+	server.TLS = s.issue(f.name, rpc.RoleController).ServerTLS()
 	server.EnableHTTP2 = true
 	server.StartTLS()
 	s.t.Cleanup(server.Close)

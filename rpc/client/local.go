@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Bounds of telling progress.
@@ -58,7 +59,7 @@ func Heartbeat(ctx context.Context, config Config, progress *nodev1.HeartbeatReq
 			timer.Stop()
 			return nil, rpc.Refuse(connect.CodeUnavailable, "NO_AGENT", socket, fmt.Sprintf(
 				"this node's agent is not listening at %s (%s): is muster-agent running here? For another socket set %s",
-				socket, rpc.Sentence(err), SocketVariable))
+				socket, errdetail.Sentence(err), SocketVariable))
 		case <-timer.C:
 		}
 	}
@@ -71,7 +72,7 @@ func CommitLocal(ctx context.Context, config Config, request *nodev1.CommitLocal
 	err := callAgent(ctx, config.socket(), nodev1connect.LocalCheckpointServiceCommitLocalProcedure, request, answer)
 	if err != nil && judge(err) != final {
 		return nil, rpc.Refuse(connect.CodeUnavailable, "NO_AGENT", config.socket(), fmt.Sprintf(
-			"this node's agent is not listening at %s (%s): is muster-agent running here?", config.socket(), rpc.Sentence(err)))
+			"this node's agent is not listening at %s (%s): is muster-agent running here?", config.socket(), errdetail.Sentence(err)))
 	}
 	if err != nil {
 		return nil, rpc.Local(err)

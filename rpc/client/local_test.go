@@ -15,6 +15,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // listener hears heartbeats; attempt 1 of a job is over.
@@ -32,7 +33,7 @@ func TestAHeartbeatDoesNotWaitLongForAnAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		socket := filepath.Join(t.TempDir(), "a.sock")
 		began := time.Now()
-		if _, err := Heartbeat(t.Context(), Config{Socket: socket}, &nodev1.HeartbeatRequest{JobId: 7, Attempt: 2}); rpc.Reason(err) != "NO_AGENT" {
+		if _, err := Heartbeat(t.Context(), Config{Socket: socket}, &nodev1.HeartbeatRequest{JobId: 7, Attempt: 2}); errdetail.Reason(err) != "NO_AGENT" {
 			t.Errorf("without an agent: %v", err)
 		}
 		if took := time.Since(began); took < heartbeatTimeout || took > heartbeatTimeout+3*time.Second {
@@ -64,7 +65,7 @@ func TestAHeartbeatWaitsForAnAgentThatRestarts(t *testing.T) {
 	if _, err := Heartbeat(t.Context(), Config{Socket: socket}, &nodev1.HeartbeatRequest{JobId: 7, Attempt: 2, Step: 12}); err != nil {
 		t.Errorf("an agent that comes back: %v", err)
 	}
-	if _, err := Heartbeat(t.Context(), Config{Socket: socket}, &nodev1.HeartbeatRequest{JobId: 7, Attempt: 1}); rpc.Reason(err) != "NO_ATTEMPT" {
+	if _, err := Heartbeat(t.Context(), Config{Socket: socket}, &nodev1.HeartbeatRequest{JobId: 7, Attempt: 1}); errdetail.Reason(err) != "NO_ATTEMPT" {
 		t.Errorf("a refusal: %v", err)
 	}
 	if len(l.heard) != 2 || l.heard[0].Step != 12 {

@@ -37,7 +37,7 @@ func TestAReadEndsSoonWithoutAQuorum(t *testing.T) {
 		_, c := lone(t)
 		began := time.Now()
 		_, err := c.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{})
-		if rpc.Reason(err) != rpc.ReasonNoQuorum || rpc.Sentence(err) != quorumSentence {
+		if errdetail.Reason(err) != rpc.ReasonNoQuorum || errdetail.Sentence(err) != quorumSentence {
 			t.Errorf("the read: %v", err)
 		}
 		if d := time.Since(began); d > 5*time.Second {
@@ -59,11 +59,11 @@ func TestAWriteWithoutAQuorumIsTriedToItsEndAndNothingWasDecided(t *testing.T) {
 			if d := time.Since(began); d < 2900*time.Millisecond {
 				t.Errorf("it was given up after %v", d)
 			}
-			if !strings.HasSuffix(rpc.Sentence(err), errdetail.UnknownEffectSuffix) {
+			if !strings.HasSuffix(errdetail.Sentence(err), errdetail.UnknownEffectSuffix) {
 				break
 			}
 		}
-		if said := rpc.Sentence(err); rpc.Reason(err) != rpc.ReasonNoQuorum || !strings.HasPrefix(said, quorumSentence) || !strings.HasSuffix(said, "the request had no effect") {
+		if said := errdetail.Sentence(err); errdetail.Reason(err) != rpc.ReasonNoQuorum || !strings.HasPrefix(said, quorumSentence) || !strings.HasSuffix(said, "the request had no effect") {
 			t.Errorf("the write: %v", err)
 		}
 	})
@@ -84,7 +84,7 @@ func TestAWriteThatWasCutOffOnceIsNotSaidToBeUndecided(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		_, err := s.client(address).Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: NewRequestID(), Jobs: []*apiv1.JobSubmission{{}}})
-		if said := rpc.Sentence(err); !strings.Contains(said, "may or may not have taken effect") || strings.Contains(said, "the request had no effect") {
+		if said := errdetail.Sentence(err); !strings.Contains(said, "may or may not have taken effect") || strings.Contains(said, "the request had no effect") {
 			t.Errorf("the write: %v", err)
 		}
 	})
@@ -96,7 +96,7 @@ func TestAReadThatNobodyAnswersIsNotSaidToHaveHadAnEffect(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err := s.client(s.dead()).Jobs().GetStep(ctx, &apiv1.GetStepRequest{})
-		if said := rpc.Sentence(err); err == nil || strings.Contains(said, "taken effect") {
+		if said := errdetail.Sentence(err); err == nil || strings.Contains(said, "taken effect") {
 			t.Errorf("the read: %v", err)
 		}
 	})
@@ -124,8 +124,8 @@ func TestAReadSaysSoonThatNobodyListens(t *testing.T) {
 			t.Errorf("the read: %v", err)
 		}
 		for _, part := range append(c.Controllers(), "no controller of cluster test answers", "running jobs are not affected") {
-			if !strings.Contains(rpc.Sentence(err), part) {
-				t.Errorf("%q does not say %q", rpc.Sentence(err), part)
+			if !strings.Contains(errdetail.Sentence(err), part) {
+				t.Errorf("%q does not say %q", errdetail.Sentence(err), part)
 			}
 		}
 	})

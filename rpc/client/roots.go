@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // agentRoots are the CAs that the local agent trusts. A command can outlive a rotation of the CA, so it asks the agent
@@ -58,7 +59,7 @@ func (r *agentRoots) checkPeer(chain []*x509.Certificate, role rpc.Role) error {
 	answer, askErr := r.voucher.vouch(context.Background()) // vouch has its own timeout
 	if askErr != nil {
 		// The agent may be restarting. Unlike ErrWrongPeer, this error lets the call try again.
-		return errors.New("the server's CA is unknown, and the local agent cannot be asked for the cluster's CAs: " + rpc.Sentence(askErr))
+		return errors.New("the server's CA is unknown, and the local agent cannot be asked for the cluster's CAs: " + errdetail.Sentence(askErr))
 	}
 	r.set(answer.CaPem)
 	return r.verify(chain, role)

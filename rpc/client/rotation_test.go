@@ -12,10 +12,10 @@ import (
 	"connectrpc.com/connect/v2/connecthttp"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/ops/pki"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // answerInTurn makes an agent that gives token1, token2, ... with a CA that depends on the turn.
@@ -41,7 +41,7 @@ func TestCommandLearnsANewCAFromItsAgentAndOnlyFromThere(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		if _, err := submit(t, c); rpc.Reason(err) != wantReason || (err == nil) != agentKnowsIt {
+		if _, err := submit(t, c); errdetail.Reason(err) != wantReason || (err == nil) != agentKnowsIt {
 			t.Errorf("the agent knows the new CA: %v; got %v", agentKnowsIt, err)
 		}
 	}
@@ -80,7 +80,7 @@ func TestCallToAnAgentIsRepeatedWithANewToken(t *testing.T) {
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, services)
 	server := httptest.NewUnstartedServer(mux)
-	server.TLS = s.issue("n1", pki.RoleNode).ServerTLS()
+	server.TLS = s.issue("n1", rpc.RoleNode).ServerTLS()
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	openNode := func() nodev1connect.NodeServiceClient {

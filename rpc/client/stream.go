@@ -77,7 +77,7 @@ func (s *serverStream) Receive(msg any) error {
 			i--
 			continue
 		}
-		if rpc.Reason(err) == rpc.ReasonNoQuorum {
+		if errdetail.Reason(err) == rpc.ReasonNoQuorum {
 			noQuorum = err
 		}
 		said.add(t.address, err)

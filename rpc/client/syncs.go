@@ -17,7 +17,7 @@ import (
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // streamAgain is for how long Syncs are calls after a controller had no stream for them: about the length of a controller upgrade.
@@ -85,7 +85,7 @@ func (l *syncLine) exchange(ctx context.Context, b *balancer, address string, re
 	case connect.CodeOf(err) == connect.CodeUnimplemented:
 		l.notBefore = time.Now().Add(streamAgain)
 		return nil, errNoLine
-	case used && rpc.Detail(err) == nil: // It may have broken long ago.
+	case used && errdetail.Of(err) == nil: // It may have broken long ago.
 		return nil, errNoLine
 	}
 	return nil, err

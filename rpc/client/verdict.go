@@ -30,7 +30,7 @@ const (
 // connection came about.
 func nothingDone(err error) bool {
 	var dial *net.OpError
-	wasRefused := errdetail.HadNoEffect(rpc.Reason(err)) || errdetail.IsThrottled(err)
+	wasRefused := errdetail.HadNoEffect(errdetail.Reason(err)) || errdetail.IsThrottled(err)
 	return wasRefused || (errors.As(err, &dial) && dial.Op == "dial") || errors.Is(err, rpc.ErrWrongPeer)
 }
 
@@ -46,7 +46,7 @@ func judge(err error) verdict {
 	if errors.Is(err, rpc.ErrWrongPeer) {
 		return wrongPeer
 	}
-	if detail := rpc.Detail(err); detail != nil {
+	if detail := errdetail.Of(err); detail != nil {
 		switch {
 		case detail.Reason == rpc.ReasonTokenExpired, detail.Reason == rpc.ReasonUnauthenticated:
 			return renew

@@ -6,6 +6,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func TestOperatorsKeepAccountsAndEverybodySeesTheOrder(t *testing.T) {
@@ -19,7 +20,7 @@ func TestOperatorsKeepAccountsAndEverybodySeesTheOrder(t *testing.T) {
 	const user = "alice"
 	submitOne(t, alice, "first")
 	lab := &apiv1.Account{Name: "lab", Users: []*apiv1.Membership{{User: user}}}
-	if err := change(alice, &apiv1.ChangeAccountsRequest{Accounts: []*apiv1.Account{lab}}); rpc.Reason(err) != "PERMISSION_DENIED" {
+	if err := change(alice, &apiv1.ChangeAccountsRequest{Accounts: []*apiv1.Account{lab}}); errdetail.Reason(err) != "PERMISSION_DENIED" {
 		t.Errorf("a user changes accounts: %v", err)
 	}
 	if err := change(root, &apiv1.ChangeAccountsRequest{Accounts: []*apiv1.Account{lab}, Users: []*apiv1.User{{Name: user, AdminLevel: apiv1.AdminLevel_ADMIN_LEVEL_OPERATOR}}}); err != nil {
@@ -34,7 +35,7 @@ func TestOperatorsKeepAccountsAndEverybodySeesTheOrder(t *testing.T) {
 	}
 	config := cluster.Configuration
 	config.Settings = &apiv1.Settings{Priority: &apiv1.PrioritySettings{FairShareWeight: 500}}
-	if _, err := alice.Cluster().Configure(t.Context(), &apiv1.ConfigureRequest{RequestId: client.NewRequestID(), Configuration: config}); rpc.Reason(err) != rpc.ReasonNotAllowed {
+	if _, err := alice.Cluster().Configure(t.Context(), &apiv1.ConfigureRequest{RequestId: client.NewRequestID(), Configuration: config}); errdetail.Reason(err) != rpc.ReasonNotAllowed {
 		t.Errorf("an operator who is no admin configures: %v", err)
 	}
 	if _, err := root.Cluster().Configure(t.Context(), &apiv1.ConfigureRequest{RequestId: client.NewRequestID(), Configuration: config}); err != nil {

@@ -14,6 +14,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // served lists every procedure that a controller serves.
@@ -71,7 +72,7 @@ func TestTokenForAgentsIsRefusedByEveryProcedure(t *testing.T) {
 	}
 	for procedure, method := range all {
 		if err := ask(t.Context(), peer, procedure, method, forAgents); connect.CodeOf(err) != connect.CodeUnauthenticated ||
-			rpc.Reason(err) != rpc.ReasonUnauthenticated {
+			errdetail.Reason(err) != rpc.ReasonUnauthenticated {
 			t.Errorf("%s with a token for agents: %v", procedure, err)
 		}
 		if err := ask(t.Context(), peer, procedure, method, forControllers); err != nil && connect.CodeOf(err) == connect.CodeUnauthenticated {

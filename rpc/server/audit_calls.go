@@ -72,14 +72,14 @@ func deservesRecord(caller *apiv1.Principal, request proto.Message, err error) b
 		return true
 	}
 	isJoining := caller.Kind == apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER
-	return !isJoining && !errdetail.HadNoEffect(rpc.Reason(err)) && rpc.Reason(err) != rpc.ReasonBusy
+	return !isJoining && !errdetail.HadNoEffect(errdetail.Reason(err)) && errdetail.Reason(err) != rpc.ReasonBusy
 }
 
 func failureReason(err error) string {
 	if err == nil {
 		return ""
 	}
-	return cmp.Or(rpc.Reason(err), strings.ToUpper(connect.CodeOf(rpc.Local(err)).String()))
+	return cmp.Or(errdetail.Reason(err), strings.ToUpper(connect.CodeOf(rpc.Local(err)).String()))
 }
 
 // commitAuditRecord goes on if the caller has left. A record that cannot be committed is written to the controller's log instead.
@@ -89,7 +89,7 @@ func (s *Server) commitAuditRecord(ctx context.Context, record *logv1.RecordAudi
 	if err := s.proposeAuditRecord(ctx, record); err != nil {
 		s.log.ErrorContext(ctx, "an audit record may not have been committed", "caller", rpc.Caller(record.Caller),
 			"credential", rpc.DescribeCredential(record.Caller), "action", record.Action, "request", record.Message,
-			"reason", record.Reason, "error", rpc.Sentence(err))
+			"reason", record.Reason, "error", errdetail.Sentence(err))
 	}
 }
 

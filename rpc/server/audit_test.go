@@ -9,6 +9,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func TestAChangeOfMembersIsAuditedOnceThroughAFollower(t *testing.T) {
@@ -37,10 +38,10 @@ func TestAChangeOfMembersIsAuditedOnceThroughAFollower(t *testing.T) {
 func TestTheAuditLogIsForOperatorsFromLevel8(t *testing.T) {
 	old, current := newGuarded(t, 7), newGuarded(t, 8)
 	request := &apiv1.ListAuditRecordsRequest{}
-	if _, err := old.root.Audit().ListAuditRecords(t.Context(), request); rpc.Reason(err) != "LEVEL_TOO_LOW" {
+	if _, err := old.root.Audit().ListAuditRecords(t.Context(), request); errdetail.Reason(err) != "LEVEL_TOO_LOW" {
 		t.Errorf("at level 7: %v", err)
 	}
-	if _, err := current.ann.Audit().ListAuditRecords(t.Context(), request); rpc.Reason(err) != rpc.ReasonNotAllowed {
+	if _, err := current.ann.Audit().ListAuditRecords(t.Context(), request); errdetail.Reason(err) != rpc.ReasonNotAllowed {
 		t.Errorf("a user: %v", err)
 	}
 	if answer, err := current.otto.Audit().ListAuditRecords(t.Context(), request); err != nil || len(answer.Records) != 1 {

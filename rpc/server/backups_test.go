@@ -16,6 +16,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 var testBackupKey = &apiv1.BackupKey{Recipient: "age1" + strings.Repeat("q", 58), AuthenticationKey: []byte(strings.Repeat("secret!!", 4))}
@@ -85,7 +86,7 @@ func TestOnlyAdminsGetBackupsAndNobodyGetsTheAuthenticationKey(t *testing.T) {
 		if err == nil {
 			_, err = io.ReadAll(content)
 		}
-		if rpc.Reason(err) != rpc.ReasonNotAllowed {
+		if errdetail.Reason(err) != rpc.ReasonNotAllowed {
 			t.Errorf("a backup for a caller who is no admin: %v", err)
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/proto/muster/query/v1/queryv1connect"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/internal/callrate"
 )
 
@@ -115,7 +116,7 @@ func setRetryAfter(next connect.ServerFunc) connect.ServerFunc {
 			return nil
 		}
 		info, hasInfo := connect.CallInfoForServerContext(ctx)
-		if ms := rpc.Detail(err).GetRetryAfterMs(); hasInfo && ms > 0 {
+		if ms := errdetail.Of(err).GetRetryAfterMs(); hasInfo && ms > 0 {
 			info.ResponseHeader().Set(rpc.RetryAfterHeader, strconv.FormatUint((uint64(ms)+999)/1000, 10))
 		}
 		return err

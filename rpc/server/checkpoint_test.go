@@ -9,8 +9,8 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // running submits a job for alice on new nodes and starts it.
@@ -54,7 +54,7 @@ func TestALedgerIsKeptForTheOwnerOfTheJob(t *testing.T) {
 	for _, step := range []uint64{10, 20} {
 		entry, err := commit(t, c.user(1000, "alice", c.members[1]), saved(id, fence, step, "/data/"+string(rune('0'+step/10))))
 		if err != nil {
-			t.Fatal(rpc.Sentence(err))
+			t.Fatal(errdetail.Sentence(err))
 		}
 		if entry.Step != step || entry.CommitTime == nil || entry.Verdict != apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE {
 			t.Errorf("it was entered as %v", entry)
@@ -66,16 +66,16 @@ func TestALedgerIsKeptForTheOwnerOfTheJob(t *testing.T) {
 			t.Errorf("%s: %v, %v", name, list, err)
 		}
 	}
-	if list, err := bob.Checkpoints().ListCheckpoints(t.Context(), &apiv1.ListCheckpointsRequest{JobId: id}); rpc.Reason(err) != "PERMISSION_DENIED" {
+	if list, err := bob.Checkpoints().ListCheckpoints(t.Context(), &apiv1.ListCheckpointsRequest{JobId: id}); errdetail.Reason(err) != "PERMISSION_DENIED" {
 		t.Errorf("a stranger sees %v, %v", list, err)
 	}
-	if _, err := commit(t, bob, saved(id, fence, 30, "/data/3")); rpc.Reason(err) != "PERMISSION_DENIED" {
+	if _, err := commit(t, bob, saved(id, fence, 30, "/data/3")); errdetail.Reason(err) != "PERMISSION_DENIED" {
 		t.Errorf("a stranger enters a checkpoint: %v", err)
 	}
 	update := func(who *client.Client, path string, in *apiv1.UpdateCheckpointRequest) (*apiv1.Checkpoint, string) {
 		in.RequestId, in.JobId, in.Path = client.NewRequestID(), id, path
 		answer, err := who.Checkpoints().UpdateCheckpoint(t.Context(), in)
-		return answer.GetCheckpoint(), rpc.Reason(err)
+		return answer.GetCheckpoint(), errdetail.Reason(err)
 	}
 	pin := &apiv1.UpdateCheckpointRequest_Pin{Pin: true}
 	if _, reason := update(bob, "/data/1", &apiv1.UpdateCheckpointRequest{Change: pin}); reason != "PERMISSION_DENIED" {
@@ -110,7 +110,7 @@ func TestADeclaredDirectoryIsNotEntered(t *testing.T) {
 	fence := c.started(id, "n1")
 	dir := fmt.Sprintf("/data/ckpt-%d", id)
 	for _, path := range []string{dir, "/data"} {
-		if _, err := commit(t, alice, saved(id, fence, 1, path)); rpc.Reason(err) != "CHECKPOINT_INVALID" || !strings.Contains(rpc.Sentence(err), "cannot be a checkpoint itself") {
+		if _, err := commit(t, alice, saved(id, fence, 1, path)); errdetail.Reason(err) != "CHECKPOINT_INVALID" || !strings.Contains(errdetail.Sentence(err), "cannot be a checkpoint itself") {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
@@ -134,14 +134,14 @@ func TestCheckpointsThatMakeNoSenseAreRefusedWithASentence(t *testing.T) {
 		"an unknown job":        {saved(id+7, fence, 1, "/data/1"), "JOB_UNKNOWN"},
 		"an attempt to come":    {saved(id, &apiv1.Fence{Attempt: 2}, 1, "/data/1"), "FENCE_STALE"},
 	} {
-		if _, err := commit(t, alice, f.entry); rpc.Reason(err) != f.want || len(rpc.Sentence(err)) < 20 {
+		if _, err := commit(t, alice, f.entry); errdetail.Reason(err) != f.want || len(errdetail.Sentence(err)) < 20 {
 			t.Errorf("%s: %v, expected %s", name, err, f.want)
 		}
 	}
-	if _, err := alice.Checkpoints().UpdateCheckpoint(t.Context(), &apiv1.UpdateCheckpointRequest{JobId: id, Path: "/data/1"}); rpc.Reason(err) != "MALFORMED" {
+	if _, err := alice.Checkpoints().UpdateCheckpoint(t.Context(), &apiv1.UpdateCheckpointRequest{JobId: id, Path: "/data/1"}); errdetail.Reason(err) != "MALFORMED" {
 		t.Errorf("a change that is none: %v", err)
 	}
-	if _, err := alice.Checkpoints().ListCheckpoints(t.Context(), &apiv1.ListCheckpointsRequest{JobId: id + 7}); rpc.Reason(err) != "JOB_UNKNOWN" {
+	if _, err := alice.Checkpoints().ListCheckpoints(t.Context(), &apiv1.ListCheckpointsRequest{JobId: id + 7}); errdetail.Reason(err) != "JOB_UNKNOWN" {
 		t.Errorf("the ledger of no job: %v", err)
 	}
 }
@@ -152,7 +152,7 @@ func TestACheckpointIsEnteredOnceHoweverOftenTheAnswerIsLost(t *testing.T) {
 	id, fence := c.running(alice, "a", "n1")
 	c.members[0].loseAnswer.Store(2)
 	if _, err := commit(t, alice, saved(id, fence, 1, "/data/1")); err != nil {
-		t.Fatal(rpc.Sentence(err))
+		t.Fatal(errdetail.Sentence(err))
 	}
 	if ledger := c.members[0].View().Ledger(id); len(ledger) != 1 {
 		t.Errorf("the ledger is %v", ledger)
@@ -165,7 +165,7 @@ func TestTheTimeOfJobsIsSplitFromTheirCommittedTimes(t *testing.T) {
 		alice, bob := c.user(1000, "alice"), c.user(2000, "bob")
 		a, fence := c.running(alice, "a", "n1", "n2")
 		if _, err := commit(t, alice, saved(a, fence, 1, "/data/1")); err != nil {
-			t.Fatal(rpc.Sentence(err))
+			t.Fatal(errdetail.Sentence(err))
 		}
 		c.running(alice, "b", "n3")
 		waiting := submitOne(t, bob, "c")

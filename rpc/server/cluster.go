@@ -26,6 +26,7 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/proto/outage"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/server/internal/core"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 	"github.com/muster-hpc/muster/rpc/server/internal/jobview"
@@ -241,7 +242,7 @@ func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (sched
 			status, err := s.peers.At(member.ApiAddress).Status(ctx, &peerv1.StatusRequest{})
 			switch {
 			case errors.Is(err, rpc.ErrWrongPeer):
-				member.Troubles = append(member.Troubles, "its certificate is not accepted: "+rpc.Sentence(err))
+				member.Troubles = append(member.Troubles, "its certificate is not accepted: "+errdetail.Sentence(err))
 			case err != nil:
 				member.Troubles = append(member.Troubles, "does not answer")
 			case status.GetMember().GetId() != member.Id:

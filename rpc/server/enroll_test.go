@@ -30,6 +30,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/peer/v1/peerv1connect"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // site is a cluster that hosts can join. Only c1 has the CA's key at first.
@@ -124,7 +125,7 @@ func (s site) removeHost(name string) {
 
 // asHost returns a client with a host's certificate.
 func (s site) asHost(identity *pki.Identity, at ...*fakeReplica) *client.Client {
-	return s.direct(identity.ClientTLS(pki.RoleController, ""), "", at...)
+	return s.direct(identity.ClientTLS(rpc.RoleController, ""), "", at...)
 }
 
 // asUserOn returns a client with the token that a host's agent issues for a user.
@@ -148,8 +149,8 @@ func (s site) listNodes(c *client.Client) error {
 
 func wantReason(t testing.TB, what string, err error, reason string) {
 	t.Helper()
-	if rpc.Reason(err) != reason || (reason == "") != (err == nil) {
-		t.Errorf("%s: got %v [%s], want [%s]", what, err, rpc.Reason(err), reason)
+	if errdetail.Reason(err) != reason || (reason == "") != (err == nil) {
+		t.Errorf("%s: got %v [%s], want [%s]", what, err, errdetail.Reason(err), reason)
 	}
 }
 
@@ -183,7 +184,7 @@ func TestEachRoleGetsItsCertificatesAndOnlyAControllerTheCAKey(t *testing.T) {
 		}
 		agent := s.load(m.agentDir())
 		wantReason(t, name+" calls", s.listNodes(s.asHost(agent)), "")
-		if agent.Name() != name || agent.Role() != pki.RoleNode {
+		if agent.Name() != name || agent.Role() != rpc.RoleNode {
 			t.Errorf("%s got the certificate of %s %s", name, agent.Role(), agent.Name())
 		}
 		if _, err := pki.LoadCA(m.controllerDir()); (err == nil) != isController {
@@ -278,11 +279,11 @@ func TestTheSecretGoesOnlyToAController(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	foreignController, err := otherCA.Issue("c1", pki.RoleController)
+	foreignController, err := otherCA.Issue("c1", rpc.RoleController)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, identity := range []*pki.Identity{s.issue("n9", pki.RoleNode), foreignController} {
+	for _, identity := range []*pki.Identity{s.issue("n9", rpc.RoleNode), foreignController} {
 		var enrolments atomic.Int32
 		impostor := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != apiv1connect.EnrollmentServiceGetAuthorityProcedure {
@@ -356,7 +357,7 @@ func TestHostsNeedTheirFeatureLevel(t *testing.T) {
 	wantReason(t, "a token", err, "LEVEL_TOO_LOW")
 	_, err = s.tryJoin(s.newMachine(), "n1", enroll.Token{Role: enroll.Node, CAPin: s.ca.Pin(), Controllers: []string{s.members[0].address}})
 	wantReason(t, "a join", err, "LEVEL_TOO_LOW")
-	if !strings.Contains(rpc.Detail(err).GetSentence(), "muster cluster upgrade finalize") {
+	if !strings.Contains(errdetail.Of(err).GetSentence(), "muster cluster upgrade finalize") {
 		t.Errorf("no remedy in %v", err)
 	}
 }
@@ -370,7 +371,7 @@ func TestAControllerFetchesTheCAKeyAndOnlyMembersGetIt(t *testing.T) {
 	if _, err := pki.LoadCA(filepath.Join(s.tlsRoot, "c2")); err != nil {
 		t.Errorf("c2 did not keep the key: %v", err)
 	}
-	for _, identity := range []*pki.Identity{s.issue("c9", pki.RoleController), s.issue("c2", pki.RoleNode)} {
+	for _, identity := range []*pki.Identity{s.issue("c9", rpc.RoleController), s.issue("c2", rpc.RoleNode)} {
 		service := peerv1connect.NewCAKeyServiceClient(s.asHost(identity).Peer(s.members[0].address))
 		_, err := service.FetchCAKey(t.Context(), &peerv1.FetchCAKeyRequest{})
 		wantReason(t, fmt.Sprint(identity.Role(), " ", identity.Name()), err, rpc.ReasonNotAllowed)
@@ -397,7 +398,7 @@ func TestARemovedHostIsRefusedAndItsNameCanJoinAgain(t *testing.T) {
 		if registered {
 			old = s.enrollHost(m, "n1", enroll.TokenOptions{Role: enroll.Node})
 		} else {
-			old = s.issue("n1", pki.RoleNode)
+			old = s.issue("n1", rpc.RoleNode)
 			if err := old.Save(m.agentDir()); err != nil {
 				t.Fatal(err)
 			}
@@ -476,7 +477,7 @@ func (newcomer) ID() string { return "id-new" }
 func TestAJoiningControllerAcceptsAKeyThatItsSnapshotPredates(t *testing.T) {
 	s := newSite(t, 1, fsm.MaxLevel)
 	s.enrollHost(s.newMachine(), "c2", enroll.TokenOptions{Role: enroll.Controller})
-	laterKey := s.issue("c2", pki.RoleController).Certificate.Leaf
+	laterKey := s.issue("c2", rpc.RoleController).Certificate.Leaf
 	wantReason(t, "a current controller", s.members[0].server.CheckRaftPeer(laterKey), rpc.ReasonHostRemoved)
 	joining := New(Config{Replica: newcomer{s.members[0]}})
 	wantReason(t, "a joining controller", joining.CheckRaftPeer(laterKey), "")
@@ -488,7 +489,7 @@ func TestALeaderWithAStaleStateAcceptsASuccessorButNotTheRemovedKey(t *testing.T
 	s.enrollHost(m, "c2", enroll.TokenOptions{Role: enroll.Controller})
 	removed := s.load(m.controllerDir())
 	s.removeHost("c2")
-	successor := s.issue("c2", pki.RoleController) // its join is not in the state
+	successor := s.issue("c2", rpc.RoleController) // its join is not in the state
 	check := func(what string, identity *pki.Identity, reason string) {
 		t.Helper()
 		wantReason(t, what+" on the Raft port", leader.server.CheckRaftPeer(identity.Certificate.Leaf), reason)
@@ -513,12 +514,12 @@ func TestARestoredControllerRegistersItsNewKeys(t *testing.T) {
 	dir, m := filepath.Join(s.tlsRoot, "c1"), s.newMachine()
 	var agents []*pki.Identity
 	for range 2 {
-		agent := s.issue("c1", pki.RoleNode)
+		agent := s.issue("c1", rpc.RoleNode)
 		agents = append(agents, agent)
 		if err := agent.Save(m.agentDir()); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.issue("c1", pki.RoleController).Save(dir); err != nil {
+		if err := s.issue("c1", rpc.RoleController).Save(dir); err != nil {
 			t.Fatal(err)
 		}
 		s.reloadCertificates()

@@ -9,8 +9,8 @@ import (
 
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 	"github.com/muster-hpc/muster/proto/muster/query/v1/queryv1connect"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func TestASharedExplanationIsRedactedForEachCaller(t *testing.T) {
@@ -34,7 +34,7 @@ func TestASharedExplanationIsRedactedForEachCaller(t *testing.T) {
 	if text, err := explain(g.bea, beasJob); err != nil || strings.Contains(text, secret) {
 		t.Errorf("once jobs are private: got %q, %v; want job %s hidden", text, err, secret)
 	}
-	if text, err := explain(g.bea, secretArray); rpc.Reason(err) != "JOB_UNKNOWN" {
+	if text, err := explain(g.bea, secretArray); errdetail.Reason(err) != "JOB_UNKNOWN" {
 		t.Errorf("another user's job: got %q, %v; want JOB_UNKNOWN", text, err)
 	}
 	if text, err := explain(g.root, beasJob); err != nil || !strings.Contains(text, secret) {

@@ -19,6 +19,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // guarded is a cluster with enforced accounts, the users ann and bea in account lab below physics, and the operator otto.
@@ -123,7 +124,7 @@ func TestAnOperatorIsNeitherOwnerNorAdmin(t *testing.T) {
 		_, denied["another operator"] = g.otto.Accounts().ChangeAccounts(ctx, &apiv1.ChangeAccountsRequest{RequestId: id(),
 			Users: []*apiv1.User{{Name: "ann", AdminLevel: apiv1.AdminLevel_ADMIN_LEVEL_OPERATOR}}})
 		for what, err := range denied {
-			if reason := rpc.Reason(err); reason != "PERMISSION_DENIED" && reason != rpc.ReasonNotAllowed {
+			if reason := errdetail.Reason(err); reason != "PERMISSION_DENIED" && reason != rpc.ReasonNotAllowed {
 				t.Errorf("%s: %v", what, err)
 			}
 		}
@@ -251,7 +252,7 @@ func TestMistypedAccessListsAreReported(t *testing.T) {
 			return func(c *apiv1.Configuration) { c.Partitions[0].DenyAccounts = []string{name} }
 		}
 		for _, name := range []string{"lab ", "Lab", "lab,physics", ""} {
-			if _, err := g.configure(g.root, deny(name)); rpc.Reason(err) != "CONFIGURATION_INVALID" {
+			if _, err := g.configure(g.root, deny(name)); errdetail.Reason(err) != "CONFIGURATION_INVALID" {
 				t.Errorf("deny_accounts %q: %v", name, err)
 			}
 		}
@@ -267,7 +268,7 @@ func TestMistypedAccessListsAreReported(t *testing.T) {
 		if result := g.submit(g.ann, func(*apiv1.JobSubmission) {}); result.Refusal.GetReason() != "ACCOUNT_INVALID" {
 			t.Errorf("a sub-account of a denied account: %v", result)
 		}
-		if _, err := g.reserve(&apiv1.Reservation{Users: []string{"ann,bea"}}); rpc.Reason(err) != "RESERVATION_INVALID" {
+		if _, err := g.reserve(&apiv1.Reservation{Users: []string{"ann,bea"}}); errdetail.Reason(err) != "RESERVATION_INVALID" {
 			t.Errorf("a comma in a reservation's user: %v", err)
 		}
 		if answer, err := g.reserve(&apiv1.Reservation{Users: []string{"root", "Root"}}); err != nil || len(answer.Warnings) != 1 {
@@ -331,7 +332,7 @@ func TestLongArgumentsStayWholeAndTheirDisplayIsShortened(t *testing.T) {
 func TestListsAreCountedBeforeARequestIsDecoded(t *testing.T) {
 	g := newGuarded(t, 7)
 	_, err := g.ann.Jobs().ListJobs(t.Context(), &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{States: make([]apiv1.JobState, 200_000)}})
-	if rpc.Reason(err) != rpc.ReasonTooMany || !strings.Contains(rpc.Sentence(err), "131073 or more") { // a handler would know the length
+	if errdetail.Reason(err) != rpc.ReasonTooMany || !strings.Contains(errdetail.Sentence(err), "131073 or more") { // a handler would know the length
 		t.Errorf("got %v", err)
 	}
 }

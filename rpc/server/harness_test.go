@@ -28,6 +28,7 @@ import (
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/internal/memnet"
 	"github.com/muster-hpc/muster/sched/control"
 )
@@ -452,12 +453,12 @@ func (c *cluster) open(direct client.Direct) *client.Client {
 
 func (c *cluster) serve(r *fakeReplica, faults ...Faults) {
 	c.t.Helper()
-	identity := c.issue(r.name, pki.RoleController)
+	identity := c.issue(r.name, rpc.RoleController)
 	listener, address := c.listen()
 	r.address = address
 	r.control = &fakeControl{replica: r, refuse: map[uint32]bool{}}
 	config := Config{Replica: r, Control: r.control, ErrNotLeading: errFakeNotLeading, Self: r.self(),
-		Peers:    NewPeers(c.open(client.Direct{TLS: identity.ClientTLS(pki.RoleController, "")}), r, nil),
+		Peers:    NewPeers(c.open(client.Direct{TLS: identity.ClientTLS(rpc.RoleController, "")}), r, nil),
 		Verifier: rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, nil), Log: slog.New(slog.DiscardHandler)}
 	if len(faults) > 0 {
 		config.Faults = faults[0]
@@ -470,7 +471,7 @@ func (c *cluster) serve(r *fakeReplica, faults ...Faults) {
 		if err := identity.Save(dir); err != nil {
 			c.t.Fatal(err)
 		}
-		opened, err := pki.Open(dir, r.name, pki.RoleController)
+		opened, err := pki.Open(dir, r.name, rpc.RoleController)
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -494,7 +495,7 @@ func (c *cluster) serve(r *fakeReplica, faults ...Faults) {
 	})
 }
 
-func (c *cluster) issue(name string, role pki.Role) *pki.Identity {
+func (c *cluster) issue(name string, role rpc.Role) *pki.Identity {
 	c.t.Helper()
 	identity, err := c.ca.Issue(name, role)
 	if err != nil {
@@ -529,7 +530,7 @@ func (c *cluster) tokenFor(audience nodev1.TokenAudience, uid uint32, name strin
 	c.t.Helper()
 	now := time.Now()
 	token, err := rpc.SignToken(&nodev1.UserToken{Uid: uid, Gid: 100, User: name, Node: "n1", Audience: audience, Issued: timestamppb.New(now),
-		Expires: timestamppb.New(now.Add(time.Hour))}, c.issue("n1", pki.RoleNode).Certificate)
+		Expires: timestamppb.New(now.Add(time.Hour))}, c.issue("n1", rpc.RoleNode).Certificate)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -549,7 +550,7 @@ func (c *cluster) user(uid uint32, name string, at ...*fakeReplica) *client.Clie
 // agentOf returns a client with a node's certificate.
 func (c *cluster) agentOf(name string, at ...*fakeReplica) *client.Client {
 	c.t.Helper()
-	return c.direct(c.issue(name, pki.RoleNode).ClientTLS(pki.RoleController, ""), "", at...)
+	return c.direct(c.issue(name, rpc.RoleNode).ClientTLS(rpc.RoleController, ""), "", at...)
 }
 
 func (c *cluster) direct(config *tls.Config, token string, at ...*fakeReplica) *client.Client {
@@ -574,7 +575,7 @@ func submitOne(t testing.TB, c *client.Client, name string) uint32 {
 	answer, err := c.Jobs().SubmitJobs(t.Context(), &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(),
 		Jobs: []*apiv1.JobSubmission{batch(name)}})
 	if err != nil {
-		t.Fatalf("submit %s: %v", name, rpc.Sentence(err))
+		t.Fatalf("submit %s: %v", name, errdetail.Sentence(err))
 	}
 	if refusal := answer.Results[0].Refusal; refusal != nil {
 		t.Fatalf("submit %s: refused: %v", name, refusal)

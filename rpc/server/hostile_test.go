@@ -15,6 +15,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // What users write is shown to others: it must not control their terminals nor forge lines.
@@ -41,13 +42,13 @@ func TestTextThatControlsTerminalsIsRefused(t *testing.T) {
 	}
 	_, err := alice.Jobs().UpdateJob(t.Context(), &apiv1.UpdateJobRequest{RequestId: client.NewRequestID(), JobIds: []uint32{id},
 		Change: &apiv1.UpdateJobRequest_Name{Name: "\x1b]0;"}})
-	if rpc.Reason(err) != rpc.ReasonMalformed {
+	if errdetail.Reason(err) != rpc.ReasonMalformed {
 		t.Errorf("another name: %v", err)
 	}
 	spec := nodeSpec("n9")
 	spec.AgentAddress = "127.0.0.1:1\n"
 	_, err = c.agentOf("n9").Agents(leader.address).Join(t.Context(), &nodev1.JoinRequest{Spec: spec, Instance: instance("n9")})
-	if rpc.Reason(err) != rpc.ReasonMalformed {
+	if errdetail.Reason(err) != rpc.ReasonMalformed {
 		t.Errorf("a node that joins: %v", err)
 	}
 	if now := leader.proposals.Load(); now != before {

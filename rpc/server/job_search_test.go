@@ -8,6 +8,7 @@ import (
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 	"github.com/muster-hpc/muster/proto/muster/query/v1/queryv1connect"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func TestASearchFindsOnlyVisibleJobs(t *testing.T) {
@@ -22,7 +23,7 @@ func TestASearchFindsOnlyVisibleJobs(t *testing.T) {
 	if err != nil || private.TotalRows != 1 || private.Rows[0].JobId != beasJob || !private.Restricted {
 		t.Errorf("once jobs are private: got %v, %v; want only job %d", private, err, beasJob)
 	}
-	if _, err := searches.SearchJobs(t.Context(), &queryv1.SearchJobsRequest{Limit: 100_000}); rpc.Reason(err) != rpc.ReasonMalformed {
+	if _, err := searches.SearchJobs(t.Context(), &queryv1.SearchJobsRequest{Limit: 100_000}); errdetail.Reason(err) != rpc.ReasonMalformed {
 		t.Errorf("a huge page: got %v, want %s", err, rpc.ReasonMalformed)
 	}
 }

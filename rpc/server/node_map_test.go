@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/query/v1/queryv1connect"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func nodeMapsOf(caller *client.Client) queryv1connect.NodeMapServiceClient {
@@ -61,7 +62,7 @@ func TestNodeMapGroupsFiltersAndPutsTroubleFirst(t *testing.T) {
 		}
 	}
 	for _, list := range []string{"n[1-", "n[1-200000]"} {
-		if _, err := nodeMapsOf(root).GetNodeMap(t.Context(), &queryv1.GetNodeMapRequest{Nodes: list}); rpc.Reason(err) != rpc.ReasonMalformed {
+		if _, err := nodeMapsOf(root).GetNodeMap(t.Context(), &queryv1.GetNodeMapRequest{Nodes: list}); errdetail.Reason(err) != rpc.ReasonMalformed {
 			t.Errorf("host list %s: %v", list, err)
 		}
 	}
@@ -79,7 +80,7 @@ func TestNodeMapKeepsPrivateJobsPrivate(t *testing.T) {
 	if err != nil || revealsSecret(others.String(), neverSubmitted) || others.Nodes[0].PrivateJobs != 1 {
 		t.Errorf("another user gets %v, %v", others, err)
 	}
-	if _, err := nodeMapsOf(g.bea).GetNodeMap(t.Context(), ofJob); rpc.Reason(err) != "JOB_UNKNOWN" {
+	if _, err := nodeMapsOf(g.bea).GetNodeMap(t.Context(), ofJob); errdetail.Reason(err) != "JOB_UNKNOWN" {
 		t.Errorf("another user asks for the job's nodes: %v", err)
 	}
 }

@@ -7,8 +7,8 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func TestOutputsArePublishedThroughAnyController(t *testing.T) {
@@ -18,7 +18,7 @@ func TestOutputsArePublishedThroughAnyController(t *testing.T) {
 	job := submitOne(t, alice, "a")
 	publish := func(json string) string {
 		_, err := alice.Jobs().PublishOutputs(t.Context(), &apiv1.PublishOutputsRequest{RequestId: client.NewRequestID(), JobId: job, Json: []byte(json)})
-		return rpc.Reason(err)
+		return errdetail.Reason(err)
 	}
 	if got := publish(`{"a":1}`); got != "JOB_NOT_RUNNING" {
 		t.Errorf("a job that waits published: %q", got)
@@ -41,7 +41,7 @@ func TestOutputsArePublishedThroughAnyController(t *testing.T) {
 			t.Errorf("unfinished %t: %d bytes, want %d: %v", unfinished, len(got.GetJson()), len(want), err)
 		}
 	}
-	if _, err := c.user(2000, "bob").Jobs().GetOutputs(t.Context(), &apiv1.GetOutputsRequest{JobId: job, Unfinished: true}); rpc.Reason(err) != "PERMISSION_DENIED" {
+	if _, err := c.user(2000, "bob").Jobs().GetOutputs(t.Context(), &apiv1.GetOutputsRequest{JobId: job, Unfinished: true}); errdetail.Reason(err) != "PERMISSION_DENIED" {
 		t.Errorf("another user may see them: %v", err)
 	}
 }

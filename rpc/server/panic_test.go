@@ -8,7 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/ops/host/wake"
-	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -29,8 +29,8 @@ func (r *unreadableReplica) View() *fsm.View {
 func configOfOnlyController(t *testing.T) Config {
 	c := newCluster(t, 1)
 	member := c.members[0]
-	config, identity := member.config, c.issue(member.name, pki.RoleController)
-	config.Peers = NewPeers(client.OpenDirect(client.Direct{TLS: identity.ClientTLS(pki.RoleController, "")}), member, nil)
+	config, identity := member.config, c.issue(member.name, rpc.RoleController)
+	config.Peers = NewPeers(client.OpenDirect(client.Direct{TLS: identity.ClientTLS(rpc.RoleController, "")}), member, nil)
 	return config
 }
 

@@ -9,6 +9,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/server/internal/core"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 	"github.com/muster-hpc/muster/rpc/server/internal/jobview"
@@ -26,7 +27,7 @@ func (s planService) ListStarts(ctx context.Context, request *apiv1.ListStartsRe
 // ExplainJob says why a job waits, and what would help.
 func (s planService) ExplainJob(ctx context.Context, request *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse, error) {
 	answer, err := s.askPlan(ctx, &peerv1.AskPlanRequest{Question: &peerv1.AskPlanRequest_Explain{Explain: request}})
-	if rpc.Reason(err) == "JOB_UNKNOWN" {
+	if errdetail.Reason(err) == "JOB_UNKNOWN" {
 		if job := s.archived.VisibleJob(ctx, request.JobId); job != nil {
 			state := strings.TrimPrefix(job.Status.State.String(), "JOB_STATE_")
 			return &apiv1.ExplainJobResponse{Sentence: "it is not pending: it is " + state, Reason: job.Status.Reason}, nil

@@ -20,6 +20,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/nodestatus"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 	"github.com/muster-hpc/muster/rpc/server/internal/jobview"
 )
@@ -163,7 +164,7 @@ func (s *Server) poolWarnings(ctx context.Context, configs []*apiv1.NodePool) []
 	}
 	var warnings []*apiv1.ErrorDetail
 	if _, err := s.identity.LoadCA(ctx); err != nil {
-		warnings = append(warnings, &apiv1.ErrorDetail{Subject: "pool " + configs[0].Name, Sentence: "no pool can start a node: " + rpc.Sentence(err)})
+		warnings = append(warnings, &apiv1.ErrorDetail{Subject: "pool " + configs[0].Name, Sentence: "no pool can start a node: " + errdetail.Sentence(err)})
 	}
 	isChecked := map[string]bool{"": true} // Pools share their programs, and one warning is enough for each.
 	for _, config := range configs {

@@ -7,6 +7,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // addPool configures the nodes p-[1-3].
@@ -58,7 +59,7 @@ func TestOperatorsPowerPoolNodesThroughAnyController(t *testing.T) {
 		{root, down, []string{"p-2", "p-3"}, "", 1, 1},
 	} {
 		answer, err := step.caller.Pools().PowerNodes(t.Context(), &apiv1.PowerNodesRequest{RequestId: client.NewRequestID(), Names: step.names, Action: step.action})
-		if rpc.Reason(err) != step.reason || len(answer.GetRefusals()) > 0 {
+		if errdetail.Reason(err) != step.reason || len(answer.GetRefusals()) > 0 {
 			t.Fatalf("%v of %v: %v, %v", step.action, step.names, answer, err)
 		}
 		list, err := alice.Pools().ListPools(t.Context(), &apiv1.ListPoolsRequest{})

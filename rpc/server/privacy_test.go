@@ -25,8 +25,8 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // The ids are long, so that they can be searched for in any answer.
@@ -180,7 +180,7 @@ func callByName(t *testing.T, caller *client.Client, method protoreflect.MethodD
 	}
 	response := newMessage(method.Output())
 	if err := stream.Receive(response); err != nil {
-		return fmt.Sprintf("%s: %s", rpc.Reason(err), rpc.Sentence(err))
+		return fmt.Sprintf("%s: %s", errdetail.Reason(err), errdetail.Sentence(err))
 	}
 	for _, name := range []protoreflect.Name{"info", "revision", "digest", "members", "start_time", "end_time"} {
 		if field := method.Output().Fields().ByName(name); field != nil {

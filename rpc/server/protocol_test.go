@@ -23,6 +23,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/peer/v1/peerv1connect"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func TestConnectGRPCAndWebOnOnePort(t *testing.T) {
@@ -47,7 +48,7 @@ func TestConnectGRPCAndWebOnOnePort(t *testing.T) {
 		ctx, info = connect.NewClientContext(t.Context())
 		info.RequestHeader().Set("Authorization", "Bearer "+token)
 		_, err := service.GetJob(ctx, &apiv1.GetJobRequest{JobId: 99})
-		if rpc.Reason(err) != "JOB_UNKNOWN" || connect.CodeOf(err) != connect.CodeNotFound {
+		if errdetail.Reason(err) != "JOB_UNKNOWN" || connect.CodeOf(err) != connect.CodeNotFound {
 			t.Errorf("%s: an unknown job: %v", name, err)
 		}
 	}
@@ -152,28 +153,28 @@ func TestIdentityIsNeverWhatTheRequestClaims(t *testing.T) {
 		t.Errorf("a user syncs: %v", err)
 	}
 	peer := peerv1connect.NewPeerServiceClient(c.agentOf("n1").Peer(leader.address))
-	if _, err := peer.ReadIndex(t.Context(), &peerv1.ReadIndexRequest{}); rpc.Reason(err) != rpc.ReasonNotAllowed {
+	if _, err := peer.ReadIndex(t.Context(), &peerv1.ReadIndexRequest{}); errdetail.Reason(err) != rpc.ReasonNotAllowed {
 		t.Errorf("a node as a controller: %v", err)
 	}
 	n2 := c.agentOf("n2").Agents(leader.address)
-	if _, err := n2.Sync(t.Context(), &nodev1.SyncRequest{Node: number, Epoch: epoch, Instance: instance("n1"), Sequence: 1}); rpc.Reason(err) != rpc.ReasonNotYourNode {
+	if _, err := n2.Sync(t.Context(), &nodev1.SyncRequest{Node: number, Epoch: epoch, Instance: instance("n1"), Sequence: 1}); errdetail.Reason(err) != rpc.ReasonNotYourNode {
 		t.Errorf("n2 syncs for n1: %v", err)
 	}
-	if _, err := n2.Join(t.Context(), &nodev1.JoinRequest{Spec: nodeSpec("n1"), Instance: instance("x")}); rpc.Reason(err) != rpc.ReasonNotYourNode {
+	if _, err := n2.Join(t.Context(), &nodev1.JoinRequest{Spec: nodeSpec("n1"), Instance: instance("x")}); errdetail.Reason(err) != rpc.ReasonNotYourNode {
 		t.Errorf("n2 joins as n1: %v", err)
 	}
-	if _, err := c.agentOf("n1").Jobs().SubmitJobs(t.Context(), &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID()}); rpc.Reason(err) != rpc.ReasonNotAllowed {
+	if _, err := c.agentOf("n1").Jobs().SubmitJobs(t.Context(), &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID()}); errdetail.Reason(err) != rpc.ReasonNotAllowed {
 		t.Errorf("a node submits: %v", err)
 	}
 	other, err := pki.NewCA("other")
 	if err != nil {
 		t.Fatal(err)
 	}
-	foreign, err := other.Issue("c1", pki.RoleController)
+	foreign, err := other.Issue("c1", rpc.RoleController)
 	if err != nil {
 		t.Fatal(err)
 	}
-	config := foreign.ClientTLS(pki.RoleController, "")
+	config := foreign.ClientTLS(rpc.RoleController, "")
 	config.VerifyConnection = nil // it does not mind whom it talks to
 	intruder := peerv1connect.NewPeerServiceClient(c.direct(config, "").Peer(leader.address))
 	if _, err := intruder.ReadIndex(t.Context(), &peerv1.ReadIndexRequest{}); err == nil {
@@ -214,7 +215,7 @@ func TestPanicInAHandlerEndsOnlyTheCall(t *testing.T) {
 	handler := guard.Interceptor()(func(context.Context, connect.Spec, connect.ServerStream) error { panic("a bug") })
 	guard.Refuse = func(string) error { panic("an early bug") }
 	err := handler(t.Context(), connect.Spec{Procedure: apiv1connect.JobServiceGetJobProcedure}, nil)
-	if connect.CodeOf(err) != connect.CodeInternal || rpc.Reason(err) != rpc.ReasonInternal || strings.Contains(rpc.Sentence(err), "bug\"") {
+	if connect.CodeOf(err) != connect.CodeInternal || errdetail.Reason(err) != rpc.ReasonInternal || strings.Contains(errdetail.Sentence(err), "bug\"") {
 		t.Errorf("got %v", err)
 	}
 	if !strings.Contains(log.String(), "an early bug") {
@@ -229,7 +230,7 @@ func TestUnknownFieldsNeverReachTheLog(t *testing.T) {
 	before := c.members[0].proposals.Load()
 	_, err := c.user(1000, "alice").Jobs().SubmitJobs(t.Context(), &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(),
 		Jobs: []*apiv1.JobSubmission{{Spec: spec, Script: []byte("#!/bin/sh\n")}}})
-	if rpc.Reason(err) != "UNKNOWN_FIELD" || c.members[0].proposals.Load() != before {
+	if errdetail.Reason(err) != "UNKNOWN_FIELD" || c.members[0].proposals.Load() != before {
 		t.Errorf("got %v", err)
 	}
 }
@@ -237,9 +238,9 @@ func TestUnknownFieldsNeverReachTheLog(t *testing.T) {
 func TestQuarantinedControllerAnswersOnlyItsPeersQuestions(t *testing.T) {
 	c := newCluster(t, 2)
 	sick := c.members[1]
-	controller := c.direct(c.issue("c1", pki.RoleController).ClientTLS(pki.RoleController, ""), "")
+	controller := c.direct(c.issue("c1", rpc.RoleController).ClientTLS(rpc.RoleController, ""), "")
 	peer := peerv1connect.NewPeerServiceClient(controller.Peer(sick.address))
-	if _, err := peer.Quarantine(t.Context(), &peerv1.QuarantineRequest{Index: 5, Digest: 42, Sentence: "differs"}); rpc.Reason(err) != "DIGEST_EQUAL" {
+	if _, err := peer.Quarantine(t.Context(), &peerv1.QuarantineRequest{Index: 5, Digest: 42, Sentence: "differs"}); errdetail.Reason(err) != "DIGEST_EQUAL" {
 		t.Errorf("a mistaken leader was obeyed: %v", err)
 	}
 	if _, err := peer.Quarantine(t.Context(), &peerv1.QuarantineRequest{Index: 5, Digest: 43, Sentence: "its digest differs"}); err != nil {
@@ -249,7 +250,7 @@ func TestQuarantinedControllerAnswersOnlyItsPeersQuestions(t *testing.T) {
 	if err != nil || status.Member.Quarantine != "its digest differs" {
 		t.Errorf("status %v, %v", status, err)
 	}
-	if _, err := peer.ReadIndex(t.Context(), &peerv1.ReadIndexRequest{}); rpc.Reason(err) != rpc.ReasonQuarantined {
+	if _, err := peer.ReadIndex(t.Context(), &peerv1.ReadIndexRequest{}); errdetail.Reason(err) != rpc.ReasonQuarantined {
 		t.Errorf("a read: %v", err)
 	}
 	// Users are served by the others without noticing.

@@ -13,6 +13,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // TestAnElectionIsNotTakenForALackOfQuorum: without a leader, but with everybody there, nobody says so.
@@ -41,7 +42,7 @@ func TestALeaderIsNotChosenWhoseDiskIsFull(t *testing.T) {
 		for _, at := range c.members { // followers pass it on
 			began := time.Now()
 			_, err := transfer(at, "id-c2")
-			if rpc.Reason(err) != rpc.ReasonMemberFull || !strings.Contains(rpc.Sentence(err), "its disk is full") {
+			if errdetail.Reason(err) != rpc.ReasonMemberFull || !strings.Contains(errdetail.Sentence(err), "its disk is full") {
 				t.Errorf("the transfer to a full member, asked of %s: %v", at.name, err)
 			}
 			if d := time.Since(began); d > 5*time.Second {
@@ -71,7 +72,7 @@ func TestWithoutALeaderAFullControllerSaysSoAtOnce(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		_, err := c.members[1].server.core.Propose(ctx, &logv1.Command{Op: &logv1.Command_Tick{Tick: &logv1.Tick{}}}, true)
-		if rpc.Reason(err) != rpc.ReasonDiskFull || ctx.Err() != nil {
+		if errdetail.Reason(err) != rpc.ReasonDiskFull || ctx.Err() != nil {
 			t.Errorf("got %v", err)
 		}
 	})

@@ -86,7 +86,7 @@ func (c *raftCluster) openMember(n *raftNode, identity *pki.Identity) (*replica.
 // start opens a controller and serves it; stop ends it without any farewell.
 func (c *raftCluster) start(n *raftNode, seeds ...string) {
 	c.t.Helper()
-	identity, err := c.ca.Issue(n.name, pki.RoleController)
+	identity, err := c.ca.Issue(n.name, rpc.RoleController)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func (c *raftCluster) start(n *raftNode, seeds ...string) {
 	}
 	listener, address := c.listen()
 	n.address = address
-	n.peers = c.open(client.Direct{Controllers: seeds, TLS: identity.ClientTLS(pki.RoleController, "")})
+	n.peers = c.open(client.Direct{Controllers: seeds, TLS: identity.ClientTLS(rpc.RoleController, "")})
 	n.server = New(Config{Replica: n.member, Control: idleControl{n.member}, Peers: NewPeers(n.peers, n.member, seeds),
 		Self:     &apiv1.Member{Name: n.name, RaftAddress: n.member.Address(), ApiAddress: n.address, SupportedLevel: fsm.MaxLevel, Version: "test"},
 		Verifier: rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, nil), Log: log})

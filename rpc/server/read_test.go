@@ -12,6 +12,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func TestReadThroughALaggingFollowerSeesWhatWasAcknowledged(t *testing.T) {
@@ -54,7 +55,7 @@ func TestReadAtARevisionWaitsForIt(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		_, err = follower.server.core.View(ctx, &apiv1.ReadOptions{AtLeast: &apiv1.Revision{Incarnation: 1, Index: 1 << 40}})
-		if rpc.Reason(err) != rpc.ReasonBehind {
+		if errdetail.Reason(err) != rpc.ReasonBehind {
 			t.Errorf("a revision that is not there: %v", err)
 		}
 	})
@@ -165,7 +166,7 @@ func TestListPagesFiltersAndAbridges(t *testing.T) {
 	if fmt.Sprint(paged) != fmt.Sprint(ids) {
 		t.Errorf("paged: %v", paged)
 	}
-	if _, err := alice.Jobs().ListJobs(t.Context(), &apiv1.ListJobsRequest{Page: &apiv1.Page{Token: "?"}}); rpc.Reason(err) != rpc.ReasonMalformed {
+	if _, err := alice.Jobs().ListJobs(t.Context(), &apiv1.ListJobsRequest{Page: &apiv1.Page{Token: "?"}}); errdetail.Reason(err) != rpc.ReasonMalformed {
 		t.Errorf("a bad token: %v", err)
 	}
 }
@@ -194,7 +195,7 @@ func TestStepIsAwaited(t *testing.T) {
 		alice := c.user(1000, "alice", c.members[1])
 		id := submitOne(t, alice, "a")
 		batchStep := uint32(4294967291)
-		if _, err := alice.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{JobId: id, StepId: batchStep, WaitBeginMs: 20}); rpc.Reason(err) != "STEP_UNKNOWN" {
+		if _, err := alice.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{JobId: id, StepId: batchStep, WaitBeginMs: 20}); errdetail.Reason(err) != "STEP_UNKNOWN" {
 			t.Errorf("a step that does not begin in time: %v", err)
 		}
 		begun := make(chan error, 1)
@@ -225,7 +226,7 @@ func TestStepIsAwaited(t *testing.T) {
 		if took := time.Since(began); took > 5*time.Second {
 			t.Errorf("took %s", took)
 		}
-		if _, err := alice.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{JobId: id, StepId: 7}); rpc.Reason(err) != "STEP_UNKNOWN" {
+		if _, err := alice.Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{JobId: id, StepId: 7}); errdetail.Reason(err) != "STEP_UNKNOWN" {
 			t.Errorf("a step that is not there: %v", err)
 		}
 	})

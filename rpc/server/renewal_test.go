@@ -13,6 +13,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/server/internal/identity"
 )
 
@@ -26,13 +27,13 @@ func newIssuer(t *testing.T, featureLevel uint32) issuer {
 	c := newClusterAt(t, 1, featureLevel)
 	c.join("n1")
 	dir := t.TempDir()
-	if err := c.issue("c1", pki.RoleController).Save(dir); err != nil {
+	if err := c.issue("c1", rpc.RoleController).Save(dir); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.ca.Save(dir); err != nil {
 		t.Fatal(err)
 	}
-	live, err := pki.Open(dir, "c1", pki.RoleController)
+	live, err := pki.Open(dir, "c1", rpc.RoleController)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +52,7 @@ func (i issuer) certify(ca *pki.CA, name string, lifetime time.Duration) (cert *
 	if csr, err = key.CSR(); err != nil {
 		i.t.Fatal(err)
 	}
-	certPEM, err := ca.Sign(csr, pki.Subject{Name: name, Role: pki.RoleNode, Lifetime: lifetime})
+	certPEM, err := ca.Sign(csr, pki.Subject{Name: name, Role: rpc.RoleNode, Lifetime: lifetime})
 	if err != nil {
 		i.t.Fatal(err)
 	}
@@ -102,17 +103,17 @@ func TestOnlyADueCertificateIsRenewedAtEveryLevel(t *testing.T) {
 func TestHostRenewsOnlyItsOwnCertificateAndNotAfterItsRemoval(t *testing.T) {
 	i := newIssuer(t, level.Certificates)
 	cert, csr := i.certify(i.ca, "login", -time.Second)
-	if _, err := i.syncAs("n1", cert); rpc.Reason(err) != rpc.ReasonNotAllowed {
+	if _, err := i.syncAs("n1", cert); errdetail.Reason(err) != rpc.ReasonNotAllowed {
 		t.Errorf("another host's certificate: %v", err)
 	}
 	if _, err := i.syncAs("login", cert); err != nil {
 		t.Fatal(err)
 	}
 	i.removeHost("login")
-	if _, err := i.syncAs("login", cert); rpc.Reason(err) != "HOST_REMOVED" {
+	if _, err := i.syncAs("login", cert); errdetail.Reason(err) != "HOST_REMOVED" {
 		t.Errorf("after the removal: %v", err)
 	}
-	if _, err := i.service.RenewExpired(t.Context(), &apiv1.RenewExpiredRequest{Certificate: cert.Raw, Csr: csr}); rpc.Reason(err) != "HOST_REMOVED" {
+	if _, err := i.service.RenewExpired(t.Context(), &apiv1.RenewExpiredRequest{Certificate: cert.Raw, Csr: csr}); errdetail.Reason(err) != "HOST_REMOVED" {
 		t.Errorf("expired, after the removal: %v", err)
 	}
 }
@@ -139,7 +140,7 @@ func TestExpiredCertificateIsRenewedOnlyForAKnownHostThatHasItsKey(t *testing.T)
 		"more than a year ago": request(i.certify(i.ca, "n1", -365*24*time.Hour-time.Hour)),
 		"is valid until":       request(i.certify(i.ca, "n1", time.Hour)),
 	} {
-		if _, err := i.service.RenewExpired(t.Context(), bad); err == nil || !strings.Contains(rpc.Sentence(err), want) {
+		if _, err := i.service.RenewExpired(t.Context(), bad); err == nil || !strings.Contains(errdetail.Sentence(err), want) {
 			t.Errorf("want a refusal with %q, got %v", want, err)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Whichever controller is asked chooses the nodes, a repeated request makes one reservation, and what can't be honoured is refused with numbers.
@@ -34,17 +34,17 @@ func TestReservationsAreMadeOnce(t *testing.T) {
 			t.Fatalf("%v, %v", answer, err)
 		}
 	}
-	if _, err := root.ChangeReservation(t.Context(), create("big", 2)); rpc.Reason(err) != "RESERVATION_IMPOSSIBLE" ||
-		!strings.Contains(rpc.Sentence(err), "1 of 4 can be had") || !strings.Contains(rpc.Sentence(err), fmt.Sprintf("by job %d", job)) {
+	if _, err := root.ChangeReservation(t.Context(), create("big", 2)); errdetail.Reason(err) != "RESERVATION_IMPOSSIBLE" ||
+		!strings.Contains(errdetail.Sentence(err), "1 of 4 can be had") || !strings.Contains(errdetail.Sentence(err), fmt.Sprintf("by job %d", job)) {
 		t.Errorf("the refusal: %v", err)
 	}
 	for _, validateOnly := range []bool{false, true} {
 		tooLarge, again := create("mine", 2), create("course", 1)
 		tooLarge.ValidateOnly, again.ValidateOnly = validateOnly, validateOnly
-		if _, err := c.user(1001, "bob").Reservations().ChangeReservation(t.Context(), tooLarge); rpc.Reason(err) != "PERMISSION_DENIED" {
+		if _, err := c.user(1001, "bob").Reservations().ChangeReservation(t.Context(), tooLarge); errdetail.Reason(err) != "PERMISSION_DENIED" {
 			t.Errorf("a user learns what keeps nodes from a reservation: %v", err)
 		}
-		if _, err := root.ChangeReservation(t.Context(), again); rpc.Reason(err) != "RESERVATION_EXISTS" {
+		if _, err := root.ChangeReservation(t.Context(), again); errdetail.Reason(err) != "RESERVATION_EXISTS" {
 			t.Errorf("a name that is taken: %v", err)
 		}
 	}

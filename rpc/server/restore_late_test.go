@@ -9,11 +9,11 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm/level"
-	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/ops/pki/enroll"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 // settleRestoreOfPresentState restores the state as it is, with job ids up to 10, and settles the restore.
@@ -50,7 +50,7 @@ func TestAPoolMachineThatEnrolledAfterTheRestoredStateIsAccepted(t *testing.T) {
 	wantReason(t, "the join", err, "")
 	requests := s.changePowerOfP1(&logv1.ChangePower{Step: &logv1.ChangePower_Release{Release: &logv1.ReleasePower{Cause: apiv1.PowerCause_POWER_CAUSE_IDLE}}})
 	s.changePowerOfP1(&logv1.ChangePower{Step: &logv1.ChangePower_Finish{Finish: &logv1.FinishPower{Requests: requests}}})
-	second := s.issue("p1", pki.RoleNode)
+	second := s.issue("p1", rpc.RoleNode)
 	s.settleRestoreOfPresentState()
 	wantReason(t, "the machine of the lost request", s.listNodes(s.asHost(second)), "")
 	wantReason(t, "the released machine", s.listNodes(s.asHost(s.load(first.agentDir()))), "HOST_REMOVED")

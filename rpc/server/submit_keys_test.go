@@ -6,8 +6,8 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func keyedRequest(requestID string) *apiv1.SubmitJobsRequest {
@@ -47,7 +47,7 @@ func TestKeysAreRefusedBelowTheirLevel(t *testing.T) {
 	c.join("n1")
 	jobs := c.user(1000, "alice").Jobs()
 	_, err := jobs.SubmitJobs(t.Context(), keyedRequest(""))
-	if rpc.Reason(err) != "LEVEL_TOO_LOW" || !strings.Contains(rpc.Sentence(err), "raise the level") {
+	if errdetail.Reason(err) != "LEVEL_TOO_LOW" || !strings.Contains(errdetail.Sentence(err), "raise the level") {
 		t.Errorf("with a key: %v", err)
 	}
 	// The other conveniences leave no trace in the log.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/internal/callstream"
 )
 
@@ -37,7 +38,7 @@ func (s *Server) submitStreams(services *connect.Server) http.HandlerFunc {
 		}
 		principal, err := s.guard.AuthenticateRequest(request)
 		if err != nil {
-			http.Error(w, rpc.Sentence(err), http.StatusUnauthorized)
+			http.Error(w, errdetail.Sentence(err), http.StatusUnauthorized)
 			return
 		}
 		waiting, cancel := context.WithTimeout(rpc.WithPrincipal(request.Context(), principal), callStreamSlotWait)

@@ -12,11 +12,11 @@ import (
 	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/internal/callstream"
 )
 
@@ -73,7 +73,7 @@ func TestACallOnAStreamHasTheRightsOfItsOwnToken(t *testing.T) {
 	for range rpc.MaxJobsPerSubmit {
 		tooMany.Jobs = append(tooMany.Jobs, &apiv1.JobSubmission{})
 	}
-	if _, err := submit(bob, tooMany); rpc.Reason(err) != rpc.ReasonTooMany {
+	if _, err := submit(bob, tooMany); errdetail.Reason(err) != rpc.ReasonTooMany {
 		t.Errorf("too many jobs: %v", err)
 	}
 }
@@ -88,7 +88,7 @@ func TestOnlyUsersOpenCallStreams(t *testing.T) {
 	}{
 		{c.userTLS(), token, http.StatusOK},
 		{c.userTLS(), "", http.StatusUnauthorized},
-		{c.issue("n1", pki.RoleNode).ClientTLS(pki.RoleController, ""), token, http.StatusForbidden},
+		{c.issue("n1", rpc.RoleNode).ClientTLS(rpc.RoleController, ""), token, http.StatusForbidden},
 	} {
 		transport := &http.Transport{TLSClientConfig: caller.config, ForceAttemptHTTP2: true}
 		defer transport.CloseIdleConnections()

@@ -30,8 +30,8 @@ func TestASurvivorSaysThatThereIsNoQuorumAndWhoIsSilent(t *testing.T) {
 			t.Errorf("the read took %v", d)
 		}
 		want := "1 of 3 controllers answers (c2, c3 are silent); scheduling is paused until 2 do; running jobs are not affected"
-		if rpc.Reason(err) != rpc.ReasonNoQuorum || rpc.Sentence(err) != want {
-			t.Errorf("the read: %q: %v", rpc.Reason(err), err)
+		if errdetail.Reason(err) != rpc.ReasonNoQuorum || errdetail.Sentence(err) != want {
+			t.Errorf("the read: %q: %v", errdetail.Reason(err), err)
 		}
 		answer, err := user.Cluster().GetCluster(t.Context(), &apiv1.GetClusterRequest{
 			Read: &apiv1.ReadOptions{Consistency: apiv1.ReadConsistency_READ_CONSISTENCY_STALE}})
@@ -55,11 +55,11 @@ func TestASurvivorSaysThatThereIsNoQuorumAndWhoIsSilent(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 			_, err = user.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{batch("x")}})
 			cancel()
-			if !strings.HasSuffix(rpc.Sentence(err), errdetail.UnknownEffectSuffix) {
+			if !strings.HasSuffix(errdetail.Sentence(err), errdetail.UnknownEffectSuffix) {
 				break
 			}
 		}
-		if said := rpc.Sentence(err); !strings.HasPrefix(said, want) || !strings.HasSuffix(said, "the request had no effect") {
+		if said := errdetail.Sentence(err); !strings.HasPrefix(said, want) || !strings.HasSuffix(said, "the request had no effect") {
 			t.Errorf("the write: %v", err)
 		}
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // syncer is an agent that syncs by hand.
@@ -150,7 +151,7 @@ func TestControllerBelowWhatTheAgentHasSeenRefuses(t *testing.T) {
 	submitOne(t, c.user(1000, "alice", c.members[0]), "a")
 	a.seen = c.members[0].View().Revision()
 	_, err := a.service.Sync(t.Context(), a.request(100))
-	if connect.CodeOf(err) != connect.CodeUnavailable || rpc.Reason(err) != rpc.ReasonBehind {
+	if connect.CodeOf(err) != connect.CodeUnavailable || errdetail.Reason(err) != rpc.ReasonBehind {
 		t.Errorf("got %v", err)
 	}
 }
@@ -313,7 +314,7 @@ func TestDrainingEndsHolds(t *testing.T) {
 		time.AfterFunc(50*time.Millisecond, c.members[0].server.Drain)
 		began := time.Now()
 		_, err := a.service.Sync(t.Context(), a.request(longHoldMs))
-		if rpc.Reason(err) != rpc.ReasonShuttingDown || wasHeldOut(began) {
+		if errdetail.Reason(err) != rpc.ReasonShuttingDown || wasHeldOut(began) {
 			t.Errorf("%v after %s", err, time.Since(began))
 		}
 	})

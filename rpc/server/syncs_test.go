@@ -10,6 +10,7 @@ import (
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func TestSyncsOnAStreamMeanWhatCallsDo(t *testing.T) {
@@ -39,14 +40,14 @@ func TestSyncsOnAStreamMeanWhatCallsDo(t *testing.T) {
 		if err := sync(a.request(1), time.Minute); err != nil {
 			t.Fatalf("after that: %v", err)
 		}
-		if err := sync(c.syncer("n2", at).request(1), time.Minute); rpc.Detail(err).GetReason() != rpc.ReasonNotYourNode {
+		if err := sync(c.syncer("n2", at).request(1), time.Minute); errdetail.Of(err).GetReason() != rpc.ReasonNotYourNode {
 			t.Errorf("for another node: %v", err)
 		}
 		if err := sync(a.request(1), time.Minute); err != nil {
 			t.Fatalf("after that: %v", err)
 		}
 		at.Quarantine("its state differs")
-		if err := sync(a.request(1), time.Minute); rpc.Detail(err).GetReason() != rpc.ReasonQuarantined {
+		if err := sync(a.request(1), time.Minute); errdetail.Of(err).GetReason() != rpc.ReasonQuarantined {
 			t.Errorf("quarantined while the stream is open: %v", err)
 		}
 	})
@@ -67,7 +68,7 @@ func TestAnIdleStreamDoesNotKeepAControllerThatLeaves(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.members[0].server.Drain()
-	if _, err := stream.Receive(); connect.CodeOf(err) != connect.CodeUnavailable || rpc.Detail(err) == nil {
+	if _, err := stream.Receive(); connect.CodeOf(err) != connect.CodeUnavailable || errdetail.Of(err) == nil {
 		t.Errorf("%v", err)
 	}
 }

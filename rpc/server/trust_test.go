@@ -11,6 +11,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func (s site) requireTrust(required bool) {
@@ -49,7 +50,7 @@ func TestRootOnAnUntrustedHostReadsOnlyTheJobsThatRunThere(t *testing.T) {
 
 	_, err := nodeRoot.Hosts().ListJoinTokens(t.Context(), &apiv1.ListJoinTokensRequest{})
 	wantReason(t, "a read for admins", err, rpc.ReasonHostNotTrusted)
-	if !strings.Contains(rpc.Detail(err).GetSentence(), "muster hosts trust n1") {
+	if !strings.Contains(errdetail.Of(err).GetSentence(), "muster hosts trust n1") {
 		t.Errorf("no remedy in %v", err)
 	}
 	_, err = nodeRoot.Jobs().SubmitJobs(t.Context(), &apiv1.SubmitJobsRequest{

@@ -9,8 +9,8 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func TestUsersListAndTestOnlyTheirOwnWebhooks(t *testing.T) {
@@ -45,7 +45,7 @@ func TestUsersListAndTestOnlyTheirOwnWebhooks(t *testing.T) {
 		}
 	}
 	allow()
-	if _, err := g.ann.Webhooks().TestWebhook(t.Context(), &apiv1.TestWebhookRequest{Name: "anns"}); rpc.Reason(err) != "PERMISSION_DENIED" {
+	if _, err := g.ann.Webhooks().TestWebhook(t.Context(), &apiv1.TestWebhookRequest{Name: "anns"}); errdetail.Reason(err) != "PERMISSION_DENIED" {
 		t.Errorf("a test after the origin was removed: %v", err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // watcher receives one stream into a picture of the state.
@@ -160,7 +161,7 @@ func TestWatchEndsWithItsController(t *testing.T) {
 	for reason, w := range map[string]*watcher{rpc.ReasonQuarantined: quarantined, rpc.ReasonShuttingDown: draining} {
 		for {
 			if _, err := w.stream.Receive(); err != nil {
-				if rpc.Reason(err) != reason {
+				if errdetail.Reason(err) != reason {
 					t.Errorf("ended with %v, should be %s", err, reason)
 				}
 				break

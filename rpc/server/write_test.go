@@ -16,11 +16,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func jobNames(c *cluster) map[string]int {
@@ -62,7 +62,7 @@ func TestWriteWithoutRequestIDIsNotRepeated(t *testing.T) {
 	before := c.members[0].proposals.Load()
 	_, err := c.members[0].server.core.Propose(t.Context(), &logv1.Command{Principal: memberPrincipal,
 		Op: &logv1.Command_CancelJobs{CancelJobs: &logv1.CancelJobs{JobIds: []uint32{1}}}}, false)
-	if rpc.Reason(err) != rpc.ReasonOutcomeUnknown || c.members[0].proposals.Load() != before+1 {
+	if errdetail.Reason(err) != rpc.ReasonOutcomeUnknown || c.members[0].proposals.Load() != before+1 {
 		t.Errorf("%v after %d proposals", err, c.members[0].proposals.Load()-before)
 	}
 }
@@ -120,7 +120,7 @@ func TestWithoutALeaderTheDeadlineIsExplained(t *testing.T) {
 		defer cancel()
 		_, err := c.members[1].server.core.Propose(ctx, &logv1.Command{RequestId: client.NewRequestID(), Principal: memberPrincipal,
 			Op: &logv1.Command_CancelJobs{}}, false)
-		if rpc.Reason(err) != rpc.ReasonNoLeader || !strings.Contains(rpc.Sentence(err), "quorum") {
+		if errdetail.Reason(err) != rpc.ReasonNoLeader || !strings.Contains(errdetail.Sentence(err), "quorum") {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -210,7 +210,7 @@ func TestThousandJobsInOneCallExistOnceEachAlsoWhenRepeated(t *testing.T) {
 				t.Fatalf("job %d: id %d, then %d", i, first.Results[i].JobId, second.Results[i].JobId)
 			}
 		}
-	} else if rpc.Reason(err) != "ANSWERED_BEFORE" {
+	} else if errdetail.Reason(err) != "ANSWERED_BEFORE" {
 		t.Fatal(err)
 	}
 	names := jobNames(c)
@@ -263,7 +263,7 @@ func TestCancelByFilterTouchesOnlyOwnJobs(t *testing.T) {
 	cancel := func(who *client.Client, filter *apiv1.JobFilter) (*apiv1.CancelJobsResponse, error) {
 		return who.Jobs().CancelJobs(t.Context(), &apiv1.CancelJobsRequest{RequestId: client.NewRequestID(), Filter: filter})
 	}
-	if _, err := cancel(alice, &apiv1.JobFilter{}); rpc.Reason(err) != "EMPTY_FILTER" {
+	if _, err := cancel(alice, &apiv1.JobFilter{}); errdetail.Reason(err) != "EMPTY_FILTER" {
 		t.Errorf("an empty filter: %v", err)
 	}
 	answer, err := cancel(alice, &apiv1.JobFilter{JobIds: []uint32{b}})
@@ -347,7 +347,7 @@ func TestRefusalOnRepetitionDoesNotDenyAJobThatExists(t *testing.T) {
 	}
 	c.hook("exit 1") // the site refuses everything from now on
 	_, err := alice.Jobs().SubmitJobs(t.Context(), request)
-	if rpc.Reason(err) != "ANSWERED_BEFORE" {
+	if errdetail.Reason(err) != "ANSWERED_BEFORE" {
 		t.Errorf("got %v", err)
 	}
 }
@@ -355,20 +355,20 @@ func TestRefusalOnRepetitionDoesNotDenyAJobThatExists(t *testing.T) {
 func TestMembersMayBeChangedByOperatorsAndMembersOnly(t *testing.T) {
 	c := newCluster(t, 2)
 	request := &apiv1.ChangeMemberRequest{Change: &apiv1.ChangeMemberRequest_Transfer{Transfer: "-"}}
-	if _, err := c.user(1000, "alice").Cluster().ChangeMember(t.Context(), request); rpc.Reason(err) != rpc.ReasonNotAllowed {
+	if _, err := c.user(1000, "alice").Cluster().ChangeMember(t.Context(), request); errdetail.Reason(err) != rpc.ReasonNotAllowed {
 		t.Errorf("alice: %v", err)
 	}
 	answer, err := c.user(0, "root", c.members[1]).Cluster().ChangeMember(t.Context(), request)
 	if err != nil || len(answer.Members) != 2 || !c.members[1].Leader().IsSelf {
 		t.Errorf("root, through a follower: %v, %v", answer, err)
 	}
-	member := c.direct(c.issue("c3", pki.RoleController).ClientTLS(pki.RoleController, ""), "")
+	member := c.direct(c.issue("c3", rpc.RoleController).ClientTLS(rpc.RoleController, ""), "")
 	if _, err := member.Cluster().ChangeMember(t.Context(), &apiv1.ChangeMemberRequest{Change: &apiv1.ChangeMemberRequest_AddLearner{
 		AddLearner: &apiv1.Member{Id: "x", Name: "c3", RaftAddress: "r"}}}); err != nil {
 		t.Errorf("a new controller: %v", err)
 	}
 	if _, err := member.Cluster().ChangeMember(t.Context(), &apiv1.ChangeMemberRequest{Change: &apiv1.ChangeMemberRequest_AddLearner{
-		AddLearner: &apiv1.Member{Id: "x", Name: "c1", RaftAddress: "r"}}}); rpc.Reason(err) != rpc.ReasonNotAllowed {
+		AddLearner: &apiv1.Member{Id: "x", Name: "c1", RaftAddress: "r"}}}); errdetail.Reason(err) != rpc.ReasonNotAllowed {
 		t.Errorf("a controller adds another: %v", err)
 	}
 }
@@ -380,7 +380,7 @@ func TestNothingIsProposedWhileStatesDiffer(t *testing.T) {
 	for _, at := range c.members {
 		_, err := c.user(1000, "alice", at).Jobs().SubmitJobs(t.Context(), &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(),
 			Jobs: []*apiv1.JobSubmission{batch("x")}})
-		if rpc.Reason(err) != "STATES_DIFFER" || !strings.Contains(rpc.Sentence(err), "c1 and c2 differ") {
+		if errdetail.Reason(err) != "STATES_DIFFER" || !strings.Contains(errdetail.Sentence(err), "c1 and c2 differ") {
 			t.Errorf("got %v", err)
 		}
 	}

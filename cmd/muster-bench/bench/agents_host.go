@@ -24,6 +24,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/sysmon"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -219,10 +220,10 @@ func (h *agentHost) startAgent(ctx context.Context, number int) error {
 		context.AfterFunc(ctx, func() { port.Close() })
 	}
 	spec := h.nodeSpec(number, port.Addr().String())
-	calls := client.OpenForSyncs(client.Direct{Controllers: h.Controllers, TLS: identity.ClientTLS(pki.RoleController, ""), NodeName: name})
+	calls := client.OpenForSyncs(client.Direct{Controllers: h.Controllers, TLS: identity.ClientTLS(rpc.RoleController, ""), NodeName: name})
 	config := simulated.Config{Dir: identity.Dir(), Client: calls, Spec: spec, KeepsAddresses: h.IsLight}
 	if !h.IsLight {
-		toNodes := identity.ClientTLS(pki.RoleNode, "")
+		toNodes := identity.ClientTLS(rpc.RoleNode, "")
 		config.Witnesses, config.Peers = client.OpenWitnesses(toNodes), client.OpenPeers(toNodes)
 	}
 	agent, err := simulated.New(config)
@@ -286,7 +287,7 @@ func (h *agentHost) nodeSpec(number int, address string) *apiv1.NodeSpec {
 
 // issueIdentity makes a tls directory. Identity.Save would spend six fsyncs on it.
 func (h *agentHost) issueIdentity(name string) (*pki.Live, error) {
-	identity, err := h.ca.Issue(name, pki.RoleNode)
+	identity, err := h.ca.Issue(name, rpc.RoleNode)
 	if err != nil {
 		return nil, err
 	}
@@ -299,7 +300,7 @@ func (h *agentHost) issueIdentity(name string) (*pki.Live, error) {
 			return nil, err
 		}
 	}
-	return pki.Open(dir, name, pki.RoleNode)
+	return pki.Open(dir, name, rpc.RoleNode)
 }
 
 func (h *agentHost) takeCensus(request censusRequest) census {

@@ -19,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/subprocess"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -205,7 +206,7 @@ func (b *backupRun) restoreAndStart(ctx context.Context, dir string) (time.Durat
 	}
 	defer stop()
 	api := client.OpenDirect(client.Direct{
-		Controllers: []string{apiAddress}, TLS: identity.ClientTLS(pki.RoleController, ""), Timeout: restoreTimeout, Patient: true,
+		Controllers: []string{apiAddress}, TLS: identity.ClientTLS(rpc.RoleController, ""), Timeout: restoreTimeout, Patient: true,
 	})
 	defer api.Close()
 	cluster, err := api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
@@ -223,7 +224,7 @@ func issueIdentity(name, dir string) (*pki.Identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	identity, err := ca.Issue(name, pki.RoleController)
+	identity, err := ca.Issue(name, rpc.RoleController)
 	if err != nil {
 		return nil, err
 	}

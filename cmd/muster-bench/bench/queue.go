@@ -146,11 +146,11 @@ func (r *run) connectUsers(nodeName string, count int) (users []*client.Client, 
 	if err != nil {
 		return nil, err
 	}
-	node, err := ca.Issue(nodeName, pki.RoleNode)
+	node, err := ca.Issue(nodeName, rpc.RoleNode)
 	if err != nil {
 		return nil, err
 	}
-	asUser := node.ClientTLS(pki.RoleController, "")
+	asUser := node.ClientTLS(rpc.RoleController, "")
 	asUser.Certificates = nil
 	for user := range count {
 		uid := uint32(firstWorkloadUID + user)

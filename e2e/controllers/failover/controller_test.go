@@ -9,7 +9,7 @@ import (
 	"github.com/muster-hpc/muster/e2e/harness/cluster"
 	"github.com/muster-hpc/muster/ops/host/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // settle waits until all controllers vote, answer and have the same state to within a little.
@@ -151,7 +151,7 @@ func (l *load) readsAreFresh(t *testing.T, c *cluster.Cluster, leader string) {
 		cancel()
 		if err != nil {
 			// Not answering is allowed; denying what was acknowledged is not.
-			if d := rpc.Detail(err); d != nil && d.Reason == "JOB_UNKNOWN" {
+			if d := errdetail.Of(err); d != nil && d.Reason == "JOB_UNKNOWN" {
 				t.Errorf("the resumed leader denies job %d, which its successor acknowledged: %v", newest, err)
 			}
 			continue

@@ -13,7 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/e2e/deployment/hosts"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func TestLeaderIsKilledWhileItArchivesAndNoRecordIsLostOrDuplicated(t *testing.T) {
@@ -124,10 +124,10 @@ func TestStoresAreRepairedFromEachOther(t *testing.T) {
 			ctx, cancel := context.WithTimeout(s.t.Context(), 10*time.Second)
 			defer cancel()
 			_, err := s.api.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: ids[0]})
-			if err == nil || rpc.Reason(err) == "JOB_UNKNOWN" {
+			if err == nil || errdetail.Reason(err) == "JOB_UNKNOWN" {
 				s.t.Fatalf("an incomplete store answers: %v", err)
 			}
-			remedy = regexp.MustCompile(`history_lost_until to (\d+)`).FindStringSubmatch(rpc.Sentence(err))
+			remedy = regexp.MustCompile(`history_lost_until to (\d+)`).FindStringSubmatch(errdetail.Sentence(err))
 			return remedy != nil
 		})
 		pending := s.sbatch("--hold", "--wrap", "true")

@@ -10,8 +10,8 @@ import (
 
 	"github.com/muster-hpc/muster/e2e/harness/cluster"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func TestArchivedJobsBehaveLikeFinishedOnes(t *testing.T) {
@@ -189,7 +189,7 @@ func expiredJobsAreUnknown(s *site) {
 		api := s.Direct(s.Process(controller).Address)
 		s.Eventually(patience, "the job has expired on "+controller, func() bool {
 			_, err := api.Jobs().GetJob(s.t.Context(), &apiv1.GetJobRequest{JobId: s.number(id)})
-			return rpc.Reason(err) == "JOB_UNKNOWN"
+			return errdetail.Reason(err) == "JOB_UNKNOWN"
 		})
 	}
 	s.configure(&apiv1.Settings{HistoryRetentionS: 3600})

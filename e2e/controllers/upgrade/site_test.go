@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/host/subprocess"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 // stopScript and restartScript stand for a site's service manager. Each daemon has a directory with its flags and pid.
@@ -73,16 +74,16 @@ func (s *site) start(version string) {
 		if len(addresses) == 1 {
 			enter = []string{"--bootstrap", filepath.Join(s.dir, "cluster.json")}
 		}
-		s.declare(name, pki.RoleController, append(enter, "--listen", addresses[len(addresses)-1], "--raft", subprocess.MustFreeAddress(s.t).String())...)
+		s.declare(name, rpc.RoleController, append(enter, "--listen", addresses[len(addresses)-1], "--raft", subprocess.MustFreeAddress(s.t).String())...)
 		s.restart("controller", name, version)
 	}
 	for _, name := range s.nodes {
-		s.declare(name, pki.RoleNode, "--listen", subprocess.MustFreeAddress(s.t).String(), "--controllers", strings.Join(addresses, ","), "--cpus", "4", "--memory", "8G")
+		s.declare(name, rpc.RoleNode, "--listen", subprocess.MustFreeAddress(s.t).String(), "--controllers", strings.Join(addresses, ","), "--cpus", "4", "--memory", "8G")
 		s.restart("agent", name, version)
 	}
 }
 
-func (s *site) declare(name string, role pki.Role, flags ...string) {
+func (s *site) declare(name string, role rpc.Role, flags ...string) {
 	identity, err := s.ca.Issue(name, role, "127.0.0.1") // The Python client checks the address.
 	must(s.t, err)
 	dir := filepath.Join(s.dir, name)

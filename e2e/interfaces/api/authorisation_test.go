@@ -15,7 +15,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/muster-hpc/muster/e2e/harness/cluster"
-	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -24,6 +23,7 @@ import (
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const alice, bob = 424_241, 424_242 // users who are no operators
@@ -42,9 +42,9 @@ type caller struct {
 }
 
 // callers are everybody who may try one listener.
-func (s site) callers(listener pki.Role) []caller {
+func (s site) callers(listener rpc.Role) []caller {
 	mine, other := nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, nodev1.TokenAudience_TOKEN_AUDIENCE_AGENTS
-	if listener == pki.RoleNode {
+	if listener == rpc.RoleNode {
 		mine, other = other, mine
 	}
 	plain := s.userTLS(listener)
@@ -62,7 +62,7 @@ func (s site) callers(listener pki.Role) []caller {
 }
 
 // procedures are those that a listener serves, with the one that stops a controller last.
-func procedures(listener pki.Role) (all []protoreflect.MethodDescriptor) {
+func procedures(listener rpc.Role) (all []protoreflect.MethodDescriptor) {
 	add := func(file protoreflect.FileDescriptor, names ...protoreflect.Name) {
 		for _, name := range names {
 			methods := file.Services().ByName(name).Methods()
@@ -71,7 +71,7 @@ func procedures(listener pki.Role) (all []protoreflect.MethodDescriptor) {
 			}
 		}
 	}
-	if listener == pki.RoleNode {
+	if listener == rpc.RoleNode {
 		add(nodev1.File_muster_node_v1_node_proto, "NodeService")
 		return all
 	}
@@ -133,9 +133,9 @@ func attempt(t *testing.T, c *connect.Client, m protoreflect.MethodDescriptor) e
 
 // byTheTable tells whether an error is the table's refusal and not one of the handler, which knows the job or the blob.
 func byTheTable(err error) bool {
-	said := rpc.Sentence(err)
-	return rpc.Reason(err) == rpc.ReasonUnauthenticated ||
-		rpc.Reason(err) == rpc.ReasonNotAllowed && (strings.Contains(said, " may not call /") || strings.HasPrefix(said, "only an operator may do this"))
+	said := errdetail.Sentence(err)
+	return errdetail.Reason(err) == rpc.ReasonUnauthenticated ||
+		errdetail.Reason(err) == rpc.ReasonNotAllowed && (strings.Contains(said, " may not call /") || strings.HasPrefix(said, "only an operator may do this"))
 }
 
 func TestEveryCallIsAnsweredToThoseInTheTableOnly(t *testing.T) {
@@ -148,7 +148,7 @@ func TestEveryCallIsAnsweredToThoseInTheTableOnly(t *testing.T) {
 		}
 	}
 	calls := 0
-	for listener, address := range map[pki.Role]string{pki.RoleController: s.Process(victim).Address, pki.RoleNode: s.Process("n1").Address} {
+	for listener, address := range map[rpc.Role]string{rpc.RoleController: s.Process(victim).Address, rpc.RoleNode: s.Process("n1").Address} {
 		callers := s.callers(listener)
 		for _, m := range procedures(listener) {
 			procedure := procedureOf(m)
@@ -169,7 +169,7 @@ func TestEveryCallIsAnsweredToThoseInTheTableOnly(t *testing.T) {
 				switch {
 				case want == nil && err != nil && byTheTable(err):
 					t.Errorf("%s; the table allows it", what)
-				case want != nil && (connect.CodeOf(err) != connect.CodeOf(want) || rpc.Sentence(err) != rpc.Sentence(want)):
+				case want != nil && (connect.CodeOf(err) != connect.CodeOf(want) || errdetail.Sentence(err) != errdetail.Sentence(want)):
 					t.Errorf("%s; the table says %v", what, want)
 				}
 			}
@@ -185,7 +185,7 @@ func TestWhatIsAnothersStaysAnothers(t *testing.T) {
 	s := site{cluster.Up(t, "--controllers", "1", "--nodes", "2"), t}
 	address := s.Process("c1").Address
 	user := func(uid uint32, name string) *connect.Client {
-		return s.dial(address, s.transport(s.userTLS(pki.RoleController)), s.token(nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, uid, name))
+		return s.dial(address, s.transport(s.userTLS(rpc.RoleController)), s.token(nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, uid, name))
 	}
 	jobs := apiv1connect.NewJobServiceClient
 	request := held("of alice")
@@ -214,7 +214,7 @@ func TestWhatIsAnothersStaysAnothers(t *testing.T) {
 	if blob, err := clusters(user(alice, "alice")).GetBlob(within(t), &apiv1.GetBlobRequest{Sha256: environment, JobId: id}); err != nil || string(blob.Data) != "SECRET=1\x00" {
 		t.Errorf("alice reads her own environment: %v, %v", blob, err)
 	}
-	agent := s.dial(address, s.transport(s.identity("n1").ClientTLS(pki.RoleController, "")), "")
+	agent := s.dial(address, s.transport(s.identity("n1").ClientTLS(rpc.RoleController, "")), "")
 	if blob, err := clusters(agent).GetBlob(within(t), &apiv1.GetBlobRequest{Sha256: environment, JobId: id}); connect.CodeOf(err) != connect.CodePermissionDenied {
 		t.Errorf("an agent reads the environment of a job that it does not run: %v, %v", blob, err)
 	}

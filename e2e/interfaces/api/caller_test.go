@@ -19,6 +19,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // site is a running cluster and the keys of its parts.
@@ -50,7 +51,7 @@ func (s site) token(audience nodev1.TokenAudience, uid uint32, name string) stri
 }
 
 // userTLS checks controllers or agents as a user's client does.
-func (s site) userTLS(role pki.Role) *tls.Config {
+func (s site) userTLS(role rpc.Role) *tls.Config {
 	s.t.Helper()
 	roots, err := rpc.Roots(s.Vouch().CaPem)
 	if err != nil {
@@ -134,7 +135,7 @@ func submitted(t *testing.T, answer *apiv1.SubmitJobsResponse, err error) uint32
 
 // says reports whether an error carries a typed detail with this reason, and a sentence with all the parts.
 func says(err error, reason string, parts ...string) bool {
-	detail := rpc.Detail(err)
+	detail := errdetail.Of(err)
 	for _, part := range parts {
 		if !strings.Contains(detail.GetSentence(), part) {
 			return false

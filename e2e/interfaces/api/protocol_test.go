@@ -19,7 +19,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/e2e/harness/cluster"
-	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
@@ -44,7 +43,7 @@ func TestProgramsReachTheClusterByEveryProtocol(t *testing.T) {
 
 // protocols are what the one listener speaks, each as its own client speaks it.
 func (s site) protocols(address string) map[string]*connect.Client {
-	config, token := s.userTLS(pki.RoleController), s.Vouch().Token
+	config, token := s.userTLS(rpc.RoleController), s.Vouch().Token
 	return map[string]*connect.Client{
 		"Connect":                   s.dial(address, s.transport(config), token),
 		"Connect over HTTP/1.1":     s.dial(address, s.http1(config), token),
@@ -115,7 +114,7 @@ func (s site) exchange(t *testing.T, method, url, token, content string, body io
 	if content != "" {
 		request.Header.Set("Content-Type", content)
 	}
-	response, err := (&http.Client{Transport: bearer{token, s.http1(s.userTLS(pki.RoleController))}}).Do(request)
+	response, err := (&http.Client{Transport: bearer{token, s.http1(s.userTLS(rpc.RoleController))}}).Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -243,7 +242,7 @@ func serving(t *testing.T, s site, name, address string) {
 	}
 	request.Header.Set("Content-Type", "application/grpc")
 	request.Header.Set("TE", "trailers")
-	response, err := (&http.Client{Transport: s.transport(s.userTLS(pki.RoleController))}).Do(request)
+	response, err := (&http.Client{Transport: s.transport(s.userTLS(rpc.RoleController))}).Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}

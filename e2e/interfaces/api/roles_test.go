@@ -20,7 +20,6 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/muster-hpc/muster/e2e/harness/cluster"
-	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -28,6 +27,7 @@ import (
 	"github.com/muster-hpc/muster/proto/roles"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -144,7 +144,7 @@ func roleToCall(method protoreflect.MethodDescriptor, rule rpc.Rule) apiv1.Role 
 
 // isRefusedAtTheDoor reports whether the table has refused a call. A handler's refusal names a job instead of the caller.
 func isRefusedAtTheDoor(err error) bool {
-	detail := rpc.Detail(err)
+	detail := errdetail.Of(err)
 	return detail.GetReason() == rpc.ReasonUnauthenticated ||
 		(detail.GetReason() == rpc.ReasonNotAllowed && !strings.HasPrefix(detail.Subject, "job "))
 }
@@ -169,7 +169,7 @@ func TestRoles(t *testing.T) {
 
 func (s site) tryEveryProcedure(controller string, holders []holder) {
 	t, agent := s.t, s.Process("n1").Address
-	toController, toAgent := s.transport(s.userTLS(pki.RoleController)), s.transport(s.userTLS(pki.RoleNode))
+	toController, toAgent := s.transport(s.userTLS(rpc.RoleController)), s.transport(s.userTLS(rpc.RoleNode))
 	methods := everyMethod()
 	if len(methods) < 90 {
 		t.Errorf("only %d procedures were found", len(methods))
@@ -179,7 +179,7 @@ func (s site) tryEveryProcedure(controller string, holders []holder) {
 		rule, hasRow := rpc.RuleOf(procedure)
 		isServedBy := func(c *connect.Client) bool {
 			err := attempt(t, c, method)
-			return err == nil || rpc.Detail(err) != nil
+			return err == nil || errdetail.Of(err) != nil
 		}
 		onController, onAgent := isServedBy(s.dial(controller, toController, "")), isServedBy(s.dial(agent, toAgent, ""))
 		if !hasRow || (!onController && !onAgent && !rule.Local) {
@@ -197,7 +197,7 @@ func (s site) tryEveryProcedure(controller string, holders []holder) {
 			}
 			err := attempt(t, s.dial(controller, toController, who.token), method)
 			if who.refusal != "" {
-				if rpc.Reason(err) != who.refusal || connect.CodeOf(err) != connect.CodeUnauthenticated {
+				if errdetail.Reason(err) != who.refusal || connect.CodeOf(err) != connect.CodeUnauthenticated {
 					t.Errorf("%s with %s: got %v, want [%s]", procedure, who.name, err, who.refusal)
 				}
 				continue
@@ -246,7 +246,7 @@ var actions = []action{
 // tryEveryAction covers what the table leaves to the handlers and to Apply. An allowed action may still fail for another reason,
 // such as a job that does not run.
 func (s site) tryEveryAction(controller string, holders []holder) {
-	t, transport := s.t, s.transport(s.userTLS(pki.RoleController))
+	t, transport := s.t, s.transport(s.userTLS(rpc.RoleController))
 	owner := apiv1connect.NewJobServiceClient(s.dial(controller, transport, s.token(nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, alice, "alice")))
 	methods := everyMethod()
 	for _, who := range holders {

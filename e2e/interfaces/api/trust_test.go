@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/e2e/harness/cluster"
-	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/ops/pki/enroll"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -30,11 +29,11 @@ func TestEveryCallRespectsUntrustedAndRemovedHosts(t *testing.T) {
 	s := site{cluster.Up(t, "--controllers", "1", "--nodes", "1"), t}
 	address := s.Process("c1").Address
 	token := s.token(nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, uint32(os.Getuid()), "me")
-	admin := s.dial(address, s.transport(s.userTLS(pki.RoleController)), token)
-	agent := s.dial(address, s.transport(s.identity("n1").ClientTLS(pki.RoleController, "")), "")
+	admin := s.dial(address, s.transport(s.userTLS(rpc.RoleController)), token)
+	agent := s.dial(address, s.transport(s.identity("n1").ClientTLS(rpc.RoleController, "")), "")
 
 	s.changeHosts(&apiv1.ChangeHostsRequest{Change: &apiv1.ChangeHostsRequest_RequireTrust{RequireTrust: true}})
-	for _, m := range procedures(pki.RoleController) {
+	for _, m := range procedures(rpc.RoleController) {
 		if rule, _ := rpc.RuleOf(procedureOf(m)); rule.Operator {
 			if err := attempt(t, admin, m); !says(err, rpc.ReasonHostNotTrusted, "muster hosts trust n1") {
 				t.Errorf("%s by an admin on an untrusted host: %v", procedureOf(m), err)
@@ -42,7 +41,7 @@ func TestEveryCallRespectsUntrustedAndRemovedHosts(t *testing.T) {
 		}
 	}
 	s.changeHosts(&apiv1.ChangeHostsRequest{Names: []string{"n1"}, Change: &apiv1.ChangeHostsRequest_Remove{Remove: true}})
-	for _, m := range procedures(pki.RoleController) {
+	for _, m := range procedures(rpc.RoleController) {
 		if err := attempt(t, admin, m); !says(err, rpc.ReasonHostRemoved) {
 			t.Errorf("%s by a user of a removed host: %v", procedureOf(m), err)
 		}

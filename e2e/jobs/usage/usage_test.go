@@ -15,6 +15,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // patience bounds every wait; it is far above what a loaded machine needs.
@@ -109,7 +110,7 @@ func TestUsageMatchesTheAttemptsBeforeAndAfterArchiving(t *testing.T) {
 		"time zone":  {StartTime: start, TimeZone: "Mars/Olympus"},
 		"before":     {StartTime: end, EndTime: start},
 	} {
-		if _, err := api.Usage().GetUsageReport(t.Context(), request); rpc.Reason(err) != rpc.ReasonMalformed || !strings.Contains(rpc.Sentence(err), what) {
+		if _, err := api.Usage().GetUsageReport(t.Context(), request); errdetail.Reason(err) != rpc.ReasonMalformed || !strings.Contains(errdetail.Sentence(err), what) {
 			t.Errorf("%v: got %v, want a refusal with %q", request, err, what)
 		}
 	}

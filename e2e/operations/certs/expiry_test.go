@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 func TestClusterComesBackAfterAllItsCertificatesExpired(t *testing.T) {
@@ -42,7 +43,7 @@ func TestClusterWithoutTheCAKeyIsWarnedAndCanHandItOver(t *testing.T) {
 
 	// The site replaces the node's key and certificate itself, with one that lasts a day.
 	ca, key := s.firstCA(), must(pki.NewHostKey())
-	certPEM := must(ca.Sign(must(key.CSR()), pki.Subject{Name: "n1", Role: pki.RoleNode, Lifetime: 24 * time.Hour}))
+	certPEM := must(ca.Sign(must(key.CSR()), pki.Subject{Name: "n1", Role: rpc.RoleNode, Lifetime: 24 * time.Hour}))
 	if err := must(pki.NewIdentity(ca.PEM(), certPEM, key.PEM())).Save(s.tlsDir("n1")); err != nil {
 		t.Fatal(err)
 	}

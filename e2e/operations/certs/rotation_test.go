@@ -19,6 +19,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // echoTasks answer each line of input with their node and restart count.
@@ -113,7 +114,7 @@ type oldCredentials struct {
 
 func (s *site) connectWithOldCA() oldCredentials {
 	s.t.Helper()
-	old := oldCredentials{identity: must(s.firstCA().Issue("c9", pki.RoleController)), tokens: s.Vouch()}
+	old := oldCredentials{identity: must(s.firstCA().Issue("c9", rpc.RoleController)), tokens: s.Vouch()}
 	old.connected = s.dialWith(old.identity)
 	for _, address := range old.tokens.Controllers {
 		if err := getCluster(s.t.Context(), old.connected, address); err != nil {
@@ -159,7 +160,7 @@ func (old oldCredentials) wantRefused(s *site) {
 			}
 		}
 		direct := s.dialWithToken(&nodev1.VouchResponse{Controllers: []string{member.ApiAddress}, Token: old.tokens.Token})
-		if _, err := direct.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{}); rpc.Reason(err) != rpc.ReasonUnauthenticated {
+		if _, err := direct.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{}); errdetail.Reason(err) != rpc.ReasonUnauthenticated {
 			t.Errorf("the old token at %s: %v", member.Name, err)
 		}
 	}
@@ -172,7 +173,7 @@ func (old oldCredentials) wantRefused(s *site) {
 	if err := handshake(old.identity, agent.AgentAddress); !strings.Contains(fmt.Sprint(err), "remote error: tls") {
 		t.Errorf("a handshake with the old CA's certificate at an agent: %v", err)
 	}
-	if _, err := s.dialWithToken(old.tokens).Node(agent.AgentAddress).Status(ctx, &nodev1.StatusRequest{}); rpc.Reason(err) != rpc.ReasonUnauthenticated {
+	if _, err := s.dialWithToken(old.tokens).Node(agent.AgentAddress).Status(ctx, &nodev1.StatusRequest{}); errdetail.Reason(err) != rpc.ReasonUnauthenticated {
 		t.Errorf("the old token at an agent: %v", err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 var controllers = []string{"c1", "c2", "c3"}
@@ -87,12 +88,12 @@ func testRevocation(t *testing.T, c *cluster.Cluster) {
 	c.Must(c.Dir, "muster", "token", "revoke", "service")
 	for i, api := range clients {
 		_, submitErr := submitHeld(ctx, api)
-		if readErr := readStale(ctx, api); rpc.Reason(readErr) != rpc.ReasonTokenRevoked || rpc.Reason(submitErr) != rpc.ReasonTokenRevoked {
+		if readErr := readStale(ctx, api); errdetail.Reason(readErr) != rpc.ReasonTokenRevoked || errdetail.Reason(submitErr) != rpc.ReasonTokenRevoked {
 			t.Errorf("%s: a read got %v, a submission %v", controllers[i], readErr, submitErr)
 		}
 	}
 	for range cap(ended) {
-		if err := <-ended; rpc.Reason(err) != rpc.ReasonTokenRevoked {
+		if err := <-ended; errdetail.Reason(err) != rpc.ReasonTokenRevoked {
 			t.Errorf("a watch or a wait ended with %v", err)
 		}
 	}

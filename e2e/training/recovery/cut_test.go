@@ -16,8 +16,8 @@ import (
 
 	"github.com/muster-hpc/muster/e2e/harness/cluster"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Bounds of these tests: a lease and a fence window that are short, but not so short that a busy machine ends them.
@@ -269,7 +269,7 @@ func TestANodeCutOffFromEverythingEndsItsRanksAndIsNotHeard(t *testing.T) {
 			Verdict: apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE, Format: apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DECLARED,
 		},
 	})
-	if detail := rpc.Detail(err); detail.GetReason() != "FENCE_STALE" {
+	if detail := errdetail.Of(err); detail.GetReason() != "FENCE_STALE" {
 		t.Errorf("a late checkpoint of the attempt before: %v", err)
 	}
 	g.finish(1)

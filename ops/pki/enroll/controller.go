@@ -17,10 +17,10 @@ func DialAsController(apiAddress, controllerTLSDir string) (*client.Client, erro
 	if err != nil {
 		return nil, err
 	}
-	if identity.Role() != pki.RoleController {
+	if identity.Role() != rpc.RoleController {
 		return nil, fmt.Errorf("the certificate in %s is not a controller's", controllerTLSDir)
 	}
-	direct := client.Direct{Controllers: []string{apiAddress}, TLS: identity.ClientTLS(pki.RoleController, ""), Patient: true}
+	direct := client.Direct{Controllers: []string{apiAddress}, TLS: identity.ClientTLS(rpc.RoleController, ""), Patient: true}
 	return client.OpenDirect(direct), nil
 }
 

@@ -14,6 +14,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // askTimeout bounds a question to one controller; it covers that controller's wait for a turn when many hosts join.
@@ -99,7 +100,7 @@ func Join(ctx context.Context, request Request) (*Result, error) {
 
 // isRefusal reports whether the cluster has certainly not registered the keys.
 func isRefusal(err error) bool {
-	switch reason := rpc.Reason(err); reason {
+	switch reason := errdetail.Reason(err); reason {
 	case "LEVEL_TOO_LOW", "CA_KEY_MISSING", "WRONG_PEER", rpc.ReasonMalformed, rpc.ReasonTooMany:
 		return true
 	default:
@@ -109,7 +110,7 @@ func isRefusal(err error) bool {
 
 // explainRefusal names the cause for a token that expired so long ago that the cluster has forgotten it.
 func explainRefusal(err error, token Token) error {
-	if rpc.Reason(err) != "JOIN_TOKEN_UNKNOWN" || time.Now().Before(token.Expires) {
+	if errdetail.Reason(err) != "JOIN_TOKEN_UNKNOWN" || time.Now().Before(token.Expires) {
 		return err
 	}
 	return rpc.FromDetail(&apiv1.ErrorDetail{Reason: "JOIN_TOKEN_EXPIRED", Subject: "join token", Sentence: fmt.Sprintf(
@@ -126,7 +127,7 @@ func fetchPinnedCA(ctx context.Context, token Token) (*x509.CertPool, []string, 
 	for i, address := range token.Controllers {
 		ca, err := askForPinnedCA(ctx, c, address, token.CAPin)
 		if err != nil {
-			failures = append(failures, fmt.Sprintf("%s: %s", address, rpc.Sentence(err)))
+			failures = append(failures, fmt.Sprintf("%s: %s", address, errdetail.Sentence(err)))
 			continue
 		}
 		roots := x509.NewCertPool()
@@ -163,8 +164,8 @@ func isRemoved(ctx context.Context, identity *pki.Identity, addresses []string) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	c := client.OpenDirect(client.Direct{TLS: identity.ClientTLS(pki.RoleController, "")})
+	c := client.OpenDirect(client.Direct{TLS: identity.ClientTLS(rpc.RoleController, "")})
 	defer c.Close()
 	_, err := c.EnrollmentAt(addresses[0]).GetAuthority(ctx, &apiv1.GetAuthorityRequest{})
-	return rpc.Reason(err) == rpc.ReasonHostRemoved
+	return errdetail.Reason(err) == rpc.ReasonHostRemoved
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const procedure = "/test.Service/Echo"
@@ -122,7 +123,7 @@ func TestEachCallHasItsOwnHeadersAndResultAndNoneWaitsForAnother(t *testing.T) {
 	}
 	callers.Wait()
 	_, err := r.call(t.Context(), "alice", "refuse")
-	if connect.CodeOf(err) != connect.CodePermissionDenied || rpc.Detail(err).GetSubject() != "job 7" {
+	if connect.CodeOf(err) != connect.CodePermissionDenied || errdetail.Of(err).GetSubject() != "job 7" {
 		t.Errorf("a refusal arrived as %v", err)
 	}
 
@@ -141,7 +142,7 @@ func TestABrokenStreamEndsItsCallsAndAnotherIsOpened(t *testing.T) {
 	r.awaitStream()
 	ended := r.startHangingCall(t.Context())
 	r.web.CloseClientConnections()
-	if err := <-ended; connect.CodeOf(err) != connect.CodeUnavailable || errors.Is(err, ErrNoStream) || rpc.Detail(err) != nil {
+	if err := <-ended; connect.CodeOf(err) != connect.CodeUnavailable || errors.Is(err, ErrNoStream) || errdetail.Of(err) != nil {
 		t.Errorf("want an error that leaves the outcome open, got %v", err)
 	}
 	<-r.cancelled

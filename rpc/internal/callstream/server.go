@@ -15,6 +15,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/internal/budget"
 )
 
@@ -162,9 +163,9 @@ func (s *serverStream) sendResult(id uint64, leader string, response []byte, err
 	var code connect.Code
 	if err != nil {
 		code = connect.CodeOf(err)
-		detail := rpc.Detail(err)
+		detail := errdetail.Of(err)
 		if detail == nil {
-			detail = &apiv1.ErrorDetail{Sentence: rpc.Sentence(err)}
+			detail = &apiv1.ErrorDetail{Sentence: errdetail.Sentence(err)}
 		}
 		response, _ = proto.Marshal(detail) // fails only for text that is not UTF-8; the code is sent regardless
 	}

@@ -16,6 +16,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -56,7 +57,7 @@ func Read(ctx context.Context, agents Agents, view *fsm.View, stream Stream, r R
 		return piece, homeName, nil
 	}
 	// The task's own node knows best. The same path on another node may be another file.
-	isMissing := rpc.Reason(homeErr) == rpc.ReasonLogMissing
+	isMissing := errdetail.Reason(homeErr) == rpc.ReasonLogMissing
 	if isMissing && !fsm.StepEnded(stream.Step.State) {
 		return &nodev1.ReadTaskLogResponse{Offset: r.Offset, Path: request.Path}, homeName, nil // not created yet
 	}
@@ -86,10 +87,10 @@ func askNode(ctx context.Context, agents Agents, node *apiv1.Node, request *node
 	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
 	piece, err := agents.ReadTaskLog(ctx, node.Spec.AgentAddress, request)
-	isAgentAway := err != nil && rpc.Detail(err) == nil && !isTooOld(err)
+	isAgentAway := err != nil && errdetail.Of(err) == nil && !isTooOld(err)
 	if isAgentAway && node.Spec.KeeperAddress != "" {
 		// A lease keeper listens only while its agent is away, so its absence would hide why the agent cannot be reached.
-		if kept, keeperErr := agents.ReadTaskLog(ctx, node.Spec.KeeperAddress, request); keeperErr == nil || rpc.Detail(keeperErr) != nil {
+		if kept, keeperErr := agents.ReadTaskLog(ctx, node.Spec.KeeperAddress, request); keeperErr == nil || errdetail.Of(keeperErr) != nil {
 			return kept, keeperErr
 		}
 	}
@@ -120,10 +121,10 @@ func describeFailure(node string, err error) string {
 	switch {
 	case isTooOld(err):
 		return node + ": its agent is too old to read output for controllers"
-	case rpc.Detail(err) == nil:
+	case errdetail.Of(err) == nil:
 		return node + ": its agent does not answer"
 	}
-	return node + ": " + rpc.Sentence(err)
+	return node + ": " + errdetail.Sentence(err)
 }
 
 func refuseUnavailable(request *nodev1.ReadTaskLogRequest, step *apiv1.Step, home string, homeErr error, failures []string) error {
@@ -131,7 +132,7 @@ func refuseUnavailable(request *nodev1.ReadTaskLogRequest, step *apiv1.Step, hom
 	switch {
 	case isTooOld(homeErr):
 		reason = rpc.ReasonLogAgentTooOld
-	case rpc.Detail(homeErr) == nil && !fsm.StepEnded(step.State):
+	case errdetail.Of(homeErr) == nil && !fsm.StepEnded(step.State):
 		code = connect.CodeUnavailable // the agent comes back, or the step ends
 	}
 	causes := strings.Join(failures, "; ")

@@ -13,8 +13,8 @@ import (
 	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // ErrOldController means that the answering controller has no ConfigurationService.
@@ -59,7 +59,7 @@ func (p *Plan) Send(ctx context.Context, service apiv1connect.ConfigurationServi
 
 // LocateError adds the file's line to a refusal of the file's contents, and returns other errors as they are.
 func (f *File) LocateError(err error) error {
-	switch detail := rpc.Detail(err); detail.GetReason() {
+	switch detail := errdetail.Of(err); detail.GetReason() {
 	case "CONFIGURATION_INVALID", "ACCOUNTS_INVALID", "ACCOUNT_IN_USE":
 		return fmt.Errorf("%s [%s]", f.Locate(detail), detail.Reason)
 	default:

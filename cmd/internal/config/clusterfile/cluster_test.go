@@ -17,6 +17,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // testCluster serves ConfigurationService from a real state machine.
@@ -204,7 +205,7 @@ func TestChangeBetweenDiffAndApplyIsRefused(t *testing.T) {
 		plan := c.plan(mine, false)
 		c.apply(theirs, false)
 		before := c.export()
-		if _, err := plan.Send(t.Context(), c, false); rpc.Reason(err) != reason || c.export() != before {
+		if _, err := plan.Send(t.Context(), c, false); errdetail.Reason(err) != reason || c.export() != before {
 			t.Errorf("got %v, want %s; the cluster has\n%s", err, reason, c.export())
 		}
 	}

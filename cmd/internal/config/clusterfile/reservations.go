@@ -13,8 +13,8 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/proto/notation"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // ReservationPlan is what the section "reservations" would change. Reservations are no part of the configuration: each is changed
@@ -138,10 +138,10 @@ func (p *ReservationPlan) Send(ctx context.Context, dryRun bool) (warnings []str
 		// A refusal says nothing if a change that the dry run has left out would free the nodes or add the account. Controllers
 		// before 0.12.0 refuse to check a removal.
 		mayDependOnOthers = mayDependOnOthers || request.GetRemove() != ""
-		if dryRun && mayDependOnOthers && rpc.Detail(err) != nil {
+		if dryRun && mayDependOnOthers && errdetail.Of(err) != nil {
 			continue
 		}
-		if detail := rpc.Detail(err); detail != nil {
+		if detail := errdetail.Of(err); detail != nil {
 			name := request.GetCreate().GetName() + request.GetUpdate().GetName()
 			line := p.file.document.Line(findNamed(p.file.content.Reservations, name), "")
 			err = fmt.Errorf("%s:%d: %s [%s]", p.file.document.Name, line, notation.Printable(detail.Sentence), detail.Reason)

@@ -18,6 +18,7 @@ import (
 	"github.com/muster-hpc/muster/ops/telemetry/metrics"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 func must(t *testing.T, err error) {
@@ -66,11 +67,11 @@ func newFleet(t *testing.T, names ...string) *Fleet {
 	ca, err := pki.NewCA("t")
 	must(t, err)
 	for i, name := range names {
-		issued, err := ca.Issue(name, pki.RoleNode)
+		issued, err := ca.Issue(name, rpc.RoleNode)
 		must(t, err)
 		dir := t.TempDir()
 		must(t, issued.Save(dir))
-		identity, err := pki.Open(dir, name, pki.RoleNode)
+		identity, err := pki.Open(dir, name, rpc.RoleNode)
 		must(t, err)
 		fleet.Node(i).Opened(Host{Identity: identity, GPUs: probe{}})
 	}

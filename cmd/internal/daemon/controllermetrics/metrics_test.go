@@ -26,6 +26,7 @@ import (
 	"github.com/muster-hpc/muster/ops/telemetry/metrics"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 func must(t *testing.T, err error) {
@@ -294,11 +295,11 @@ func (m *member) Servers() []replica.Server {
 func openIdentity(t *testing.T) *pki.Live {
 	ca, err := pki.NewCA("t")
 	must(t, err)
-	issued, err := ca.Issue("c1", pki.RoleController)
+	issued, err := ca.Issue("c1", rpc.RoleController)
 	must(t, err)
 	dir := t.TempDir()
 	must(t, issued.Save(dir))
-	identity, err := pki.Open(dir, "c1", pki.RoleController)
+	identity, err := pki.Open(dir, "c1", rpc.RoleController)
 	must(t, err)
 	return identity
 }

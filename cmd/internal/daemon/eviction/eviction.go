@@ -12,6 +12,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Bounds of an eviction.
@@ -50,7 +51,7 @@ func (n Node) open() (*client.Client, error) {
 		return nil, err
 	}
 	return client.OpenDirect(client.Direct{
-		Controllers: n.Controllers, TLS: identity.ClientTLS(pki.RoleController, ""), NodeTLS: identity.ClientTLS(pki.RoleNode, ""),
+		Controllers: n.Controllers, TLS: identity.ClientTLS(rpc.RoleController, ""), NodeTLS: identity.ClientTLS(rpc.RoleNode, ""),
 	}), nil
 }
 
@@ -77,12 +78,12 @@ func (n Node) Evict(alive context.Context, reason string, gracePeriod time.Durat
 	defer cancel()
 	for logged := ""; ; {
 		isEmpty, err := e.drainAndCheck(ctx)
-		if rpc.Reason(err) == rpc.ReasonHostRemoved { // the node was released first
+		if errdetail.Reason(err) == rpc.ReasonHostRemoved { // the node was released first
 			return
 		}
 		if err != nil {
 			isEmpty = e.isAgentIdle(ctx)
-			if obstacle := rpc.Sentence(err); obstacle != logged {
+			if obstacle := errdetail.Sentence(err); obstacle != logged {
 				logged = obstacle
 				e.Log.Warn("a call to the controllers failed during the eviction", "drained", e.isDrained, "error", obstacle)
 			}

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
+	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -75,7 +76,7 @@ func (r *Remote) renewExpired(ctx context.Context, address string) (*apiv1.SyncC
 	if err != nil {
 		return nil, err
 	}
-	anonymous := client.OpenDirect(client.Direct{TLS: r.Identity.AnonymousTLS(pki.RoleController, "")})
+	anonymous := client.OpenDirect(client.Direct{TLS: r.Identity.AnonymousTLS(rpc.RoleController, "")})
 	defer anonymous.Close()
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()

@@ -15,6 +15,7 @@ import (
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -100,7 +101,7 @@ func (r *Renewer) Poll(ctx context.Context) {
 			retry, warned = firstRetry, ""
 			continue
 		}
-		if cause := rpc.Sentence(err); cause != warned && r.isOverdue(clustertime.Now()) {
+		if cause := errdetail.Sentence(err); cause != warned && r.isOverdue(clustertime.Now()) {
 			warned = cause
 			r.warnOverdue(cause)
 		}
@@ -127,7 +128,7 @@ func pauseAfter(err error, took, retry time.Duration) time.Duration {
 
 func (r *Renewer) warnOverdue(cause string) {
 	remedy := "the daemon keeps trying; see `muster certs` on another host"
-	if r.Identity.Current().Role() == pki.RoleController && r.Identity.Signer() == nil {
+	if r.Identity.Current().Role() == rpc.RoleController && r.Identity.Signer() == nil {
 		remedy = "copy the CA's key to ca-key.pem in " + r.Identity.Dir() + ", or replace cert.pem there"
 	}
 	r.Log.Warn("the certificate is overdue for renewal", "expires", r.Identity.Current().Certificate.Leaf.NotAfter, "cause", cause, "remedy", remedy)

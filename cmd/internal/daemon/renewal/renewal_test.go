@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -22,7 +23,7 @@ func newIdentity(t *testing.T) *pki.Live {
 	if err != nil {
 		t.Fatal(err)
 	}
-	identity, err := ca.Issue("n1", pki.RoleNode)
+	identity, err := ca.Issue("n1", rpc.RoleNode)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +31,7 @@ func newIdentity(t *testing.T) *pki.Live {
 	if err := identity.Save(dir); err != nil {
 		t.Fatal(err)
 	}
-	live, err := pki.Open(dir, "n1", pki.RoleNode)
+	live, err := pki.Open(dir, "n1", rpc.RoleNode)
 	if err != nil {
 		t.Fatal(err)
 	}

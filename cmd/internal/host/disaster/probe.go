@@ -15,6 +15,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/peer/v1/peerv1connect"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -48,7 +49,7 @@ type Prober struct{ api *client.Client }
 
 // NewProber makes no connection. The caller closes it.
 func NewProber(identity *pki.Identity) Prober {
-	return Prober{client.OpenDirect(client.Direct{TLS: identity.ClientTLS(pki.RoleController, ""), NodeTLS: identity.ClientTLS(pki.RoleNode, "")})}
+	return Prober{client.OpenDirect(client.Direct{TLS: identity.ClientTLS(rpc.RoleController, ""), NodeTLS: identity.ClientTLS(rpc.RoleNode, "")})}
 }
 
 // Close closes the connections.
@@ -60,7 +61,7 @@ func (p Prober) Ask(ctx context.Context, address string) (Answer, bool) {
 	defer cancel()
 	status, err := peerv1connect.NewPeerServiceClient(p.api.Peer(address)).Status(ctx, &peerv1.StatusRequest{})
 	if err != nil {
-		return Answer{Address: address, Refusal: rpc.Sentence(err)}, rpc.Detail(err) != nil
+		return Answer{Address: address, Refusal: errdetail.Sentence(err)}, errdetail.Of(err) != nil
 	}
 	return Answer{Address: address, Status: status}, true
 }

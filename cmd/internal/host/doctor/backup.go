@@ -9,7 +9,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // maxUnscheduledAge is how old the last backup may be where a site takes backups by its own means.
@@ -23,7 +23,7 @@ func checkBackups(c *check, status *apiv1.GetBackupStatusResponse, err error, co
 		c.skip("only an admin may see the backups", "run this command as root on a trusted host")
 		return ""
 	case err != nil:
-		c.warn("the controllers report no backups: "+rpc.Sentence(err), "upgrade them if they are older than this command")
+		c.warn("the controllers report no backups: "+errdetail.Sentence(err), "upgrade them if they are older than this command")
 		return ""
 	case status.Recipient == "":
 		c.fail("no backups are scheduled, because the cluster has no recovery key",

@@ -13,8 +13,8 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/nodestatus"
 	"github.com/muster-hpc/muster/proto/outage"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -26,7 +26,7 @@ const (
 // Unreachable is the report on a cluster that could not be asked.
 func Unreachable(err error) (r Report) {
 	r.run("controllers", func(c *check) string {
-		c.fail("the cluster cannot be asked: "+rpc.Sentence(err),
+		c.fail("the cluster cannot be asked: "+errdetail.Sentence(err),
 			"repair what `muster doctor host` finds here and on the controllers; if most controllers are lost, see docs/operator/recovery.md")
 		return ""
 	})

@@ -20,6 +20,7 @@ import (
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 // expect runs a check, and compares each finding with a status and a part of its text.
@@ -52,7 +53,7 @@ func must(t *testing.T, err error) {
 func serveAs(t *testing.T, name string, offset time.Duration) string {
 	ca, err := pki.NewCA("test")
 	must(t, err)
-	identity, err := ca.Issue(name, pki.RoleNode)
+	identity, err := ca.Issue(name, rpc.RoleNode)
 	must(t, err)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Date", time.Now().Add(offset).UTC().Format(http.TimeFormat))

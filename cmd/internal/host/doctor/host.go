@@ -15,6 +15,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/hostlayout"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // daemon is a daemon that is configured on this host.
@@ -55,8 +56,8 @@ func ExamineHost(ctx context.Context, host *hostctl.Host, members Members) (r Re
 	})
 	if len(daemons) > 0 {
 		r.run("certificates", func(c *check) string {
-			if rpc.Reason(members.Err) == rpc.ReasonHostRemoved {
-				c.fail(rpc.Sentence(members.Err), "run `muster join` with a new token, or remove Muster from this host")
+			if errdetail.Reason(members.Err) == rpc.ReasonHostRemoved {
+				c.fail(errdetail.Sentence(members.Err), "run `muster join` with a new token, or remove Muster from this host")
 			}
 			return checkCertificates(c, daemons)
 		})

@@ -18,6 +18,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/ops/pki/enroll"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 // defaultClusterName is for a cluster file that names no cluster.
@@ -165,7 +166,7 @@ func (c *controllerHost) issueCertificates() error {
 		if err := os.MkdirAll(c.agent.Dir, 0o755); err != nil { // users reach the socket through it
 			return err
 		}
-		if err := issueCertificate(ca, keys, pki.Subject{Name: c.settings.Name, Role: pki.RoleNode}, c.agent.TLSDir()); err != nil {
+		if err := issueCertificate(ca, keys, pki.Subject{Name: c.settings.Name, Role: rpc.RoleNode}, c.agent.TLSDir()); err != nil {
 			return err
 		}
 	}
@@ -175,7 +176,7 @@ func (c *controllerHost) issueCertificates() error {
 	if err := ca.Save(c.controller.TLSDir()); err != nil {
 		return err
 	}
-	subject := pki.Subject{Name: c.settings.Name, Role: pki.RoleController, Hosts: []string{c.settings.Address}}
+	subject := pki.Subject{Name: c.settings.Name, Role: rpc.RoleController, Hosts: []string{c.settings.Address}}
 	return issueCertificate(ca, keys, subject, c.controller.TLSDir())
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Bounds of following the cluster file.
@@ -58,7 +58,7 @@ func (c *controllerHost) followClusterFile(ctx context.Context) {
 func (f *fileFollower) applyIfChanged(ctx context.Context) {
 	failure := ""
 	if err := f.tryFile(ctx); err != nil && ctx.Err() == nil {
-		failure = rpc.Sentence(err)
+		failure = errdetail.Sentence(err)
 	}
 	if failure != "" && failure != f.loggedFailure {
 		f.host.log.Error("the cluster file was not applied; the cluster keeps its configuration", "error", failure)
@@ -76,7 +76,7 @@ func (f *fileFollower) tryFile(ctx context.Context) error {
 		return nil
 	}
 	err = f.compare(ctx, version)
-	if reason := rpc.Reason(err); reason == "CONFIGURATION_CHANGED" || reason == "ACCOUNTS_CHANGED" {
+	if reason := errdetail.Reason(err); reason == "CONFIGURATION_CHANGED" || reason == "ACCOUNTS_CHANGED" {
 		return nil // Most likely another controller was faster. The next read finds out.
 	}
 	if code := connect.CodeOf(err); code != connect.CodeUnavailable && code != connect.CodeDeadlineExceeded {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
 	"github.com/muster-hpc/muster/ops/pki/enroll"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // loginKeyPurposes name the two keys of a login host. The cluster refuses the key with which a host was removed, so a host that
@@ -59,11 +59,11 @@ func (r *runner) joinAsLogin(ctx context.Context, secretsDir, tlsDir string) err
 			return finalError{err}
 		}
 		_, err = enroll.Join(ctx, request)
-		if reason := rpc.Reason(err); reason != "HOST_KEY_REVOKED" && reason != "HOST_NAME_TAKEN" {
+		if reason := errdetail.Reason(err); reason != "HOST_KEY_REVOKED" && reason != "HOST_NAME_TAKEN" {
 			break
 		}
 	}
-	if rpc.Reason(err) == "JOIN_TOKEN_UNKNOWN" {
+	if errdetail.Reason(err) == "JOIN_TOKEN_UNKNOWN" {
 		return errors.New("the controllers are still starting, or have another " + loginSeedFile + " than this host")
 	}
 	return err

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/procstat"
 	"github.com/muster-hpc/muster/ops/host/smallfile"
 	"github.com/muster-hpc/muster/ops/pki/enroll"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Environment variables of a compute node.
@@ -101,7 +101,7 @@ func takeToken(path string) (enroll.Token, error) {
 
 func (r *runner) joinAsNode(ctx context.Context, token enroll.Token, tlsDir string) error {
 	_, err := enroll.Join(ctx, enroll.Request{Token: token, Name: r.settings.Name, AgentTLSDir: tlsDir})
-	if reason := rpc.Reason(err); strings.HasPrefix(reason, "JOIN_TOKEN_") || strings.HasPrefix(reason, "HOST") {
+	if reason := errdetail.Reason(err); strings.HasPrefix(reason, "JOIN_TOKEN_") || strings.HasPrefix(reason, "HOST") {
 		return finalError{err}
 	}
 	return err

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Bounds of watching the controller.
@@ -93,7 +94,7 @@ func (w *controllerWatch) checkVote(ctx context.Context) error {
 	cluster, err := apiv1connect.NewClusterServiceClient(w.api.Peer(w.address)).GetCluster(ctx, &apiv1.GetClusterRequest{})
 	if err != nil {
 		w.disconnect()
-		return fmt.Errorf("the controller cannot confirm that it has the newest state: %s", rpc.Sentence(err))
+		return fmt.Errorf("the controller cannot confirm that it has the newest state: %s", errdetail.Sentence(err))
 	}
 	return checkAnswererVotes(cluster)
 }
@@ -121,5 +122,5 @@ func (w *controllerWatch) answers(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	_, err := w.api.EnrollmentAt(w.address).GetAuthority(ctx, &apiv1.GetAuthorityRequest{})
-	return err == nil || rpc.Reason(err) == rpc.ReasonHostRemoved
+	return err == nil || errdetail.Reason(err) == rpc.ReasonHostRemoved
 }

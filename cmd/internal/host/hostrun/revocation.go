@@ -11,11 +11,11 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostsetup"
 	"github.com/muster-hpc/muster/ops/host/wake"
-	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/ops/pki/enroll"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // spareKeyPurposes name further keys of a controller. The cluster refuses the keys with which a host was last removed, so two suffice.
@@ -35,7 +35,7 @@ func (c *controllerHost) watchForRevocation(ctx context.Context) {
 		asking, cancel := context.WithTimeout(ctx, checkTimeout)
 		defer cancel()
 		_, err = api.EnrollmentAt(address).GetAuthority(asking, &apiv1.GetAuthorityRequest{})
-		return rpc.Reason(err) == rpc.ReasonHostRemoved
+		return errdetail.Reason(err) == rpc.ReasonHostRemoved
 	}
 	for !hostsetup.HasJoinedCluster(c.controller) {
 		if slices.ContainsFunc(c.settings.Controllers, isRevokedAt) {
@@ -71,7 +71,7 @@ func (c *controllerHost) enrollAgain(ctx context.Context) error {
 			return finalError{err}
 		}
 		_, err = enroll.Join(ctx, request)
-		if reason := rpc.Reason(err); reason != "HOST_KEY_REVOKED" && reason != "HOST_NAME_TAKEN" {
+		if reason := errdetail.Reason(err); reason != "HOST_KEY_REVOKED" && reason != "HOST_NAME_TAKEN" {
 			return err
 		}
 	}
@@ -88,7 +88,7 @@ func (c *controllerHost) createOwnToken(ctx context.Context) (enroll.Token, erro
 	if err != nil {
 		return enroll.Token{}, err
 	}
-	visitor, err := ca.Issue(c.settings.Name+"-rejoin", pki.RoleController)
+	visitor, err := ca.Issue(c.settings.Name+"-rejoin", rpc.RoleController)
 	if err != nil {
 		return enroll.Token{}, err
 	}
@@ -97,7 +97,7 @@ func (c *controllerHost) createOwnToken(ctx context.Context) (enroll.Token, erro
 	}
 	rand.Read(token.Secret)
 	hash := sha256.Sum256(token.Secret)
-	api := client.OpenDirect(client.Direct{Controllers: token.Controllers, TLS: visitor.ClientTLS(pki.RoleController, ""), Patient: true})
+	api := client.OpenDirect(client.Direct{Controllers: token.Controllers, TLS: visitor.ClientTLS(rpc.RoleController, ""), Patient: true})
 	_, err = api.Hosts().CreateJoinToken(ctx, &apiv1.CreateJoinTokenRequest{
 		RequestId: client.NewRequestID(), SecretSha256: hash[:], Role: token.Role, LifetimeS: uint32(attemptTimeout.Seconds()),
 	})

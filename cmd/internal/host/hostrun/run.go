@@ -14,7 +14,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
 	"github.com/muster-hpc/muster/ops/host/wake"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Bounds of calls to the cluster.
@@ -156,7 +156,7 @@ func (r *runner) retry(ctx context.Context, goal string, attempt func(context.Co
 		case ctx.Err() != nil:
 			return ctx.Err()
 		}
-		if obstacle := rpc.Sentence(err); obstacle != logged {
+		if obstacle := errdetail.Sentence(err); obstacle != logged {
 			logged = obstacle
 			r.log.Info("waiting to "+goal, "obstacle", obstacle)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 var dnsName = regexp.MustCompile(`^(\*\.)?[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$`)
@@ -31,7 +32,7 @@ func certifyNames(tlsDir string, host hostctl.Settings, furtherNames []string) e
 	if len(furtherNames) == 0 {
 		return nil
 	}
-	live, err := pki.Open(tlsDir, host.Name, pki.RoleController)
+	live, err := pki.Open(tlsDir, host.Name, rpc.RoleController)
 	if err != nil {
 		return err
 	}
@@ -45,7 +46,7 @@ func certifyNames(tlsDir string, host hostctl.Settings, furtherNames []string) e
 	if signer == nil || !isECDSA {
 		return errors.New("this controller cannot sign its own certificate; have your CA issue one with these names")
 	}
-	subject := pki.Subject{Name: host.Name, Role: pki.RoleController, Hosts: wanted, Lifetime: pki.LifetimeOf(leaf)}
+	subject := pki.Subject{Name: host.Name, Role: rpc.RoleController, Hosts: wanted, Lifetime: pki.LifetimeOf(leaf)}
 	certificate, err := signer.SignKey(key, subject)
 	if err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/ops/pki/enroll"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -173,11 +174,11 @@ func (s *setup) issueCertificates(ca *pki.CA, clusterName string) (err error) {
 			return err
 		}
 	}
-	controller, err := s.issueIdentity(ca, pki.RoleController, s.certificateHosts())
+	controller, err := s.issueIdentity(ca, rpc.RoleController, s.certificateHosts())
 	if err != nil {
 		return err
 	}
-	agent, err := s.issueIdentity(ca, pki.RoleNode, nil)
+	agent, err := s.issueIdentity(ca, rpc.RoleNode, nil)
 	if err != nil {
 		return err
 	}
@@ -219,7 +220,7 @@ func (s *setup) startFirstHost(ctx context.Context, record *InitRecord) error {
 }
 
 // issueIdentity makes a key and a certificate for this host, with the lifetime that a joining host gets by default.
-func (s *setup) issueIdentity(ca *pki.CA, role pki.Role, hosts []string) (*pki.Identity, error) {
+func (s *setup) issueIdentity(ca *pki.CA, role rpc.Role, hosts []string) (*pki.Identity, error) {
 	key, err := pki.NewHostKey()
 	if err != nil {
 		return nil, err
@@ -227,7 +228,7 @@ func (s *setup) issueIdentity(ca *pki.CA, role pki.Role, hosts []string) (*pki.I
 	return s.certifyKey(ca, key, role, hosts)
 }
 
-func (s *setup) certifyKey(ca *pki.CA, key *pki.HostKey, role pki.Role, hosts []string) (*pki.Identity, error) {
+func (s *setup) certifyKey(ca *pki.CA, key *pki.HostKey, role rpc.Role, hosts []string) (*pki.Identity, error) {
 	request, err := key.CSR()
 	if err != nil {
 		return nil, err

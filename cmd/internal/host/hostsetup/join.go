@@ -17,6 +17,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // JoinOptions describe a host that joins.
@@ -148,11 +149,11 @@ func (s *setup) isMember(ctx context.Context, daemons []hostctl.Daemon) bool {
 		return false
 	}
 	addresses := slices.Concat(s.settings.Controllers, s.agent.Controllers)
-	api := client.OpenDirect(client.Direct{Controllers: addresses, TLS: agent.ClientTLS(pki.RoleController, "")})
+	api := client.OpenDirect(client.Direct{Controllers: addresses, TLS: agent.ClientTLS(rpc.RoleController, "")})
 	defer api.Close()
 	_, err := api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
 	// A cluster that does not answer may have only this host's controller, which has yet to start.
-	isRefused := rpc.Reason(err) == rpc.ReasonHostRemoved || rpc.Reason(err) == rpc.ReasonUnauthenticated
+	isRefused := errdetail.Reason(err) == rpc.ReasonHostRemoved || errdetail.Reason(err) == rpc.ReasonUnauthenticated
 	return !isRefused
 }
 
@@ -192,7 +193,7 @@ func (s *setup) isStateObsolete(ctx context.Context) bool {
 	if agent == nil || !HasJoinedCluster(s.controller) {
 		return false
 	}
-	api := client.OpenDirect(client.Direct{Controllers: s.settings.Controllers, TLS: agent.ClientTLS(pki.RoleController, "")})
+	api := client.OpenDirect(client.Direct{Controllers: s.settings.Controllers, TLS: agent.ClientTLS(rpc.RoleController, "")})
 	defer api.Close()
 	cluster, err := api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
 	if err != nil {

@@ -26,6 +26,7 @@ import (
 	"github.com/muster-hpc/muster/ops/pki/enroll"
 	"github.com/muster-hpc/muster/ops/version"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -153,7 +154,7 @@ func (s *setup) install(ctx context.Context, o RestoreOptions, state *fsm.View) 
 
 func (s *setup) checkClusterIsDown(ctx context.Context, ca *pki.CA, state *fsm.View) error {
 	// A controller refuses a new key under a name that it knows.
-	visitor, err := ca.Issue("restore-"+rand.Text(), pki.RoleController)
+	visitor, err := ca.Issue("restore-"+rand.Text(), rpc.RoleController)
 	if err != nil {
 		return err
 	}
@@ -188,7 +189,7 @@ func (s *setup) installCertificates(ctx context.Context, ca *pki.CA) error {
 	if err != nil {
 		return err
 	}
-	controller, err := s.certifyKey(ca, key, pki.RoleController, s.certificateHosts())
+	controller, err := s.certifyKey(ca, key, rpc.RoleController, s.certificateHosts())
 	if err != nil {
 		return err
 	}
@@ -201,7 +202,7 @@ func (s *setup) installCertificates(ctx context.Context, ca *pki.CA) error {
 	if s.hasCertificateFrom(s.agent, ca) {
 		return nil
 	}
-	agent, err := s.issueIdentity(ca, pki.RoleNode, nil)
+	agent, err := s.issueIdentity(ca, rpc.RoleNode, nil)
 	if err != nil {
 		return err
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
 	"github.com/muster-hpc/muster/fsm/replica"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -41,7 +41,7 @@ func (s *setup) await(ctx context.Context, d hostctl.Daemon, check func(context.
 			return obstacle
 		}
 		if ctx.Err() != nil {
-			return fmt.Errorf("interrupted while waiting for %s (%s); repeat this command to finish", d.Program(), rpc.Sentence(obstacle))
+			return fmt.Errorf("interrupted while waiting for %s (%s); repeat this command to finish", d.Program(), errdetail.Sentence(obstacle))
 		}
 		status, err := s.host.Status(ctx, d)
 		if err != nil {
@@ -52,7 +52,7 @@ func (s *setup) await(ctx context.Context, d hostctl.Daemon, check func(context.
 		}
 		if time.Now().After(deadline) {
 			return s.host.Explain(ctx, d, fmt.Sprintf("runs, but is not ready after %v: %s. Repeat this command to wait longer",
-				waitTimeout, rpc.Sentence(obstacle)))
+				waitTimeout, errdetail.Sentence(obstacle)))
 		}
 		time.Sleep(pollInterval)
 	}

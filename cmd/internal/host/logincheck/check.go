@@ -17,7 +17,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/wake"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -137,8 +137,8 @@ func (p Policy) checkJobs(ctx context.Context, user nss.User) error {
 			return p.connectionDenied()
 		case connect.CodeOf(err) == connect.CodeUnimplemented:
 			return errors.New("the node's agent is too old to list jobs for logins; ask an administrator to upgrade it")
-		case rpc.Detail(err) != nil:
-			return errors.New(rpc.Sentence(err))
+		case errdetail.Of(err) != nil:
+			return errors.New(errdetail.Sentence(err))
 		}
 		if !wake.Sleep(ctx, retryDelay) {
 			return p.noAnswer()

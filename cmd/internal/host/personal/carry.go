@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // maxStalledAllocations is how many allocations in a row may end without progress before no other is asked for.
@@ -122,7 +122,7 @@ func (c *coordinator) continueJob(ctx context.Context, last *apiv1.Job, spec *ap
 		return changes, nil
 	case !isPending(last): // The script has left on its notice, or on Slurm's SIGTERM.
 		if err := c.requeueHeld(ctx); err != nil {
-			say("job %d cannot be continued: %s", last.Id, rpc.Sentence(err))
+			say("job %d cannot be continued: %s", last.Id, errdetail.Sentence(err))
 			return nil, nil
 		}
 	}
@@ -172,7 +172,7 @@ func (c *coordinator) compareScript(ctx context.Context, old, spec *apiv1.JobSpe
 	}
 	resize := &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Resources{Resources: now.Resources}}
 	if err := c.updateJob(ctx, resize); err != nil {
-		say("job %d cannot take the script's resources, so the script gets a new id: %s", c.record.Job, rpc.Sentence(err))
+		say("job %d cannot take the script's resources, so the script gets a new id: %s", c.record.Job, errdetail.Sentence(err))
 		return nil, nil
 	}
 	return changes, nil

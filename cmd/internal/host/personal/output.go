@@ -20,8 +20,8 @@ import (
 	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/proto/filepattern"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // outputTimeout is the time that the rest of the output gets.
@@ -51,9 +51,9 @@ func (o *outputCopier) follow(ctx context.Context, job *apiv1.Job, attempt uint3
 			for connect.CodeOf(err) == connect.CodeUnavailable && wake.Sleep(ctx, time.Second) {
 				err = printer.Follow(ctx, attempt)
 			}
-			neverRan := errors.Is(err, joblogs.ErrNotStarted) || rpc.Reason(err) == "STEP_UNKNOWN"
+			neverRan := errors.Is(err, joblogs.ErrNotStarted) || errdetail.Reason(err) == "STEP_UNKNOWN"
 			if err != nil && !neverRan && ctx.Err() == nil {
-				say("further output is only in %s: %s", outputFiles(job)[0], rpc.Sentence(err))
+				say("further output is only in %s: %s", outputFiles(job)[0], errdetail.Sentence(err))
 			}
 		}
 	})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -31,7 +32,7 @@ func describeWait(job *apiv1.Job) string {
 	if job.Status.State == apiv1.JobState_JOB_STATE_CONFIGURING {
 		reason = "its nodes are being prepared"
 	}
-	return value.Safe(fmt.Sprintf("job %d (%s): %s", job.Id, job.Spec.Name, reason))
+	return notation.Printable(fmt.Sprintf("job %d (%s): %s", job.Id, job.Spec.Name, reason))
 }
 
 // listJobs returns the jobs that have not ended, oldest first.

@@ -10,10 +10,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -169,7 +168,7 @@ func (w *watcher) vacate(ctx context.Context, left time.Duration) {
 	defer cancel()
 	if !w.isEnding() {
 		if err := giveNotice(ctx, w.api, left); err != nil {
-			say("the jobs have got no notice: %s", rpc.Sentence(err))
+			say("the jobs have got no notice: %s", errdetail.Sentence(err))
 			return
 		}
 	}
@@ -210,7 +209,7 @@ func (w *watcher) decideContinuation(ctx context.Context) (exitCode int) {
 	}
 	say("the same command in another allocation continues the run")
 	for _, job := range w.queue[:min(len(w.queue), maxNamed)] {
-		say("job %d (%s) is carried over", job.Id, value.Safe(job.Spec.Name))
+		say("job %d (%s) is carried over", job.Id, notation.Printable(job.Spec.Name))
 	}
 	return ExitUnfinished
 }

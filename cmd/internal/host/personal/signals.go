@@ -9,8 +9,8 @@ import (
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // userSignals are those with which users ask a program to save.
@@ -41,7 +41,7 @@ func signalJobs(ctx context.Context, api *client.Client, number uint32, batchOnl
 		Filter: &apiv1.JobFilter{States: []apiv1.JobState{apiv1.JobState_JOB_STATE_RUNNING}},
 	})
 	if err != nil {
-		say("signal %d was not passed on: %s", number, rpc.Sentence(err))
+		say("signal %d was not passed on: %s", number, errdetail.Sentence(err))
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
@@ -153,7 +153,7 @@ func (w *watcher) noteEnd(ctx context.Context, script *apiv1.WaitJobResponse, fo
 	}
 	if _, attempt, _ := w.findJob(ctx, w.record.Job); attempt != nil {
 		for _, warning := range jobreport.Warnings(attempt) {
-			say("warning: %s", value.Safe(warning))
+			say("warning: %s", notation.Printable(warning))
 		}
 	}
 	w.record.ExitCode, w.lastRan = new(int(script.GetExitCode())), time.Now()
@@ -281,7 +281,7 @@ func (w *watcher) findRemovedNodes(ctx context.Context) {
 func describeObstacle(queue []*apiv1.Job, nodes []*apiv1.Node, failure error) string {
 	if failure != nil {
 		return "the controllers do not answer; two of the three need their nodes, the network and the run directory: " +
-			rpc.Sentence(failure)
+			errdetail.Sentence(failure)
 	}
 	isIdle := !slices.ContainsFunc(queue, isRunning)
 	var jobs, faults []string
@@ -293,7 +293,7 @@ func describeObstacle(queue []*apiv1.Job, nodes []*apiv1.Node, failure error) st
 	for _, n := range nodes {
 		isSilentInJob := n.Suspect && isUp(n) && len(n.Owners) > 0
 		if isSilentInJob || isIdle && len(queue) > 0 && !takesJobs(n) {
-			faults = append(faults, value.Safe("node "+n.Spec.Name+": "+cmp.Or(n.Reason, "does not answer")))
+			faults = append(faults, notation.Printable("node "+n.Spec.Name+": "+cmp.Or(n.Reason, "does not answer")))
 		}
 	}
 	text := strings.Join(slices.Concat(jobs[:min(len(jobs), maxNamed)], faults[:min(len(faults), maxNamed)]), "; ")

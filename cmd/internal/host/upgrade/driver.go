@@ -14,7 +14,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -124,7 +124,7 @@ func (d Driver) awaitReturn(ctx context.Context, daemon Daemon, step Step, versi
 				daemon, step.Names(), version, context.Cause(ctx), waitingFor)
 		}
 		if err != nil {
-			waitingFor = rpc.Sentence(err)
+			waitingFor = errdetail.Sentence(err)
 		} else {
 			waitingFor = cluster.describeMissing(daemon, step.Members, version)
 		}

@@ -16,6 +16,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -32,7 +33,7 @@ var ErrNotStarted = errors.New("the step has not started")
 
 // IsUnsupported reports whether an error means that the controllers or the job's agents are too old. The nodes serve output directly then.
 func IsUnsupported(err error) bool {
-	return connect.CodeOf(err) == connect.CodeUnimplemented || rpc.Reason(err) == rpc.ReasonLogAgentTooOld
+	return connect.CodeOf(err) == connect.CodeUnimplemented || errdetail.Reason(err) == rpc.ReasonLogAgentTooOld
 }
 
 // Printer prints the output of one step, attempt after attempt.
@@ -151,7 +152,7 @@ func (p *Printer) followStreams(ctx context.Context, streams []*stream) error {
 func (p *Printer) read(ctx context.Context, request *apiv1.ReadLogRequest) (*apiv1.ReadLogResponse, error) {
 	for {
 		piece, err := p.Logs.ReadLog(ctx, request)
-		isNodeAway := rpc.Reason(err) == rpc.ReasonLogUnavailable && connect.CodeOf(err) == connect.CodeUnavailable
+		isNodeAway := errdetail.Reason(err) == rpc.ReasonLogUnavailable && connect.CodeOf(err) == connect.CodeUnavailable
 		if !isNodeAway || !p.isFollowing {
 			return piece, err
 		}

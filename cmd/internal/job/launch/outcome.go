@@ -7,7 +7,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // finished tells whether every node has told the exits of its tasks.
@@ -92,7 +92,7 @@ func (a *attachment) patienceWith(reader *nodeReader) time.Duration {
 func (r *nodeReader) wasRefused() bool {
 	r.contact.mu.Lock()
 	defer r.contact.mu.Unlock()
-	return r.contact.err != nil && rpc.Detail(r.contact.err) != nil
+	return r.contact.err != nil && errdetail.Of(r.contact.err) != nil
 }
 
 // countSilence counts one more look, and returns how long the agent has been silent.

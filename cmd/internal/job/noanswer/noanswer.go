@@ -7,11 +7,12 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Is reports whether a call failed because no controller could answer.
 func Is(err error) bool {
-	reason := rpc.Reason(err)
+	reason := errdetail.Reason(err)
 	return reason == "NO_ANSWER" || reason == rpc.ReasonNoQuorum || reason == rpc.ReasonDiskFull
 }
 

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // Field is a column that can be shown.
@@ -167,7 +167,7 @@ func (l *Layout[T]) AppendRow(to []byte, row T) []byte {
 	for i := range l.Columns {
 		c := &l.Columns[i]
 		if c.Field.Value != nil {
-			text := value.Safe(c.Field.Value(row))
+			text := notation.Printable(c.Field.Value(row))
 			if i+1 < len(l.Columns) && strings.Contains(c.Suffix, "|") {
 				text = escapeDelimiter(c.Field.Header, text, "|")
 			}

@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // Named is a column of sacct and sstat.
@@ -90,7 +90,7 @@ func (l *List[T]) Write(to io.Writer, rows []T) error {
 		}
 	}
 	for _, row := range rows {
-		l.put(out, func(f Named[T]) string { return value.Safe(f.Value(row)) })
+		l.put(out, func(f Named[T]) string { return notation.Printable(f.Value(row)) })
 	}
 	return out.Flush()
 }

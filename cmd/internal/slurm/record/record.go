@@ -331,7 +331,7 @@ func (r *Row) Reason() string {
 // person shows the remedy too.
 func (r *Row) Where() string {
 	if needed := r.Job.GetStatus().GetIntervention(); needed != nil {
-		why := "(" + strings.TrimPrefix(r.DetailedReason()+", ", "None, ") + value.Safe(needed.Message) + ")"
+		why := "(" + strings.TrimPrefix(r.DetailedReason()+", ", "None, ") + notation.Printable(needed.Message) + ")"
 		if status := r.Job.Status; status.State == apiv1.JobState_JOB_STATE_RUNNING && !status.Completing {
 			return r.NodeList() + " " + why
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // eventKeywords are the conditions of "show event". They are tried in order.
@@ -177,7 +178,7 @@ func (c *call) eventColumns() []format.Named[*apiv1.NodeEvent] {
 		{Name: "TimeStart", Width: 19, Value: func(e event) string { return c.formatEventTime(e.StartTime) }},
 		{Name: "TimeEnd", Width: 19, Value: func(e event) string { return c.formatEventTime(e.EndTime) }},
 		{Name: "State", Width: 6, Value: eventState},
-		{Name: "Reason", Width: 30, Value: func(e event) string { return value.Safe(e.Message) }},
+		{Name: "Reason", Width: 30, Value: func(e event) string { return notation.Printable(e.Message) }},
 		{Name: "User", Width: 10, Value: func(e event) string {
 			if users[e.ReasonBy] == "" {
 				users[e.ReasonBy] = c.nameWithUID(e.ReasonBy)
@@ -201,7 +202,7 @@ func (c *call) nameWithUID(name string) string {
 	if uid, err := c.s.UserID(name); err == nil {
 		name = fmt.Sprintf("%s(%d)", name, uid)
 	}
-	return value.Safe(name)
+	return notation.Printable(name)
 }
 
 func eventState(e *apiv1.NodeEvent) string {

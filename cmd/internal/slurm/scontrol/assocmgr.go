@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // assocFilter is the conditions of "show assoc_mgr". An empty list selects all.
@@ -142,7 +142,7 @@ func limitLines(entry *apiv1.LimitUse) []string {
 // memberLine is the limits of a QOS on one user or account.
 func memberLine(entry *apiv1.LimitUse) string {
 	l, used := limitsOf(entry), entry.Used
-	who, suffix := "User="+value.Safe(entry.User), "PU"
+	who, suffix := "User="+notation.Printable(entry.User), "PU"
 	if entry.User == "" {
 		who, suffix = "Account="+entry.Account, "PA"
 	}

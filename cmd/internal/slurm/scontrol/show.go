@@ -84,7 +84,7 @@ func (c *call) print(records [][]string) error {
 	out := bufio.NewWriter(c.s.Stdout)
 	for _, lines := range records {
 		for i, line := range lines {
-			lines[i] = value.Safe(line)
+			lines[i] = notation.Printable(line)
 		}
 		if c.options.Has("oneliner") {
 			for i, line := range lines {
@@ -464,7 +464,7 @@ func showHostNames(ctx context.Context, c *call, word string) error {
 
 // reportInvalidHostList leaves stdout empty, because scripts take every word there for a host.
 func (c *call) reportInvalidHostList(list string, err error) {
-	fmt.Fprintf(c.s.Stderr, "Invalid hostlist: %s\n", value.Safe(list))
+	fmt.Fprintf(c.s.Stderr, "Invalid hostlist: %s\n", notation.Printable(list))
 	c.s.Errorf("%v", err)
 }
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/document"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // messageTypes has Slurm's name and number for the methods with a counterpart, because dashboards select by them.
@@ -61,7 +61,7 @@ func meanTime(c *apiv1.CallCount) uint64 { return c.TotalUs / max(1, c.Count) }
 func callLines(counts []*apiv1.CallCount, nameWidth, idWidth int) string {
 	var lines strings.Builder
 	for _, c := range counts {
-		fmt.Fprintf(&lines, "\t%-*s(%*d) count:%-6d ave_time:%-6d total_time:%d\n", nameWidth, value.Safe(c.Name), idWidth, c.Id, c.Count, meanTime(c), c.TotalUs)
+		fmt.Fprintf(&lines, "\t%-*s(%*d) count:%-6d ave_time:%-6d total_time:%d\n", nameWidth, notation.Printable(c.Name), idWidth, c.Id, c.Count, meanTime(c), c.TotalUs)
 	}
 	return lines.String()
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // usage is what the steps of a job used.
@@ -41,7 +42,7 @@ func describeJob(row *record.Row, steps []*apiv1.Step) string {
 		fmt.Fprintf(out, "Array Job ID: %d_%s\n", status.GetArrayJobId(), status.GetArrayIndexes())
 	}
 	fmt.Fprintf(out, "Cluster: %s\n", row.View.Cluster)
-	fmt.Fprintf(out, "User/Group: %s/%s\n", value.Safe(row.User()), value.Safe(row.Group()))
+	fmt.Fprintf(out, "User/Group: %s/%s\n", notation.Printable(row.User()), notation.Printable(row.Group()))
 	fmt.Fprintf(out, "State: %s", row.State().Word)
 	if ended {
 		fmt.Fprintf(out, " (exit code %d)", status.GetExitCode())

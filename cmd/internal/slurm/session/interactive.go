@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // maxCommandBytes bounds a line of ReadCommands. It is what Linux allows for one argument.
@@ -33,7 +34,7 @@ func (s *Session) ReadCommands(ctx context.Context, run func(words []string) int
 		}
 		text := strings.TrimSpace(string(line))
 		if echoes || err != nil {
-			fmt.Fprintln(s.Stdout, value.Safe(text))
+			fmt.Fprintln(s.Stdout, notation.Printable(text))
 		}
 		if len(line) == 0 || strings.EqualFold(text, "exit") || strings.EqualFold(text, "quit") {
 			break

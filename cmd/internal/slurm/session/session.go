@@ -20,11 +20,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/ops/host/nss"
 	"github.com/muster-hpc/muster/ops/version"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
@@ -127,7 +127,7 @@ func (s *Session) Line(format string, args ...any) {
 		text, prefix = rest, prefix+"error: "
 	}
 	for line := range strings.SplitSeq(text, "\n") {
-		fmt.Fprintf(s.Stderr, "%s%s\n", prefix, value.Safe(line))
+		fmt.Fprintf(s.Stderr, "%s%s\n", prefix, notation.Printable(line))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/proto/reserved"
 )
 
@@ -51,7 +52,7 @@ func reservations(ctx context.Context, s *session.Session, o *option.Set) int {
 			state = "ACTIVE"
 		}
 		begin, end := r.GetStartTime().AsTime().In(time.Local), r.GetEndTime().AsTime().In(time.Local)
-		fmt.Fprintf(s.Stdout, row, width, value.Safe(r.GetName()), state, times.Stamp(begin, "Unknown"), times.Stamp(end, "Unknown"),
+		fmt.Fprintf(s.Stdout, row, width, notation.Printable(r.GetName()), state, times.Stamp(begin, "Unknown"), times.Stamp(end, "Unknown"),
 			value.Padded(int64(end.Sub(begin).Seconds())), r.GetNodeList())
 	}
 	return 0

@@ -14,7 +14,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Bounds of ending a step.
@@ -236,7 +236,7 @@ func (c *control) call(ctx context.Context, signal uint32) bool {
 	}
 	answer, err := c.cluster.Jobs().CancelJobs(ctx, request)
 	if err != nil {
-		if !over[rpc.Reason(err)] {
+		if !over[errdetail.Reason(err)] {
 			submit.Explain(c.run.s, "Unable to signal the step", err)
 			return false
 		}

@@ -8,13 +8,13 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // explainMissingJob prints Slurm's message if err says that the job has ended or is unknown, and reports whether it did. The usual cause
 // is a shell that has outlived its allocation.
 func (r *run) explainMissingJob(err error) bool {
-	switch rpc.Reason(err) {
+	switch errdetail.Reason(err) {
 	case "JOB_ENDED":
 		r.s.Errorf("Slurm job %d has expired", r.job)
 	case "JOB_UNKNOWN":
@@ -28,7 +28,7 @@ func (r *run) explainMissingJob(err error) bool {
 
 // explainExcess prints Slurm's message if err refuses a step that asks for more than the job has in total, and reports whether it did.
 func (r *run) explainExcess(ctx context.Context, cluster session.Cluster, ask *apiv1.ResourceRequest, err error) bool {
-	if rpc.Reason(err) != "STEP_IMPOSSIBLE" {
+	if errdetail.Reason(err) != "STEP_IMPOSSIBLE" {
 		return false
 	}
 	answer, lookUpErr := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: r.job})

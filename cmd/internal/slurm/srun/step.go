@@ -17,7 +17,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // step runs within the enclosing job. whole tells that this is srun's own.
@@ -93,18 +93,18 @@ func (r *run) create(ctx context.Context, cluster session.Cluster, spec *apiv1.S
 			RequestId: r.s.RequestID(), JobId: r.job, Attempt: r.attempt, Environment: r.env, Spec: spec, ZeroUmask: spec.GetUmask() == 0,
 		}
 		created, err := r.requestStep(ctx, cluster, step)
-		isClusterTooOld := rpc.Reason(err) == "UNKNOWN_FIELD" || rpc.Reason(err) == "LEVEL_TOO_LOW"
+		isClusterTooOld := errdetail.Reason(err) == "UNKNOWN_FIELD" || errdetail.Reason(err) == "LEVEL_TOO_LOW"
 		if isClusterTooOld && r.dropAdvice(spec) {
 			step.RequestId = r.s.RequestID()
 			created, err = r.requestStep(ctx, cluster, step)
-			isClusterTooOld = rpc.Reason(err) == "UNKNOWN_FIELD" || rpc.Reason(err) == "LEVEL_TOO_LOW"
+			isClusterTooOld = errdetail.Reason(err) == "UNKNOWN_FIELD" || errdetail.Reason(err) == "LEVEL_TOO_LOW"
 		}
 		if spec.OpenTruncate && isClusterTooOld {
 			r.s.Line("warning: below feature level 8, a restarted job appends to its tasks' own files unless sbatch had --open-mode=truncate")
 			step.RequestId, spec.OpenTruncate = r.s.RequestID(), false
 			created, err = r.requestStep(ctx, cluster, step)
 		}
-		if !step.ZeroUmask || rpc.Reason(err) != "UNKNOWN_FIELD" {
+		if !step.ZeroUmask || errdetail.Reason(err) != "UNKNOWN_FIELD" {
 			return created, err
 		}
 		// A controller that is too old for the field takes a umask of 0 literally.
@@ -112,10 +112,10 @@ func (r *run) create(ctx context.Context, cluster session.Cluster, spec *apiv1.S
 		return r.requestStep(ctx, cluster, step)
 	}
 	answer, err := ask()
-	if rpc.Reason(err) == "STEP_IMPOSSIBLE" && r.fitToRemainingNodes(ctx, cluster, spec.GetResources()) {
+	if errdetail.Reason(err) == "STEP_IMPOSSIBLE" && r.fitToRemainingNodes(ctx, cluster, spec.GetResources()) {
 		answer, err = ask()
 	}
-	if rpc.Reason(err) == "STEP_IMPOSSIBLE" && r.followReplacements(ctx, cluster, spec.GetResources()) {
+	if errdetail.Reason(err) == "STEP_IMPOSSIBLE" && r.followReplacements(ctx, cluster, spec.GetResources()) {
 		answer, err = ask()
 	}
 	if err == nil {
@@ -124,7 +124,7 @@ func (r *run) create(ctx context.Context, cluster session.Cluster, spec *apiv1.S
 	if r.explainMissingJob(err) || r.explainExcess(ctx, cluster, spec.GetResources(), err) {
 		return nil, request.ErrorCode(r.s)
 	}
-	if rpc.Reason(err) != busy || r.immediate != nil && *r.immediate == 0 {
+	if errdetail.Reason(err) != busy || r.immediate != nil && *r.immediate == 0 {
 		return nil, r.noStep(err)
 	}
 	if spec.GetGroup().GetRestarts() > 0 {
@@ -145,7 +145,7 @@ func (r *run) create(ctx context.Context, cluster session.Cluster, spec *apiv1.S
 			if answer, err = ask(); err == nil {
 				return r.afterWaiting(ctx, cluster, answer)
 			}
-			if rpc.Reason(err) != busy {
+			if errdetail.Reason(err) != busy {
 				return nil, r.noStep(err)
 			}
 		case <-changes.over:
@@ -186,7 +186,7 @@ func (r *run) noStep(err error) int {
 		return r.givenUp(interrupted.signal)
 	}
 	submit.Explain(r.s, fmt.Sprintf("Unable to create step for job %d", r.job), err)
-	if rpc.Reason(err) == busy {
+	if errdetail.Reason(err) == busy {
 		return request.BusyCode(r.s)
 	}
 	return request.ErrorCode(r.s)

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
 	"github.com/muster-hpc/muster/ops/host/subprocess"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 // Cluster is a local cluster, running or not. It keeps nothing open: every method reads dev.json, and those that change
@@ -150,19 +151,19 @@ func (c *Cluster) certify(s *localcluster.State, hasPools bool) error {
 	if err := ca.Save(filepath.Join(c.dir, "ca")); err != nil {
 		return fmt.Errorf("save the CA: %w", err)
 	}
-	issue := func(name string, role pki.Role) error {
+	issue := func(name string, role rpc.Role) error {
 		identity, err := ca.Issue(name, role, "127.0.0.1", "localhost")
 		if err != nil {
 			return err
 		}
 		return identity.Save(filepath.Join(c.dir, name, "tls"))
 	}
-	if err := issue(toolName, pki.RoleController); err != nil { // it looks and promotes with a member's rights
+	if err := issue(toolName, rpc.RoleController); err != nil { // it looks and promotes with a member's rights
 		return fmt.Errorf("certificate of %s: %w", toolName, err)
 	}
 	for _, p := range s.Processes {
 		if p.Role == localcluster.RoleController {
-			if err := issue(p.Name, pki.RoleController); err != nil {
+			if err := issue(p.Name, rpc.RoleController); err != nil {
 				return fmt.Errorf("certificate of %s: %w", p.Name, err)
 			}
 		}
@@ -172,12 +173,12 @@ func (c *Cluster) certify(s *localcluster.State, hasPools bool) error {
 			}
 		}
 		if p.Login {
-			if err := issue(p.Name, pki.RoleNode); err != nil {
+			if err := issue(p.Name, rpc.RoleNode); err != nil {
 				return fmt.Errorf("certificate of %s: %w", p.Name, err)
 			}
 		}
 		for _, n := range p.Nodes {
-			if err := issue(n.Name, pki.RoleNode); err != nil {
+			if err := issue(n.Name, rpc.RoleNode); err != nil {
 				return fmt.Errorf("certificate of %s: %w", n.Name, err)
 			}
 		}

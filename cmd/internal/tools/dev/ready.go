@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -77,7 +78,7 @@ func (c *Cluster) startStopped(ctx context.Context, s *localcluster.State, proce
 // controllers then hold the key to issue another.
 func (c *Cluster) toolIdentity() (*pki.Identity, error) {
 	if ca, err := pki.LoadCA(filepath.Join(c.dir, "c1", "tls")); err == nil {
-		return ca.Issue(toolName, pki.RoleController)
+		return ca.Issue(toolName, rpc.RoleController)
 	}
 	return pki.Load(filepath.Join(c.dir, toolName, "tls"))
 }
@@ -89,7 +90,7 @@ func (c *Cluster) ask(addresses ...string) (*client.Client, error) {
 		return nil, err
 	}
 	return client.OpenDirect(client.Direct{
-		Controllers: addresses, TLS: identity.ClientTLS(pki.RoleController, ""), NodeTLS: identity.ClientTLS(pki.RoleNode, ""),
+		Controllers: addresses, TLS: identity.ClientTLS(rpc.RoleController, ""), NodeTLS: identity.ClientTLS(rpc.RoleNode, ""),
 		Timeout: localcluster.ReadyTimeout,
 	}), nil
 }

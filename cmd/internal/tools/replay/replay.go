@@ -17,7 +17,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/sched/simulate"
 	"github.com/muster-hpc/muster/sched/simulate/trace"
 )
@@ -158,7 +158,7 @@ func noteUnknownPartitions(w *trace.Workload, c *simulate.Cluster) {
 		}
 	}
 	if count > 0 {
-		names := value.Safe(strings.Join(slices.Sorted(maps.Keys(unknown)), ", "))
+		names := notation.Printable(strings.Join(slices.Sorted(maps.Keys(unknown)), ", "))
 		w.Notes = append(w.Notes, fmt.Sprintf("%d jobs went to the default partition, because the cluster file lacks theirs: %.200s", count, names))
 	}
 }

@@ -17,6 +17,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // ClusterCommand is `muster cluster`.
@@ -33,11 +34,11 @@ func ClusterCommand(a *cli.App) *cobra.Command {
 
 func clusterStatus(ctx context.Context, a *cli.App, c *client.Client) error {
 	answer, err := c.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{WithAttention: true})
-	if rpc.Reason(err) == rpc.ReasonNoQuorum {
+	if errdetail.Reason(err) == rpc.ReasonNoQuorum {
 		old, again := c.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{WithAttention: true,
 			Read: &apiv1.ReadOptions{Consistency: apiv1.ReadConsistency_READ_CONSISTENCY_STALE}})
 		if again == nil {
-			fmt.Fprintln(a.ErrOut, "muster: "+rpc.AsOf(old.Info, err))
+			fmt.Fprintln(a.ErrOut, "muster: "+errdetail.AsOf(old.Info, err))
 			answer, err = old, nil
 		}
 	}

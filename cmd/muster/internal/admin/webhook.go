@@ -10,12 +10,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/ops/host/smallfile"
 	"github.com/muster-hpc/muster/proto/dropped"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -175,7 +175,7 @@ func printWebhooks(a *cli.App, webhooks []*apiv1.WebhookInfo) {
 	t.Write(a.Out, a.Colour)
 	for _, w := range webhooks {
 		if since := w.Status.GetFailingSince(); since != nil {
-			fmt.Fprintf(a.Out, "%s has been failing since %s: %s\n", w.Webhook.GetName(), describe.ISOTime(since.AsTime()), value.Safe(w.Status.FailureMessage))
+			fmt.Fprintf(a.Out, "%s has been failing since %s: %s\n", w.Webhook.GetName(), describe.ISOTime(since.AsTime()), notation.Printable(w.Status.FailureMessage))
 		}
 		if events := w.Status.GetUnreportedEvents(); len(events) > 0 {
 			fmt.Fprintf(a.Out, "%s has dropped %s\n", w.Webhook.GetName(), dropped.Describe(events))
@@ -220,7 +220,7 @@ func testWebhookCommand(a *cli.App) *cobra.Command {
 			if err := a.Report(answer, ""); err != nil {
 				return err
 			}
-			return fmt.Errorf("the delivery to webhook %s failed: %s", args[0], value.Safe(answer.FailureMessage))
+			return fmt.Errorf("the delivery to webhook %s failed: %s", args[0], notation.Printable(answer.FailureMessage))
 		}),
 	}
 }

@@ -15,11 +15,11 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/store"
 	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
 	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/jobreport"
@@ -71,7 +71,7 @@ func listCheckpoints(ctx context.Context, a *cli.App, api *client.Client, job ui
 	if local := answer.Local; local != nil {
 		state := "replicated, resume"
 		if !resumesLocally {
-			state = "replicated, skipped (" + value.Safe(answer.LocalSkipMessage) + ")"
+			state = "replicated, skipped (" + notation.Printable(answer.LocalSkipMessage) + ")"
 		}
 		t.Add(strconv.FormatUint(local.Step, 10), state, "", describe.Timestamp(local.SaveTime), "", strconv.Itoa(int(local.Attempt)), "local", "on the job's nodes")
 	}
@@ -106,12 +106,12 @@ func checkpointRow(e *apiv1.Checkpoint, resume bool) []string {
 	}
 	return []string{
 		stepCell(e), checkpointState(e, resume), size(e.Bytes), describe.Timestamp(checkpoint.Point(e).SaveTime), took,
-		strconv.Itoa(int(e.Fence.GetAttempt())), recovery.Format(e.Format), value.Safe(place),
+		strconv.Itoa(int(e.Fence.GetAttempt())), recovery.Format(e.Format), notation.Printable(place),
 	}
 }
 
 func checkpointState(e *apiv1.Checkpoint, resume bool) string {
-	return value.Safe(jobreport.SaveState(e, resume))
+	return notation.Printable(jobreport.SaveState(e, resume))
 }
 
 // size writes bytes with one decimal place.
@@ -181,7 +181,7 @@ The directory is moved away, and another node of the job keeps a copy. If the co
 				if err != nil {
 					return err
 				}
-				return a.Report(answer, "Recorded step %d of job %d: %s\n", entry.Step, in.Job, value.Safe(entry.Path))
+				return a.Report(answer, "Recorded step %d of job %d: %s\n", entry.Step, in.Job, notation.Printable(entry.Path))
 			})
 		},
 	}
@@ -322,7 +322,7 @@ func setPin(ctx context.Context, a *cli.App, api *client.Client, of *chosen, nam
 		return err
 	}
 	return a.Report(answer, "%s %s of job %d: %s\n", map[bool]string{true: "Pinned", false: "Unpinned"}[pin],
-		describeStep(entry), of.job.Id, value.Safe(entry.Path))
+		describeStep(entry), of.job.Id, notation.Printable(entry.Path))
 }
 
 func checkpointVerify(a *cli.App) *cobra.Command {
@@ -377,10 +377,10 @@ func verifyCandidates(ctx context.Context, a *cli.App, of *chosen, candidates []
 		err = a.PrintValue(map[string]any{"jobId": of.job.Id, "path": check.Path, "torn": torn})
 	} else {
 		for _, t := range check.Torn {
-			fmt.Fprintf(a.Out, "Torn:   %s: %s\n", value.Safe(t.Path), value.Safe(t.Reason))
+			fmt.Fprintf(a.Out, "Torn:   %s: %s\n", notation.Printable(t.Path), notation.Printable(t.Reason))
 		}
 		if check.Path != "" {
-			fmt.Fprintf(a.Out, "Intact: %s\n", value.Safe(check.Path))
+			fmt.Fprintf(a.Out, "Intact: %s\n", notation.Printable(check.Path))
 		}
 	}
 	if check.Path == "" && err == nil {
@@ -409,7 +409,7 @@ func inspectPath(ctx context.Context, a *cli.App, path string) error {
 	} else {
 		t := cli.Table{Header: []string{"STEP", "STATE", "SIZE", "FORMAT", "PATH"}, Right: map[int]bool{0: true, 2: true}}
 		for _, e := range answer.Checkpoints {
-			t.Add(stepCell(e), checkpointState(e, false), size(e.Bytes), recovery.Format(e.Format), value.Safe(e.Path))
+			t.Add(stepCell(e), checkpointState(e, false), size(e.Bytes), recovery.Format(e.Format), notation.Printable(e.Path))
 		}
 		t.Write(a.Out, a.Colour)
 	}

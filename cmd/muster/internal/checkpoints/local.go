@@ -17,8 +17,8 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -51,7 +51,7 @@ func commitLocal(ctx context.Context, a *cli.App, in recovery.Inside, dir string
 		switch {
 		case err != nil && errors.Is(callCtx.Err(), context.DeadlineExceeded):
 			return fmt.Errorf("this node's agent did not answer within %v, so step %d may not be committed; go on, and commit a later step", agentPatience, step)
-		case isCommitted && rpc.Reason(err) == "PATH_REFUSED": // The directory was moved, and the part is gone too.
+		case isCommitted && errdetail.Reason(err) == "PATH_REFUSED": // The directory was moved, and the part is gone too.
 			return fmt.Errorf("this node's part of step %d was deleted for lack of space before it was replicated; raise --local-dir to six times a part's size", step)
 		case err != nil && (connect.CodeOf(err) != connect.CodeUnavailable || time.Since(answered) > agentPatience):
 			return err

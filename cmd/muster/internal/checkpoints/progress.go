@@ -21,8 +21,8 @@ import (
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
@@ -86,8 +86,8 @@ If the agent is unreachable, the command warns and exits 0: agent downtime does 
 				request.Rank = &rank
 			}
 			answer, err := client.Heartbeat(c.Context(), client.Config{Socket: a.Socket}, request)
-			if rpc.Reason(err) == "NO_AGENT" { // A script under `set -e` must not end because the agent is away.
-				fmt.Fprintf(a.ErrOut, "muster: warning: the heartbeat was not delivered: %s\n", rpc.Sentence(err))
+			if errdetail.Reason(err) == "NO_AGENT" { // A script under `set -e` must not end because the agent is away.
+				fmt.Fprintf(a.ErrOut, "muster: warning: the heartbeat was not delivered: %s\n", errdetail.Sentence(err))
 				return nil
 			}
 			if err != nil {

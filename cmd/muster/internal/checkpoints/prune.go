@@ -14,10 +14,10 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/store"
 	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
 	"github.com/muster-hpc/muster/rpc/jobreport"
 )
@@ -163,7 +163,7 @@ func pruneNamed(ctx context.Context, a *cli.App, api *client.Client, of *chosen,
 	}
 	if checkpoint.AwaitsEvaluation(entry) {
 		return fmt.Errorf("%s is %s: wait for the evaluation, or cancel its job", entry.Path,
-			value.Safe(jobreport.EvaluationState(entry.Evaluation)))
+			notation.Printable(jobreport.EvaluationState(entry.Evaluation)))
 	}
 	if entry.Pinned {
 		return fmt.Errorf("%s is pinned: run `muster checkpoint unpin %d %s` first", entry.Path, of.job.Id, name)
@@ -237,7 +237,7 @@ func carryOutPrune(ctx context.Context, a *cli.App, api *client.Client, of *chos
 		}
 		if !a.JSON {
 			fmt.Fprintf(a.Out, "%s %s, %s: %s (%s)\n", pruneVerb(d.Remove, dry), describeStep(entry),
-				size(entry.Bytes), value.Safe(entry.Path), value.Safe(d.Message))
+				size(entry.Bytes), notation.Printable(entry.Path), notation.Printable(d.Message))
 		}
 	}
 	removed := checkpoint.Removed(decisions)

@@ -12,10 +12,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/checkpoint/store"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
 	"github.com/muster-hpc/muster/rpc/jobreport"
 )
@@ -80,7 +80,7 @@ func restoreNamed(ctx context.Context, a *cli.App, api *client.Client, of *chose
 		}
 		answer.Checkpoints = append(answer.Checkpoints, e)
 		if !a.JSON {
-			fmt.Fprintf(a.Out, "Restored %s of job %d: %s\n", describeStep(e), of.job.Id, value.Safe(e.Path))
+			fmt.Fprintf(a.Out, "Restored %s of job %d: %s\n", describeStep(e), of.job.Id, notation.Printable(e.Path))
 		}
 	}
 	if len(failed)+len(answer.Checkpoints) == 0 {

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/job/noanswer"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Exit codes; see the documentation of cmd/muster.
@@ -63,8 +63,8 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command, args []string) i
 // printError writes an error for people: the sentence of the cluster if it gave one, else what failed.
 func (a *App) printError(err error) {
 	if _, isRemote := errors.AsType[*connect.Error](err); isRemote {
-		text := rpc.Sentence(err)
-		if reason := rpc.Reason(err); reason != "" {
+		text := errdetail.Sentence(err)
+		if reason := errdetail.Reason(err); reason != "" {
 			text += " [" + reason + "]"
 		}
 		fmt.Fprintln(a.ErrOut, "muster:", text)

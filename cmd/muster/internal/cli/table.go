@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // Table prints rows in aligned columns.
@@ -21,7 +21,7 @@ type Table struct {
 func (t *Table) Add(cells ...string) {
 	row := make([]string, len(cells))
 	for i, cell := range cells {
-		row[i] = value.Safe(cell)
+		row[i] = notation.Printable(cell)
 	}
 	t.rows = append(t.rows, row)
 }
@@ -98,7 +98,7 @@ type Fields struct{ rows [][2]string }
 // Add adds a line, unless its value is empty.
 func (f *Fields) Add(name, format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); text != "" {
-		f.rows = append(f.rows, [2]string{name, value.Safe(text)})
+		f.rows = append(f.rows, [2]string{name, notation.Printable(text)})
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/proto/suspension"
 	"github.com/muster-hpc/muster/rpc/jobreport"
 )
@@ -44,11 +45,11 @@ func waitReason(r apiv1.WaitReason) string {
 
 // JobReason is the reason and sentence of a job in one cell.
 func JobReason(j *apiv1.Job) string {
-	reason, sentence := waitReason(j.Status.GetReason()), value.Safe(cmp.Or(j.Status.GetIntervention().GetMessage(), j.Status.GetSentence()))
+	reason, sentence := waitReason(j.Status.GetReason()), notation.Printable(cmp.Or(j.Status.GetIntervention().GetMessage(), j.Status.GetSentence()))
 	if value.WaitsForStorage(j.Status) {
 		reason = value.StorageReason
 		if sentence == "" || j.Status.GetReason() == apiv1.WaitReason_WAIT_REASON_BAD_CONSTRAINTS {
-			sentence = value.Safe(j.Status.GetStorageFault().GetMessage())
+			sentence = notation.Printable(j.Status.GetStorageFault().GetMessage())
 		}
 	}
 	switch {
@@ -77,9 +78,6 @@ func RunTime(st *apiv1.JobStatus, now time.Time) string {
 	return Duration(elapsed)
 }
 
-// JobName is a job's id as people write it: "17", "17_3", "17_[5-999]".
-func JobName(j *apiv1.Job) string { return jobreport.Name(j) }
-
 // NoticeTimeLeft is the time until the end that was announced, at least 0.
 func NoticeTimeLeft(n *apiv1.Notice, now time.Time) time.Duration {
 	return max(0, jobreport.NoticeEnd(n).Sub(now))
@@ -91,5 +89,5 @@ func Notice(job uint32, n *apiv1.Notice, now time.Time) string {
 	if n.Saved {
 		text = fmt.Sprintf("Job %d is being stopped: it has committed its final checkpoint", job)
 	}
-	return text + ": " + value.Safe(n.Sentence)
+	return text + ": " + notation.Printable(n.Sentence)
 }

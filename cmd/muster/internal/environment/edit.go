@@ -19,9 +19,9 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/ops/host/nss"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -89,7 +89,7 @@ func (e *edit) run(ctx context.Context, api *client.Client, s store, command []s
 		failure = s.moveTo(ctx, api, number, false)
 	}
 	if failure != nil {
-		return fmt.Errorf("version %d is saved, but not in use: %s; to use it, run `muster env rollback %s %[1]d`", number, rpc.Sentence(failure), s.Name)
+		return fmt.Errorf("version %d is saved, but not in use: %s; to use it, run `muster env rollback %s %[1]d`", number, errdetail.Sentence(failure), s.Name)
 	}
 	fmt.Fprintf(e.app.Out, "New jobs of partition %s get version %d.\n", s.Name, number)
 	return nil

@@ -16,8 +16,10 @@ import (
 	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
@@ -93,11 +95,11 @@ func printEvents(ctx context.Context, a *cli.App, c *client.Client, filter *apiv
 
 // endsWatch reports whether a controller has refused the watch.
 func endsWatch(err error) bool {
-	return isTokenRefused(err) || (rpc.Reason(err) != "" && !cli.IsNoAnswer(err))
+	return isTokenRefused(err) || (errdetail.Reason(err) != "" && !cli.IsNoAnswer(err))
 }
 
 func isTokenRefused(err error) bool {
-	switch rpc.Reason(err) {
+	switch errdetail.Reason(err) {
 	case rpc.ReasonTokenExpired, rpc.ReasonTokenRevoked, rpc.ReasonTokenSuspended, rpc.ReasonTokenOrphaned:
 		return true
 	}
@@ -187,11 +189,11 @@ func printChange(a *cli.App, change *apiv1.WatchJobsResponse) {
 		if describe.HasEnded(j) {
 			detail = strings.TrimSpace(detail + " exit " + value.ExitCode(j.Status.ExitCode, j.Status.ExitSignal))
 		}
-		line("job %d %s  %s  attempt %d  %s", j.Id, value.Safe(j.Spec.GetName()), colour(describe.JobState(j)), j.Status.Attempt, value.Safe(detail))
+		line("job %d %s  %s  attempt %d  %s", j.Id, notation.Printable(j.Spec.GetName()), colour(describe.JobState(j)), j.Status.Attempt, notation.Printable(detail))
 	}
 	for _, s := range change.Steps {
-		line("step %s %s  %s  attempt %d  %s %s", describe.StepName(s), value.Safe(s.Spec.GetName()), colour(describe.StepState(s)), s.Attempt,
-			s.NodeList, value.Safe(jobreport.StepEnd(s)))
+		line("step %s %s  %s  attempt %d  %s %s", describe.StepName(s), notation.Printable(s.Spec.GetName()), colour(describe.StepState(s)), s.Attempt,
+			s.NodeList, notation.Printable(jobreport.StepEnd(s)))
 	}
 	for _, id := range change.Removed {
 		line("job %d  removed from controller memory", id)

@@ -19,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 // ListCommand is `muster jobs`.
@@ -94,7 +95,7 @@ func jobRow(j *apiv1.Job, now time.Time) []string {
 		gpus = strconv.Itoa(int(st.NumGpus))
 	}
 	return []string{
-		describe.JobName(j), j.Spec.Name, j.Owner.GetUser(), st.Partition, describe.JobState(j), describe.RunTime(st, now), nodes, gpus, exit, where,
+		jobreport.Name(j), j.Spec.Name, j.Owner.GetUser(), st.Partition, describe.JobState(j), describe.RunTime(st, now), nodes, gpus, exit, where,
 	}
 }
 

@@ -23,6 +23,8 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 // logRequest is what to read.
@@ -80,7 +82,7 @@ func printLogs(ctx context.Context, a *cli.App, c *client.Client, r logRequest) 
 	job := answer.Job
 	namesElement := strings.Contains(r.word, "_")
 	if set, err := indexes.Read(job.Status.ArrayIndexes); namesElement && err == nil && set.Count() > 1 {
-		return fmt.Errorf("the array element has not started: it is pending as part of %s; try again once it runs", describe.JobName(job))
+		return fmt.Errorf("the array element has not started: it is pending as part of %s; try again once it runs", jobreport.Name(job))
 	}
 	jobselect.WarnOfArray(a, r.word, job)
 	if !r.stepGiven && job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH {
@@ -151,7 +153,7 @@ func awaitStep(ctx context.Context, c *client.Client, r logRequest) (exists bool
 			request.WaitBeginMs = stepWaitMs
 		}
 		_, err = c.Jobs().GetStep(ctx, request)
-		if rpc.Reason(err) != "STEP_UNKNOWN" {
+		if errdetail.Reason(err) != "STEP_UNKNOWN" {
 			return err == nil, err
 		}
 		if isOver {
@@ -177,8 +179,8 @@ func followAttempt(ctx context.Context, a *cli.App, c *client.Client, r logReque
 		return followOnNodes(ctx, a, c, r)
 	case errors.Is(err, joblogs.ErrNotStarted):
 		return nil
-	case rpc.Reason(err) == rpc.ReasonLogUnavailable:
-		fmt.Fprintln(a.ErrOut, "muster:", rpc.Sentence(err))
+	case errdetail.Reason(err) == rpc.ReasonLogUnavailable:
+		fmt.Fprintln(a.ErrOut, "muster:", errdetail.Sentence(err))
 		return errOutputCut
 	}
 	return err
@@ -207,8 +209,8 @@ func printOnce(ctx context.Context, a *cli.App, c *client.Client, r logRequest, 
 		return readFromNodes(ctx, a, c, r)
 	case errors.Is(err, joblogs.ErrNotStarted):
 		_, err = c.Jobs().GetStep(ctx, &apiv1.GetStepRequest{JobId: r.job, StepId: r.step, Attempt: r.attempt})
-	case rpc.Detail(err).GetSubject() == "rank":
-		return cli.Usagef("%s", rpc.Sentence(err))
+	case errdetail.Of(err).GetSubject() == "rank":
+		return cli.Usagef("%s", errdetail.Sentence(err))
 	}
 	return err
 }

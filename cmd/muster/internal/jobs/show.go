@@ -186,7 +186,7 @@ func writeNodeChanges(a *cli.App, attempts []*apiv1.Attempt) {
 	t, isEmpty := cli.Table{Header: []string{"ATTEMPT", "TIME", "NODE CHANGE"}, Right: map[int]bool{0: true}}, true
 	for _, at := range attempts {
 		for _, change := range at.Membership.GetChanges() {
-			t.Add(strconv.Itoa(int(at.Number)), describe.Timestamp(change.Time), value.Safe(jobreport.NodeChange(change)))
+			t.Add(strconv.Itoa(int(at.Number)), describe.Timestamp(change.Time), notation.Printable(jobreport.NodeChange(change)))
 			isEmpty = false
 		}
 	}
@@ -203,7 +203,7 @@ func attemptFields(ctx context.Context, c *client.Client, f *cli.Fields, spec *a
 	}
 	f.Add("Progress", "%s", jobreport.Progress(at, now))
 	for _, warning := range jobreport.Warnings(at) {
-		f.Add("Warning", "%s", value.Safe(warning))
+		f.Add("Warning", "%s", notation.Printable(warning))
 	}
 	if len(at.LastInspection.GetGroups()) > 0 && at.Watch.GetWarningMessage() != "" {
 		f.Add("Stacks", "muster postmortem %d", at.JobId)
@@ -274,7 +274,7 @@ func startSkew(s *apiv1.Step) string {
 func jobFields(j *apiv1.Job, now time.Time) *cli.Fields {
 	f := &cli.Fields{}
 	sp, st, q := j.Spec, j.Status, j.Spec.GetResources()
-	f.Add("Job", "%s %s", describe.JobName(j), sp.Name)
+	f.Add("Job", "%s %s", jobreport.Name(j), sp.Name)
 	f.Add("Dependency", "%s", st.Dependency)
 	f.Add("State", "%s", describe.JobState(j))
 	f.Add("Reason", "%s", describe.JobReason(j))

@@ -22,6 +22,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
 // SubmitCommand is `muster submit`.
@@ -253,7 +254,7 @@ func awaitKeyedJob(ctx context.Context, c *client.Client, id uint32) error {
 			return nil
 		}
 		job := answer.Job
-		err = fmt.Errorf("job %s ended as %s: %s", describe.JobName(job), describe.JobState(job), describe.JobReason(job))
+		err = fmt.Errorf("job %s ended as %s: %s", jobreport.Name(job), describe.JobState(job), describe.JobReason(job))
 		return &cli.ExitError{Code: int(answer.GetExitCode()), Err: err}
 	}
 }

@@ -11,11 +11,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -42,10 +42,10 @@ For a running batch job, say whether it would start again after a restart.`,
 
 func writeWhy(w io.Writer, job uint32, answer *apiv1.ExplainJobResponse, now time.Time) {
 	reason := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(answer.Reason.String(), "WAIT_REASON_"), "_", " "))
-	sentence := cmp.Or(value.Safe(answer.Sentence), reason)
+	sentence := cmp.Or(notation.Printable(answer.Sentence), reason)
 	fmt.Fprintf(w, "Job %d: %s.\n", job, strings.TrimSuffix(sentence, "."))
 	if check := answer.Restart; check.GetCauseMessage() != "" {
-		fmt.Fprintf(w, "After a restart it would not start again: %s.\nRemedy: %s.\n", value.Safe(check.CauseMessage), value.Safe(check.RemedyMessage))
+		fmt.Fprintf(w, "After a restart it would not start again: %s.\nRemedy: %s.\n", notation.Printable(check.CauseMessage), notation.Printable(check.RemedyMessage))
 	} else if check != nil {
 		fmt.Fprintln(w, "After a restart it could start again.")
 	}
@@ -89,7 +89,7 @@ func obstacle(g *apiv1.MissingNodes, now time.Time) string {
 	if g.Sentence == "" {
 		return "free now"
 	}
-	text := value.Safe(g.Sentence)
+	text := notation.Printable(g.Sentence)
 	if len(g.JobIds) > 0 {
 		const most = 8
 		names := make([]string, 0, most)

@@ -12,7 +12,6 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
-	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -69,7 +68,7 @@ func WarnOfArray(a *cli.App, word string, job *apiv1.Job) {
 		return
 	}
 	fmt.Fprintf(a.ErrOut, "muster: job %d is an array; this is only about %s. Name another element as %d_INDEX, or list all with sacct -X -j %d\n",
-		id, describe.JobName(job), id, id)
+		id, jobreport.Name(job), id, id)
 }
 
 // LookUpAndWarnOfArray is WarnOfArray for a command that has succeeded without reading the job. A failed lookup does not fail the command.

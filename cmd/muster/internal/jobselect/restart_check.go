@@ -9,7 +9,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/proto/notation"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // restartCheckTimeout allows for a question on the largest cluster, which takes seconds and may wait behind others.
@@ -26,7 +26,7 @@ func CheckRestart(ctx context.Context, a *cli.App, plan apiv1connect.PlanService
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case err != nil:
-		fmt.Fprintf(a.ErrOut, unknown, id, notation.Printable(rpc.Sentence(err)))
+		fmt.Fprintf(a.ErrOut, unknown, id, notation.Printable(errdetail.Sentence(err)))
 	case check == nil:
 		fmt.Fprintf(a.ErrOut, unknown, id, "it has just stopped, or the leading controller is older than 0.12.0")
 	case check.CauseMessage == "":

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/config"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -153,7 +152,7 @@ func writeFaults(a *cli.App, n *apiv1.Node) {
 	}
 	t := cli.Table{Header: []string{"FAILED", "JOB", "WHY"}, Right: map[int]bool{1: true}}
 	for _, f := range slices.Backward(n.Faults) {
-		t.Add(describe.Timestamp(f.Time), fmt.Sprint(f.JobId), value.Safe(f.Sentence))
+		t.Add(describe.Timestamp(f.Time), fmt.Sprint(f.JobId), notation.Printable(f.Sentence))
 	}
 	fmt.Fprintln(a.Out)
 	t.Write(a.Out, a.Colour)
@@ -162,7 +161,7 @@ func writeFaults(a *cli.App, n *apiv1.Node) {
 // writeConditions writes what checks found: what it means, about what, why, since when, for how long and what would clear it.
 func writeConditions(w io.Writer, n *apiv1.Node) {
 	for _, c := range n.Conditions {
-		fmt.Fprintf(w, "\n%s %s/%s", strings.ToUpper(severityWord(c.Severity)), value.Safe(c.Owner), value.Safe(c.Code))
+		fmt.Fprintf(w, "\n%s %s/%s", strings.ToUpper(severityWord(c.Severity)), notation.Printable(c.Owner), notation.Printable(c.Code))
 		for _, d := range []struct {
 			word string
 			mask []uint64
@@ -177,7 +176,7 @@ func writeConditions(w io.Writer, n *apiv1.Node) {
 		if c.Waived {
 			fmt.Fprint(w, ", waived by an operator")
 		}
-		fmt.Fprintf(w, "\n  %s\n", value.Safe(c.Reason))
+		fmt.Fprintf(w, "\n  %s\n", notation.Printable(c.Reason))
 		if c.Since != nil {
 			fmt.Fprintf(w, "  since   %s\n", describe.Timestamp(c.Since))
 		}
@@ -185,7 +184,7 @@ func writeConditions(w io.Writer, n *apiv1.Node) {
 			fmt.Fprintf(w, "  expires %s\n", describe.Timestamp(c.Expires))
 		}
 		if c.Clears != "" {
-			fmt.Fprintf(w, "  clears  %s\n", value.Safe(c.Clears))
+			fmt.Fprintf(w, "  clears  %s\n", notation.Printable(c.Clears))
 		}
 	}
 }

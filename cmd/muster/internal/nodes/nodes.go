@@ -13,13 +13,12 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/cmd/internal/config"
 	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/nodestatus"
 	"github.com/muster-hpc/muster/proto/notation"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Command is `muster nodes`.
@@ -167,13 +166,13 @@ func updateNodes(ctx context.Context, a *cli.App, c *client.Client, in *apiv1.Up
 func warnOfWaivedFaults(ctx context.Context, a *cli.App, c *client.Client, names []string) {
 	list, err := c.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Names: names})
 	if err != nil {
-		fmt.Fprintf(a.ErrOut, "muster: cannot check whether the nodes still have faults: %s\n", rpc.Sentence(err))
+		fmt.Fprintf(a.ErrOut, "muster: cannot check whether the nodes still have faults: %s\n", errdetail.Sentence(err))
 		return
 	}
 	for _, n := range list.Nodes {
 		if at := slices.IndexFunc(n.Conditions, (*apiv1.Condition).GetWaived); at >= 0 {
 			fmt.Fprintf(a.ErrOut, "muster: warning: %s gets jobs although it still has a fault (%s); if it is not fixed, drain the node again\n",
-				n.Spec.Name, value.Safe(n.Conditions[at].Reason))
+				n.Spec.Name, notation.Printable(n.Conditions[at].Reason))
 		}
 	}
 }
@@ -184,7 +183,7 @@ func warnOfShortLead(ctx context.Context, a *cli.App, c *client.Client, in *apiv
 		Nodes: in.Names, States: []apiv1.JobState{apiv1.JobState_JOB_STATE_RUNNING},
 	}})
 	if err != nil {
-		fmt.Fprintf(a.ErrOut, "muster: cannot check whether running jobs can checkpoint in that time: %s\n", rpc.Sentence(err))
+		fmt.Fprintf(a.ErrOut, "muster: cannot check whether running jobs can checkpoint in that time: %s\n", errdetail.Sentence(err))
 		return
 	}
 	for _, g := range answer.Jobs {

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -84,7 +85,7 @@ func writeDrain(a *cli.App, d *apiv1.PlanDrainResponse, now time.Time) {
 	}
 	for _, j := range d.Running {
 		if j.StopMessage != "" {
-			fmt.Fprintf(a.Out, "Job %d is stopped %s all the same: %s\n", j.JobId, describe.FutureTime(j.EndTime, now), value.Safe(j.StopMessage))
+			fmt.Fprintf(a.Out, "Job %d is stopped %s all the same: %s\n", j.JobId, describe.FutureTime(j.EndTime, now), notation.Printable(j.StopMessage))
 		}
 	}
 	if len(d.Running) > 0 {

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/config"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -112,7 +111,7 @@ func writeRepairs(a *cli.App, n *apiv1.Node) {
 	for i, r := range slices.Backward(n.Repairs) {
 		result, phase := "returned to service", n.Repair.GetState()
 		if r.FailureMessage != "" {
-			result = "failed: " + value.Safe(r.FailureMessage)
+			result = "failed: " + notation.Printable(r.FailureMessage)
 		} else if i == len(n.Repairs)-1 && (phase == apiv1.NodeRepair_STATE_ACTING || phase == apiv1.NodeRepair_STATE_TESTING) {
 			result = "not finished"
 		}

@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -128,7 +127,7 @@ func incidentTable(report *apiv1.ListFailuresResponse) cli.Table {
 			lost = describe.GPUHours(i.LostGpuS)
 		}
 		notation.Sort(i.Nodes)
-		t.Add(describe.Timestamp(i.Time), incidentWords[i.Kind], notation.Fold(i.Nodes), i.Cause, strings.Join(jobs, ","), lost, value.Safe(i.Message))
+		t.Add(describe.Timestamp(i.Time), incidentWords[i.Kind], notation.Fold(i.Nodes), i.Cause, strings.Join(jobs, ","), lost, notation.Printable(i.Message))
 	}
 	return t
 }

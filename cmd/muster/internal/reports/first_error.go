@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
@@ -35,7 +35,7 @@ func describeFirstError(e *apiv1.ProgramError) *firstError {
 
 func (e *firstError) addFields(p *cli.Fields) {
 	if e != nil {
-		p.Add("  First error", "%s", cmp.Or(value.Safe(e.Text), notShown))
-		p.Add("  Written", "%s", value.Safe(e.origin))
+		p.Add("  First error", "%s", cmp.Or(notation.Printable(e.Text), notShown))
+		p.Add("  Written", "%s", notation.Printable(e.origin))
 	}
 }

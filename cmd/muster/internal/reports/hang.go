@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -100,7 +99,7 @@ func (h *hang) addFields(p *cli.Fields) {
 			p.Add("  NCCL", "rank %d on %s was behind in its collectives, by %d", lag.Rank, lag.Node, lag.Collectives)
 		}
 	}
-	p.Add("  No stacks", "%s", value.Safe(h.NoStacks))
+	p.Add("  No stacks", "%s", notation.Printable(h.NoStacks))
 	if h.Unanswered > 0 {
 		p.Add("  No stacks", "%d nodes did not answer in time", h.Unanswered)
 	}
@@ -122,7 +121,7 @@ func (h *hang) printStacks(w io.Writer) {
 			}
 			fmt.Fprintln(w)
 			for _, frame := range s.Frames {
-				fmt.Fprintf(w, "      %s\n", value.Safe(frame))
+				fmt.Fprintf(w, "      %s\n", notation.Printable(frame))
 			}
 		}
 	}

@@ -21,8 +21,8 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
@@ -57,7 +57,7 @@ func printPostmortem(ctx context.Context, a *cli.App, api *client.Client, job, a
 		return a.PrintValue(map[string]any{"jobId": job, "state": describe.JobState(inquest.job), "failures": found})
 	}
 	if len(found) == 0 {
-		fmt.Fprintf(a.Out, "No attempt of job %s has failed\n", describe.JobName(inquest.job))
+		fmt.Fprintf(a.Out, "No attempt of job %s has failed\n", jobreport.Name(inquest.job))
 	}
 	for i, f := range found {
 		if i > 0 {
@@ -116,7 +116,7 @@ func inquire(ctx context.Context, api *client.Client, id uint32) (*inquest, erro
 		return q, nil
 	}
 	list, err := api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Names: slices.Sorted(maps.Keys(names))})
-	if rpc.Reason(err) == "NODE_UNKNOWN" { // One of them was removed since.
+	if errdetail.Reason(err) == "NODE_UNKNOWN" { // One of them was removed since.
 		list, err = api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{})
 	}
 	if err != nil {
@@ -312,13 +312,13 @@ func (q *inquest) next(at, next *apiv1.Attempt, from string) string {
 	case describe.HasEnded(job):
 		return strings.TrimSuffix("no restart: the job ended as "+describe.JobState(job)+"; "+jobreport.RemedyFor(job, at.Failure), "; ")
 	case job.Status.Intervention != nil && job.Status.Held == 0:
-		return "the job needs a person: " + value.Safe(job.Status.Intervention.Message)
+		return "the job needs a person: " + notation.Printable(job.Status.Intervention.Message)
 	case job.Status.Completing && at.FinalState != apiv1.JobState_JOB_STATE_PENDING:
 		return "no restart: the job ends when its nodes have confirmed cleanup"
 	case job.Status.Intervention != nil && at.LackedCheckpoint: // Where it restarts depends on the remedy.
-		return "the job is " + value.Safe(job.Status.Intervention.Message)
+		return "the job is " + notation.Printable(job.Status.Intervention.Message)
 	case job.Status.Intervention != nil:
-		return fmt.Sprintf("the job is %s; it then restarts %s", value.Safe(job.Status.Intervention.Message), from)
+		return fmt.Sprintf("the job is %s; it then restarts %s", notation.Printable(job.Status.Intervention.Message), from)
 	case job.Status.Held != 0:
 		return fmt.Sprintf("the job is held (%s); after `muster release %d` it restarts %s", describe.JobReason(job), job.Id, from)
 	case at.EndTime == nil:
@@ -330,28 +330,28 @@ func (q *inquest) next(at, next *apiv1.Attempt, from string) string {
 // print writes a page.
 func (f *failure) print(a *cli.App, q *inquest) {
 	what := cmp.Or(f.outcome, "did not fail")
-	fmt.Fprintf(a.Out, "Job %d %s, attempt %d of %d: %s\n", q.job.Id, value.Safe(q.job.Spec.GetName()), f.Attempt, q.job.Status.Attempt, what)
+	fmt.Fprintf(a.Out, "Job %d %s, attempt %d of %d: %s\n", q.job.Id, notation.Printable(q.job.Spec.GetName()), f.Attempt, q.job.Status.Attempt, what)
 	p := &cli.Fields{}
 	f.FirstError.addFields(p)
 	p.Add("  Cause", "%s", f.Sentence)
 	for _, evidence := range f.Evidence {
-		p.Add("  Evidence", "%s", value.Safe(evidence))
+		p.Add("  Evidence", "%s", notation.Printable(evidence))
 	}
 	p.Add("  Faulty node", "%s", f.Node)
 	if !slices.Equal(f.BlamedNodes, []string{f.Node}) {
 		p.Add("  Blamed nodes", "%s", notation.Fold(f.BlamedNodes))
 	}
 	for _, group := range f.GroupFailures {
-		p.Add("  Group failure", "%s", value.Safe(group))
+		p.Add("  Group failure", "%s", notation.Printable(group))
 	}
 	for _, finding := range f.Findings {
 		p.Add("  Node condition", "%s", finding)
 	}
 	for _, change := range f.NodeChanges {
-		p.Add("  Node change", "%s", value.Safe(change))
+		p.Add("  Node change", "%s", notation.Printable(change))
 	}
 	for _, warning := range f.Warnings {
-		p.Add("  Warning", "%s", value.Safe(warning))
+		p.Add("  Warning", "%s", notation.Printable(warning))
 	}
 	if t := f.Task; t != nil {
 		how := fmt.Sprintf("exit code %d", t.Code)
@@ -390,7 +390,7 @@ func (f *failure) print(a *cli.App, q *inquest) {
 	if f.Task != nil && f.Task.LastLines != "" {
 		fmt.Fprintf(a.Out, "  Last output:\n")
 		for line := range strings.Lines(f.Task.LastLines) {
-			fmt.Fprintf(a.Out, "    %s\n", value.Safe(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    ")))
+			fmt.Fprintf(a.Out, "    %s\n", notation.Printable(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    ")))
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/hostlayout"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 // release is a set of programs.
@@ -100,7 +101,7 @@ func (h *Host) installByHand(ctx context.Context, ca *pki.CA) error {
 	}
 	controllers := strings.Join(addresses, ",")
 
-	daemon, role, dir := Agent, pki.RoleNode, layout.AgentDir()
+	daemon, role, dir := Agent, rpc.RoleNode, layout.AgentDir()
 	programs, flags := b.previous.bin, ""
 	switch {
 	case h.Name == Admin:
@@ -109,7 +110,7 @@ func (h *Host) installByHand(ctx context.Context, ca *pki.CA) error {
 	case slices.Contains(Nodes, h.Name):
 		flags = fmt.Sprintf("--controllers %s --listen %s:%d --cpus 4 --memory 8G", controllers, h.Address, hostlayout.AgentPort)
 	default:
-		daemon, role, dir = Controller, pki.RoleController, layout.ControllerDir()
+		daemon, role, dir = Controller, rpc.RoleController, layout.ControllerDir()
 		entry := "--join " + controllers
 		if h.Name == Controllers[0] {
 			entry = "--bootstrap cluster.json"

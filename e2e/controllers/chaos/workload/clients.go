@@ -12,8 +12,8 @@ import (
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -145,7 +145,7 @@ func (r *requester) read(ctx context.Context, job target) {
 		}
 		return err
 	})
-	if err != nil && rpc.Reason(err) == string(history.JobUnknown) {
+	if err != nil && errdetail.Reason(err) == string(history.JobUnknown) {
 		request.Outcome = history.JobUnknown
 	}
 	r.w.noteRequest(request)

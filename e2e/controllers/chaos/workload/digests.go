@@ -12,8 +12,8 @@ import (
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // finalDigestRounds bounds the tries to find all controllers at one revision at the end.
@@ -61,8 +61,8 @@ func (w *Workload) readDigest(ctx context.Context, api *client.Client, address s
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err != nil {
-		if rpc.Reason(err) == "QUARANTINED" {
-			w.noteQuarantineLocked(history.Quarantine{Controller: address, Message: rpc.Sentence(err)})
+		if errdetail.Reason(err) == "QUARANTINED" {
+			w.noteQuarantineLocked(history.Quarantine{Controller: address, Message: errdetail.Sentence(err)})
 		}
 		return nil
 	}

@@ -11,10 +11,10 @@ import (
 	h "maragu.dev/gomponents/html"
 
 	"github.com/muster-hpc/muster/checkpoint"
-	"github.com/muster-hpc/muster/ops/console/internal/page"
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -100,7 +100,7 @@ func (v *view) describeResult(e *apiv1.CheckpointEvaluation) string {
 	}
 	answer, err := apiv1connect.NewJobServiceClient(v.request.API).GetOutputs(v.request.Context(), &apiv1.GetOutputsRequest{JobId: e.JobId})
 	if err != nil {
-		return "Cannot be read now: " + page.Message(err)
+		return "Cannot be read now: " + errdetail.Sentence(err)
 	}
 	var outputs map[string]json.RawMessage
 	if json.Unmarshal(answer.Json, &outputs) != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 	"github.com/muster-hpc/muster/proto/muster/query/v1/queryv1connect"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
@@ -124,5 +125,5 @@ func unavailable(what string, err error) g.Node {
 	if page.IsDenied(err) {
 		return ui.Empty("You may not see this job's "+what, g.Text("Only the job's owner and operators may."))
 	}
-	return ui.Empty("The "+what+" cannot be read now", g.Text(page.Message(err)))
+	return ui.Empty("The "+what+" cannot be read now", g.Text(errdetail.Sentence(err)))
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Parameters that choose the output.
@@ -131,12 +132,12 @@ func followLog(r *page.Request) (page.Response, error) {
 func readLog(r *page.Request) logUpdate {
 	request, err := parseLogRequest(r)
 	if err != nil {
-		return logUpdate{note: sentence(page.Message(err)), isEnd: true}
+		return logUpdate{note: sentence(errdetail.Sentence(err)), isEnd: true}
 	}
 	piece, err := apiv1connect.NewLogServiceClient(r.API).ReadLog(r.Context(), request)
 	if err != nil {
 		isLasting := page.IsDenied(err) || connect.CodeOf(err) == connect.CodeInvalidArgument
-		return logUpdate{provisional: sentence(page.Message(err)), offset: r.Query().Get(offsetParameter), isEnd: isLasting}
+		return logUpdate{provisional: sentence(errdetail.Sentence(err)), offset: r.Query().Get(offsetParameter), isEnd: isLasting}
 	}
 	isFirst := request.TailLines > 0
 	if isFirst && piece.Size == 0 && piece.GetEnd() {

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
@@ -74,7 +75,7 @@ func warnOfNoRestart(r *page.Request, job *record) g.Node {
 	defer cancel()
 	answer, err := apiv1connect.NewPlanServiceClient(r.API).ExplainJob(ctx, &apiv1.ExplainJobRequest{JobId: job.Job.Id})
 	if err != nil {
-		return ui.Notice(ui.Warning, g.Text(sentence("it is unknown whether the job would start again: "+page.Message(err))))
+		return ui.Notice(ui.Warning, g.Text(sentence("it is unknown whether the job would start again: "+errdetail.Sentence(err))))
 	}
 	check := answer.Restart
 	return g.If(check.GetCauseMessage() != "",

@@ -10,9 +10,9 @@ import (
 	h "maragu.dev/gomponents/html"
 
 	"github.com/muster-hpc/muster/checkpoint"
-	"github.com/muster-hpc/muster/ops/console/internal/page"
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
@@ -57,7 +57,7 @@ func (v *view) timeline() g.Node {
 	})
 	var ledgerNote g.Node
 	if v.ledgerErr != nil {
-		ledgerNote = ui.Muted("Only checkpoints that were resumed from are shown: " + page.Message(v.ledgerErr))
+		ledgerNote = ui.Muted("Only checkpoints that were resumed from are shown: " + errdetail.Sentence(v.ledgerErr))
 	}
 	return ui.Section("Timeline", h.ID("timeline"), h.Div(h.Class("job-chart"), lanes, chart),
 		h.Div(h.Class("job-chart-footer"), legend, v.zoomTabs()), ledgerNote)

@@ -12,7 +12,6 @@ import (
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
 
-	"github.com/muster-hpc/muster/ops/console/internal/page"
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
 	"github.com/muster-hpc/muster/proto/dependency"
 	"github.com/muster-hpc/muster/proto/indexes"
@@ -20,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 	"github.com/muster-hpc/muster/proto/muster/query/v1/queryv1connect"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Bounds of the lists of other jobs and of nodes.
@@ -54,7 +54,7 @@ func (v *view) waiting() g.Node {
 	answer := shared.GetExplanation()
 	headline := h.P(h.Strong(g.Text(sentence(cmp.Or(answer.GetSentence(), reason, "the scheduler has not considered the job yet")))))
 	if err != nil {
-		return ui.Section(title, h.ID("waiting"), headline, ui.Muted("The scheduler's plan cannot be read now: "+page.Message(err)))
+		return ui.Section(title, h.ID("waiting"), headline, ui.Muted("The scheduler's plan cannot be read now: "+errdetail.Sentence(err)))
 	}
 	if answer == nil {
 		return ui.Section(title, h.ID("waiting"), headline,
@@ -130,7 +130,7 @@ func (v *view) dependencies() g.Node {
 		rule += fmt.Sprintf(" The first %d of %s are shown.", len(shown), ui.Number(len(all)))
 	}
 	if err != nil {
-		rule += " The other jobs cannot be read now: " + page.Message(err)
+		rule += " The other jobs cannot be read now: " + errdetail.Sentence(err)
 	}
 	if others.GetNextToken() != "" {
 		rule += " The states of large arrays are incomplete."

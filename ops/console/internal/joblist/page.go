@@ -14,6 +14,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 	"github.com/muster-hpc/muster/proto/muster/query/v1/queryv1connect"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 //go:embed joblist.css
@@ -65,7 +66,7 @@ func showJobs(r *page.Request) (page.Response, error) {
 // showInvalidFilter keeps the form, so that the viewer can correct what was typed.
 func showInvalidFilter(v view, err error) page.Response {
 	l := listing{view: v, answer: &queryv1.SearchJobsResponse{}}
-	hint := ui.Notice(ui.Bad, h.ID("error"), g.Text(ui.Capitalize(page.Message(err))+" "), ui.Link(ui.JobsPath, "Show all active jobs"))
+	hint := ui.Notice(ui.Bad, h.ID("error"), g.Text(ui.Capitalize(errdetail.Sentence(err))+" "), ui.Link(ui.JobsPath, "Show all active jobs"))
 	return page.Response{Title: "Jobs", Status: http.StatusBadRequest, Static: true, Body: g.Group{ui.Heading("Jobs"), l.filterForm(), hint}}
 }
 

@@ -15,6 +15,7 @@ import (
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 	"github.com/muster-hpc/muster/proto/muster/query/v1/queryv1connect"
 	"github.com/muster-hpc/muster/proto/nodestatus"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -41,7 +42,7 @@ func parseFilters(r *page.Request) (*queryv1.GetNodeMapRequest, error) {
 	if text := strings.TrimSpace(query.Get("job")); text != "" {
 		var err error
 		if request.JobId, _, err = r.FindJob(text); page.IsNotFound(err) {
-			return nil, page.BadRequest(page.Message(err))
+			return nil, page.BadRequest(errdetail.Sentence(err))
 		} else if err != nil {
 			return nil, err
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/proto/nodestatus"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/proto/reserved"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // recentJobs is the length of a node's list of jobs; a link leads to the rest.
@@ -179,7 +180,7 @@ func renderJobs(r *page.Request, node *apiv1.Node) g.Node {
 		Limit: recentJobs, Read: &apiv1.ReadOptions{Consistency: apiv1.ReadConsistency_READ_CONSISTENCY_STALE},
 	})
 	if err != nil {
-		return ui.Section("Jobs", ui.Notice(ui.Warning, g.Text(page.Message(err))))
+		return ui.Section("Jobs", ui.Notice(ui.Warning, g.Text(errdetail.Sentence(err))))
 	}
 	var current g.Group
 	for _, owner := range node.Owners {

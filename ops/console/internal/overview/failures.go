@@ -6,9 +6,9 @@ import (
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
 
-	"github.com/muster-hpc/muster/ops/console/internal/page"
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
@@ -58,7 +58,7 @@ func renderOutcome(restart *queryv1.JobRestart) g.Node {
 func (o *overview) renderFailures() g.Node {
 	const title = "Recently failed jobs"
 	if o.failedError != nil {
-		return ui.Section(title, h.ID("failures"), ui.Notice(ui.Warning, renderMessage(page.Message(o.failedError))))
+		return ui.Section(title, h.ID("failures"), ui.Notice(ui.Warning, renderMessage(errdetail.Sentence(o.failedError))))
 	}
 	if len(o.failed.Rows) == 0 {
 		return ui.Section(title, h.ID("failures"), ui.Empty("No failures", g.Text("No job failed in the last 24 hours.")))

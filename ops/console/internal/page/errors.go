@@ -2,8 +2,6 @@ package page
 
 import (
 	"connectrpc.com/connect/v2"
-
-	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // NotFound is the error for a URL that names nothing.
@@ -22,6 +20,3 @@ func IsNotFound(err error) bool { return hasCode(err, connect.CodeNotFound) }
 func IsInvalid(err error) bool { return hasCode(err, connect.CodeInvalidArgument) }
 
 func hasCode(err error, code connect.Code) bool { return err != nil && connect.CodeOf(err) == code }
-
-// Message returns the text of an error for the viewer.
-func Message(err error) string { return errdetail.Sentence(err) }

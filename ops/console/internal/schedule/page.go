@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 //go:embed schedule.css
@@ -58,7 +59,7 @@ func showSchedule(r *page.Request) (page.Response, error) {
 	jobs, err := loadPlannedJobs(r)
 	planned := renderPlannedJobs(jobs, r.Clock)
 	if err != nil {
-		planned = ui.Notice(ui.Warning, g.Text("Planned starts are unavailable: "+page.Message(err)))
+		planned = ui.Notice(ui.Warning, g.Text("Planned starts are unavailable: "+errdetail.Sentence(err)))
 	}
 	reservations := listed.Reservations[:min(len(listed.Reservations), maxReservations)]
 	// Whole minutes keep the page unchanged between most updates.

@@ -9,11 +9,12 @@ import (
 
 	"github.com/muster-hpc/muster/ops/console/internal/page"
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func errorPage(err error) page.Response {
 	status, title := describeCode(connect.CodeOf(err))
-	body := h.Div(h.Class("card confirmation"), h.H1(g.Text(title)), h.P(h.ID("error"), g.Text(ui.Capitalize(page.Message(err)))),
+	body := h.Div(h.Class("card confirmation"), h.H1(g.Text(title)), h.P(h.ID("error"), g.Text(ui.Capitalize(errdetail.Sentence(err)))),
 		g.If(status == http.StatusUnauthorized, h.P(g.Text("Run "), ui.Code("muster console"), g.Text(" for a new login link."))),
 		h.Div(h.Class("buttons"), ui.ButtonLink(ui.OverviewPath, "Go to the overview")))
 	return page.Response{Title: title, Status: status, Body: body}
@@ -22,7 +23,7 @@ func errorPage(err error) page.Response {
 // unknownOutcomePage is for a change whose answer is missing: the cluster may have made it.
 func unknownOutcomePage(err error, r *http.Request) page.Response {
 	status, title := describeCode(connect.CodeOf(err))
-	body := h.Div(h.Class("card confirmation"), h.H1(g.Text(title)), h.P(h.ID("error"), g.Text(ui.Capitalize(page.Message(err)))),
+	body := h.Div(h.Class("card confirmation"), h.H1(g.Text(title)), h.P(h.ID("error"), g.Text(ui.Capitalize(errdetail.Sentence(err)))),
 		h.P(g.Text("It is unknown whether the change was made. Sending it again does not make it twice.")), RenderResend(r))
 	return page.Response{Title: title, Status: status, Body: body}
 }

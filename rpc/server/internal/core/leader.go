@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // OnLeader runs an action on the leader: here if this controller leads, through the leader's service otherwise. Each try
@@ -97,7 +98,7 @@ func (c *Controller) unsent(err error) bool {
 		c.ErrNotLeading != nil && errors.Is(err, c.ErrNotLeading) {
 		return true
 	}
-	switch rpc.Reason(err) {
+	switch errdetail.Reason(err) {
 	case rpc.ReasonNotLeader, rpc.ReasonNoLeader, rpc.ReasonNoQuorum, rpc.ReasonShuttingDown:
 		return true
 	}
@@ -110,7 +111,7 @@ func unclear(err error) bool {
 	if errors.Is(err, errAbandoned) || errors.Is(err, replica.ErrOutcomeUnknown) {
 		return true
 	}
-	detail := rpc.Detail(err)
+	detail := errdetail.Of(err)
 	if detail != nil {
 		return detail.Reason == rpc.ReasonOutcomeUnknown
 	}
@@ -184,9 +185,9 @@ func (c *Controller) noLeader(what string, sent, last, err error) error {
 	if sent == nil {
 		return rpc.Refuse(connect.CodeUnavailable, rpc.ReasonNoLeader, "controller "+c.Self.GetName(), fmt.Sprintf(
 			"controller %s found no leader for %s in time (%s); a quorum of controllers must be up and connected: see `muster cluster`",
-			c.Self.GetName(), what, rpc.Sentence(last)))
+			c.Self.GetName(), what, errdetail.Sentence(last)))
 	}
 	return rpc.Refuse(connect.CodeUnavailable, rpc.ReasonOutcomeUnknown, "controller "+c.Self.GetName(), fmt.Sprintf(
 		"the leader did not answer %s in time (%s): it may or may not take effect. Check, or repeat it with the same request id",
-		what, rpc.Sentence(last)))
+		what, errdetail.Sentence(last)))
 }

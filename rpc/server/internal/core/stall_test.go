@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func TestAnIndexThatIsAlwaysBehindButAdvancesHasNoStandstill(t *testing.T) {
@@ -47,7 +48,7 @@ func TestALeaderWhoseEntriesNoQuorumStoresHasNoQuorum(t *testing.T) {
 			}
 			time.Sleep(stallAfter)
 			stall, refusal := c.ExplainStall(), c.withoutQuorum()
-			if strings.Contains(stall, "missing on c2, c3") != isStalled || (rpc.Reason(refusal) == rpc.ReasonNoQuorum) != isStalled {
+			if strings.Contains(stall, "missing on c2, c3") != isStalled || (errdetail.Reason(refusal) == rpc.ReasonNoQuorum) != isStalled {
 				t.Errorf("%v: stall %q, refusal %v", stored, stall, refusal)
 			}
 		})

@@ -18,6 +18,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/internal/oidcauth"
 	"github.com/muster-hpc/muster/rpc/server/internal/core"
 	"github.com/muster-hpc/muster/rpc/tokentext"
@@ -41,7 +42,7 @@ type externalTokens struct {
 func (e *externalTokens) Authenticate(ctx context.Context, token, procedure string) (*apiv1.Principal, error) {
 	if tokentext.IsServiceToken(token) {
 		principal, err := authenticateServiceToken(ctx, e.core.Replica.View(), token)
-		hasEnded := rpc.Reason(err) == rpc.ReasonTokenRevoked || rpc.Reason(err) == rpc.ReasonTokenExpired
+		hasEnded := errdetail.Reason(err) == rpc.ReasonTokenRevoked || errdetail.Reason(err) == rpc.ReasonTokenExpired
 		isLeftToApply := err == nil && procedure == apiv1connect.JobServiceSubmitJobsProcedure && e.core.Replica.Leader().IsSelf
 		if hasEnded || isLeftToApply {
 			return principal, err
@@ -133,7 +134,7 @@ func (e *externalTokens) authenticateOidc(ctx context.Context, view *fsm.View, t
 	}
 	user, err := LookUpUser(identity.Username)
 	if connect.CodeOf(err) == connect.CodeNotFound {
-		return nil, refuseToken(rpc.Sentence(err))
+		return nil, refuseToken(errdetail.Sentence(err))
 	}
 	if err != nil {
 		return nil, err

@@ -130,7 +130,7 @@ func issueHostCertificates(ca *pki.CA, view *fsm.View, request *apiv1.EnrollRequ
 	lifetime := time.Duration(view.Settings().GetCertificateLifetimeS()) * time.Second
 	response := &apiv1.EnrollResponse{CaPem: ca.PEM()}
 	var err error
-	agent := pki.Subject{Name: host.Name, Role: pki.RoleNode, Lifetime: lifetime}
+	agent := pki.Subject{Name: host.Name, Role: rpc.RoleNode, Lifetime: lifetime}
 	response.AgentCertificate, host.AgentKey, err = signHostKey(ca, "agent_csr", request.AgentCsr, agent)
 	if err != nil {
 		return nil, err
@@ -141,7 +141,7 @@ func issueHostCertificates(ca *pki.CA, view *fsm.View, request *apiv1.EnrollRequ
 	if err := intake.CheckCount("addresses", len(request.Addresses), maxCertificateAddresses); err != nil {
 		return nil, err
 	}
-	controller := pki.Subject{Name: host.Name, Role: pki.RoleController, Hosts: request.Addresses, Lifetime: lifetime}
+	controller := pki.Subject{Name: host.Name, Role: rpc.RoleController, Hosts: request.Addresses, Lifetime: lifetime}
 	response.ControllerCertificate, host.ControllerKey, err = signHostKey(ca, "controller_csr", request.ControllerCsr, controller)
 	if err != nil {
 		return nil, err

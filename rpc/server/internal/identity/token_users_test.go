@@ -6,6 +6,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // fixedAnswer is a name service that answers every lookup alike.
@@ -38,7 +39,7 @@ func TestATokenIsRefusedOnlyIfItsUserWasKnownAndIsGone(t *testing.T) {
 		"the lookup fails":                   {resolved, fixedAnswer{err: nss.ErrUnavailable, directory: true}, ""},
 		"the controller never knew the user": {neverResolved, fixedAnswer{err: nss.ErrNotFound}, ""},
 	} {
-		if err := checkTokenUser(c.users, c.token); rpc.Reason(err) != c.reason {
+		if err := checkTokenUser(c.users, c.token); errdetail.Reason(err) != c.reason {
 			t.Errorf("%s: %v, want [%s]", name, err, c.reason)
 		}
 	}

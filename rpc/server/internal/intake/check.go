@@ -9,6 +9,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Bounds of requests.
@@ -87,8 +88,8 @@ var mayControl = map[protoreflect.Name]bool{"args": true, "command_line": true, 
 
 // DetailOf returns the detail in an error, or one made of it.
 func DetailOf(err error, subject string) *apiv1.ErrorDetail {
-	if detail := rpc.Detail(err); detail != nil {
+	if detail := errdetail.Of(err); detail != nil {
 		return detail
 	}
-	return &apiv1.ErrorDetail{Reason: rpc.ReasonInternal, Subject: subject, Sentence: rpc.Sentence(err)}
+	return &apiv1.ErrorDetail{Reason: rpc.ReasonInternal, Subject: subject, Sentence: errdetail.Sentence(err)}
 }
