@@ -18,7 +18,7 @@ import (
 // the job, its attempts (oldest first) and its ledger, so that every controller says the same, whichever led at the time. See
 // apiv1.TimeSplit for what each part means.
 //
-// clusterMTTF is the mean time between failures of one node of the cluster (see NodeMTTF), 0 if it is not known.
+// clusterMTTF is the mean time between failures of one node of the cluster (see Exposure), 0 if it is not known.
 func Goodput(job *apiv1.Job, attempts []*apiv1.Attempt, ledger []*apiv1.Checkpoint, now time.Time, clusterMTTF time.Duration) *apiv1.JobGoodput {
 	begun := startsOf(attempts)
 	rhythm := rhythmOf(ledger, attempts)

@@ -230,12 +230,17 @@ func TestTheClustersFailuresAndTheJobsOwnAreWeighed(t *testing.T) {
 	run := func(hours float64, class apiv1.FailureClass, nodes ...uint32) *apiv1.Attempt {
 		return &apiv1.Attempt{StartTime: at(0), EndTime: at(hours * 3600), Failure: class, Placement: on(nodes...)}
 	}
+	nodeMTTF := func(attempts []*apiv1.Attempt) time.Duration {
+		var e Exposure
+		e.Add(slices.Values(attempts), time.Time{})
+		return e.NodeMTTF()
+	}
 	hardware := apiv1.FailureClass_FAILURE_CLASS_HARDWARE
 	all := []*apiv1.Attempt{run(10, hardware, 1, 2, 3, 4), run(20, apiv1.FailureClass_FAILURE_CLASS_USER_CODE, 5), {}}
-	if got := NodeMTTF(slices.Values(all), time.Time{}); got != 60*time.Hour {
+	if got := nodeMTTF(all); got != 60*time.Hour {
 		t.Errorf("a node fails every %v, want 60 h: 60 node-hours, one failure", got)
 	}
-	if got := NodeMTTF(slices.Values(all[1:]), time.Time{}); got != 0 {
+	if got := nodeMTTF(all[1:]); got != 0 {
 		t.Errorf("no failure: %v", got)
 	}
 	if got := jobMTTF(all[:1], time.Time{}, 400*time.Hour); got != 55*time.Hour {

@@ -37,15 +37,7 @@ func lostShare(interval, save, mttf float64) float64 {
 	return save/interval + interval/(2*mttf)
 }
 
-// NodeMTTF returns the mean time between failures of one node: the time that nodes spent in attempts, by the number of attempts that
-// hardware or a hang ended. 0 while none did.
-func NodeMTTF(attempts iter.Seq[*apiv1.Attempt], now time.Time) time.Duration {
-	var e Exposure
-	e.Add(attempts, now)
-	return e.NodeMTTF()
-}
-
-// Exposure is what NodeMTTF is estimated from. The exposures of different attempts add up.
+// Exposure is what a node's mean time between failures is estimated from. The exposures of different attempts add up.
 type Exposure struct {
 	// NodeNs is the time that nodes spent in the attempts, in nanoseconds.
 	NodeNs float64

@@ -15,7 +15,7 @@
 //     preempt that job or victims are being preempted for it.
 //   - A View that was fed by changes equals one built from scratch; [View.Dump] compares them.
 //
-// Some exported names predate the standard terms: [Reservation] is a backfill reservation, [Window] an advance
+// Some names differ from the standard terms: [Reservation] is a backfill reservation, [Window] an advance
 // reservation, [Claim] a running job's allocation, [Yield] its preemption settings, and the policy [Promises] is
 // conservative backfill.
 //

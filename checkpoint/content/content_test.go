@@ -27,9 +27,11 @@ func archive(data []byte) error {
 
 func shards(data []byte) (map[string]uint64, error) {
 	sizes := map[string]uint64{}
-	_, err := ReadShards(bytes.NewReader(data), func(name string, size uint64) { sizes[name] = max(sizes[name], size) })
+	_, err := ReadItems(bytes.NewReader(data), func(name string, size uint64) { sizes[name] = max(sizes[name], size) }, ignoreItem)
 	return sizes, err
 }
+
+func ignoreItem([]byte, string, uint64, uint64) {}
 
 func TestRealFilesAreWholeAndEveryPieceOfThemIsTorn(t *testing.T) {
 	checks := map[string]func([]byte) error{
@@ -113,10 +115,10 @@ func FuzzParsers(f *testing.F) {
 		}
 		NumberAfter(data, "global_step")
 		_ = CheckSafetensors(r, r.Size())
-		_, _ = ReadShards(r, func(name string, _ uint64) {
+		_, _ = ReadItems(r, func(name string, _ uint64) {
 			if !Shard.MatchString(name) {
 				t.Fatalf("%q is no shard", name)
 			}
-		})
+		}, ignoreItem)
 	})
 }

@@ -8,26 +8,16 @@ import (
 	"strings"
 )
 
-// MaxPickle is a size in bytes.
-//
-// Deprecated: ReadShards takes a pickle of any size.
-const MaxPickle = 1 << 30
-
 // Shard is the name of a shard of PyTorch's distributed checkpoint.
 var Shard = regexp.MustCompile(`^__\d+_\d+\.distcp$`)
 
-// ReadShards reads the .metadata of PyTorch's distributed checkpoint and tells which shards it speaks of, each at least once, with a number of bytes
+// ReadItems reads the .metadata of PyTorch's distributed checkpoint and tells which shards it speaks of, each at least once, with a number of bytes
 // that the shard has at least (0 where it does not say). The file is a pickle. Its instructions are read in order, and none is carried
 // out: the reader knows how long each is, and recognises the records that say in which file a tensor lies, where, and how long it is.
+// item gets the name and the place of most parts of tensors. The name is valid only during the call.
 //
 // It returns how many bytes it read. The error is Torn if the pickle does not end where the file does, ErrUnknown if it has instructions that
 // nobody knows or names too many shards, or that of the reader.
-func ReadShards(from io.Reader, found func(shard string, size uint64)) (int64, error) {
-	return ReadItems(from, found, func([]byte, string, uint64, uint64) {})
-}
-
-// ReadItems is ReadShards that also tells the name and the place of most parts of tensors. The name is valid only
-// during the call.
 func ReadItems(
 	from io.Reader, found func(shard string, size uint64), item func(name []byte, shard string, offset, length uint64),
 ) (int64, error) {

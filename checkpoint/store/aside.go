@@ -21,25 +21,21 @@ const (
 	verbBringBack = "bring back"
 )
 
-// SetAside moves the job's own torn, skipped and abandoned checkpoints out of its program's sight, and corrects pointers such as
-// "latest". No attempt of the job may be able to write. It returns the entries whose aside_path or aside_message has changed, also
-// beside an error. An interrupted call is finished by the next one.
-func SetAside(ctx context.Context, r Request, ledger []*apiv1.Checkpoint) ([]*apiv1.Checkpoint, error) {
-	moved, _, err := Arrange(ctx, r, ledger, Rules{})
-	return moved, err
-}
-
 // Rules are what Arrange may do, and what it knows of the job's past.
 type Rules = aside.Rules
 
-// Arrange is SetAside under a job's policy. It also returns one finding for each kind of change that it has made, or would have.
+// Arrange moves the job's own torn, skipped and abandoned checkpoints out of its program's sight, and corrects pointers such as
+// "latest". No attempt of the job may be able to write. An interrupted call is finished by the next one.
+//
+// It returns the entries whose aside_path or aside_message has changed, also beside an error, and one finding for each kind of change
+// that it has made, or would have.
 func Arrange(ctx context.Context, r Request, ledger []*apiv1.Checkpoint, rules Rules) ([]*apiv1.Checkpoint, []*apiv1.Finding, error) {
 	a, err := r.move(ctx, order{Verb: verbSetAside, Ledger: ledger, Rules: rules})
 	return a.Moved, a.Findings, err
 }
 
-// BringBack undoes SetAside for the entries that can be resumed from again, and for those that are marked as restored. Its results are
-// those of SetAside.
+// BringBack undoes Arrange for the entries that can be resumed from again, and for those that are marked as restored. It returns
+// the entries that have changed, as Arrange does.
 func BringBack(ctx context.Context, r Request, ledger []*apiv1.Checkpoint) ([]*apiv1.Checkpoint, error) {
 	a, err := r.move(ctx, order{Verb: verbBringBack, Ledger: ledger})
 	return a.Moved, err

@@ -209,7 +209,7 @@ func answer(ctx context.Context, agent *node.Agent, calls *client.Client, identi
 	}
 	forwarder := serve.NewForwarder(h, name, tokenSigner(identity), identity.Roots, log)
 	defer forwarder.Close()
-	users := serve.NewLocalServer(forwarder.Wrap(serve.RenewingLocalHandler(h, name, tokenSigner(identity), log)))
+	users := serve.NewLocalServer(forwarder.Wrap(serve.LocalHandler(h, name, tokenSigner(identity), log)))
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup

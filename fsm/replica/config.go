@@ -71,11 +71,11 @@ type Config struct {
 	AwaitTime func(context.Context)
 	// Observer is told the durations of commits and of writes to the log; it may be nil.
 	Observer Observer
-	// Faults is deprecated and has no effect.
+	// Faults is for tests with planted bugs.
 	Faults Faults
 }
 
-// Faults is deprecated and has no effect; see package planted.
+// Faults names the bugs that the overlay of e2e/controllers/chaos/planted can switch on. Without it they have no effect.
 type Faults struct{ ReadThroughVerifyLeader bool }
 
 // Timing is how fast a member notices that another one is gone, and when it takes snapshots.

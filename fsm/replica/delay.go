@@ -78,14 +78,6 @@ func (d *delayMeter) p99() time.Duration {
 	return s[len(s)*99/100]
 }
 
-// SchedulingDelay is the 99th percentile of how late this process got to run, over the last minute; 0 in memory.
-func (m *Member[V]) SchedulingDelay() time.Duration {
-	if m.delay == nil {
-		return 0
-	}
-	return m.delay.p99()
-}
-
 // WriteAge is how long the oldest unfinished write to the log has been running; 0 if none is, and in memory.
 func (m *Member[V]) WriteAge() time.Duration {
 	if m.bolt == nil {

@@ -121,3 +121,16 @@ func (g Gres) Check(stat func(string) (fs.FileInfo, error)) error {
 	}
 	return nil
 }
+
+// isWord reports whether a name or type begins with a letter or digit and is made of harmless characters only.
+func isWord(s string) bool {
+	for i, c := range s {
+		switch {
+		case c >= 'a' && c <= 'z', c >= 'A' && c <= 'Z', c >= '0' && c <= '9':
+		case i > 0 && (c == '.' || c == '-' || c == '_' || c == '+'):
+		default:
+			return false
+		}
+	}
+	return s != ""
+}

@@ -64,23 +64,6 @@ func Wiring(inv *nodev1.GpuInventory) wiring.Topology {
 	return t
 }
 
-// Choose returns n of the free devices that work best together, see wiring.Choose.
-func Choose(inv *nodev1.GpuInventory, free []uint64, n int) ([]uint64, bool) {
-	return wiring.Choose(Wiring(inv), free, n)
-}
-
-// OfType returns the mask of the devices of a type that are not lost: "h100", a MIG profile, or "" for all.
-func OfType(inv *nodev1.GpuInventory, kind string) []uint64 {
-	var mask []uint64
-	for n, d := range ByNumber(inv) {
-		if d.Lost || kind != "" && !strings.EqualFold(d.Type, kind) {
-			continue
-		}
-		mask = set(mask, n)
-	}
-	return mask
-}
-
 // Left returns findings about processes that use GPUs and belong to nobody: owned says whether a process id belongs to
 // work that is known. Programs that serve several (nvidia-cuda-mps-…), DCGM's diagnostic (nvvs) and graphics are the site's
 // matter and left alone. On a GPU in MIG mode only the instance is concerned.

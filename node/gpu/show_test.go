@@ -10,6 +10,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/wiring"
 )
 
 // mixed is a merged machine of three GPUs, the first of which has two MIG instances.
@@ -29,18 +30,8 @@ func TestDeviceFilesAreWhatATaskMustOpen(t *testing.T) {
 
 func TestChoiceFollowsTheInventory(t *testing.T) {
 	inv := Merge(nil, machineOf(8))
-	if got, ok := Choose(inv, []uint64{0b11110111}, 4); !ok || got[0] != 0b11110000 {
+	if got, ok := wiring.Choose(Wiring(inv), []uint64{0b11110111}, 4); !ok || got[0] != 0b11110000 {
 		t.Errorf("four of a machine without GPU 3: %08b, %v", got, ok)
-	}
-	if got := OfType(mixed(), "2G.20GB"); !slices.Equal(got, []uint64{0b0011}) {
-		t.Errorf("instances: %b", got)
-	}
-	if got := OfType(mixed(), ""); !slices.Equal(got, []uint64{0b1111}) {
-		t.Errorf("any type: %b", got)
-	}
-	lost := Merge(inv, without(machineOf(8), 2))
-	if got := OfType(lost, "h100"); !slices.Equal(got, []uint64{0b11111011}) {
-		t.Errorf("with a lost GPU: %b", got)
 	}
 }
 

@@ -15,9 +15,6 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// Variable names the file in the environment of tasks. It is there as soon as a notice is.
-const Variable = "MUSTER_NOTICE_FILE"
-
 // content is what a task reads.
 type content struct {
 	// Cause is "preemption", "drain", "maintenance", "resize", "replacement", "restart" or "time_limit".

@@ -181,9 +181,6 @@ func writeAll(f *os.File, b []byte) error {
 	return err
 }
 
-// SyncDir makes the names in a directory durable.
-func SyncDir(dir string) error { return atomicfile.SyncDir(dir) }
-
 // Started is the content of the file "started".
 type Started struct {
 	// BootID is the kernel's boot id at the start.
@@ -245,7 +242,7 @@ func MarkStarted(dir string) (Started, error) {
 	line := fmt.Sprintf("%s %d %d\n", s.BootID, s.BootNS, s.Time.UnixNano())
 	// What counts after a crash of the machine is that the name is there; what is in the file is only of use before.
 	err = errors.Join(f.Chmod(0o600), writeAll(f, []byte(line)), f.Close())
-	if err = errors.Join(err, SyncDir(dir)); err != nil {
+	if err = errors.Join(err, atomicfile.SyncDir(dir)); err != nil {
 		return Started{}, errors.Join(fmt.Errorf("recording the start: %w", err), os.Remove(path))
 	}
 	return s, nil

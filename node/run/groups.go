@@ -9,6 +9,15 @@ import (
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
+// OpenHierarchy returns the cgroup hierarchy that a plan names.
+func OpenHierarchy(where *supervisorv1.ControlGroups) (*cgroup.Hierarchy, error) {
+	roots := make(map[string]string)
+	for _, root := range where.GetRoots() {
+		roots[root.GetController()] = root.GetPath()
+	}
+	return cgroup.New(cgroup.Version(where.GetVersion()), roots)
+}
+
 // destroyGroups kills everything in the control groups of a plan's step and removes them: they know the processes that
 // lost the cookie, too. A plan without groups has none. The error names processes that do not end.
 func destroyGroups(ctx context.Context, plan *supervisorv1.StepPlan) ([]cgroup.Process, error) {
@@ -16,11 +25,7 @@ func destroyGroups(ctx context.Context, plan *supervisorv1.StepPlan) ([]cgroup.P
 	if where == nil {
 		return nil, nil
 	}
-	roots := make(map[string]string)
-	for _, root := range where.GetRoots() {
-		roots[root.GetController()] = root.GetPath()
-	}
-	h, err := cgroup.New(cgroup.Version(where.GetVersion()), roots)
+	h, err := OpenHierarchy(where)
 	if err != nil {
 		return nil, fmt.Errorf("removing the step's cgroups: %w", err)
 	}

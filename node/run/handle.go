@@ -102,20 +102,9 @@ func (h *Handle) Close() error {
 	return nil
 }
 
-// Start executes the tasks with additional variables ("K=V"; ignored where the task has the variable already). It is
-// done once: repeated, it answers the state. Refused with STATE if the supervisor failed to prepare or the step has
-// ended without a start, with LEASE if the step stops itself and has no deadline ahead.
-func (h *Handle) Start(ctx context.Context, env []string) (*supervisorv1.StepState, error) {
-	return h.StartMPI(ctx, env, "")
-}
-
-// StartMPI is Start for a step whose tasks have a process manager: root is where that of the step's first node serves the
-// others (host:port), empty if the step has one node.
-func (h *Handle) StartMPI(ctx context.Context, env []string, root string) (*supervisorv1.StepState, error) {
-	return h.Begin(ctx, &supervisorv1.Start{Env: env, PmiRoot: root})
-}
-
-// Begin is Start with everything that is known only now. Supervisors older than version 3 ignore arguments and lines.
+// Begin executes the tasks, with what is known only now. Variables that a task has already are ignored, and supervisors older than
+// version 3 ignore arguments and lines. It is done once: repeated, it answers the state. Refused with STATE if the supervisor failed
+// to prepare or the step has ended without a start, with LEASE if the step self-fences and has no deadline ahead.
 func (h *Handle) Begin(ctx context.Context, start *supervisorv1.Start) (*supervisorv1.StepState, error) {
 	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Start{Start: start}})
 }
@@ -130,18 +119,12 @@ func (h *Handle) Suspend(ctx context.Context, suspended bool) (*supervisorv1.Ste
 	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Suspend{Suspend: &supervisorv1.Suspend{Suspended: suspended}}})
 }
 
-// Notify writes a text to the standard error of rank 0, once for an ordinal as Signal does.
+// Notify writes a text to the standard error of rank 0, once for an ordinal as Deliver does.
 func (h *Handle) Notify(ctx context.Context, ordinal uint32, text string) (*supervisorv1.StepState, error) {
 	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Signal{Signal: &supervisorv1.Signal{Ordinal: ordinal, Notification: text}}})
 }
 
-// Signal delivers a signal once: an ordinal at or below the last delivered is ignored. tree: to the programs behind each
-// task's first process too, or to all processes of a task in which no program handles it.
-func (h *Handle) Signal(ctx context.Context, ordinal, signal uint32, tree bool) (*supervisorv1.StepState, error) {
-	return h.Deliver(ctx, &supervisorv1.Signal{Ordinal: ordinal, Signal: signal, Tree: tree})
-}
-
-// Deliver is Signal with all options of the protocol.
+// Deliver delivers a signal once: an ordinal at or below the last delivered is ignored.
 func (h *Handle) Deliver(ctx context.Context, signal *supervisorv1.Signal) (*supervisorv1.StepState, error) {
 	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Signal{Signal: signal}})
 }
@@ -154,13 +137,8 @@ func (h *Handle) Terminate(ctx context.Context, grace time.Duration, sentence st
 	return h.End(ctx, &supervisorv1.Terminate{GraceMs: ms, Sentence: sentence})
 }
 
-// SetTimeLimit replaces the time limit, measured from the start of the tasks; 0 means none. UNSUPPORTED by supervisors
-// older than this verb.
-func (h *Handle) SetTimeLimit(ctx context.Context, limit time.Duration) (*supervisorv1.StepState, error) {
-	return h.SetTiming(ctx, limit, nil)
-}
-
-// SetTiming is SetTimeLimit with the signals before the limit that move with it. Supervisors older than version 2 take the limit alone.
+// SetTiming replaces the time limit, measured from the start of the tasks (0 means none), and the signals before the limit.
+// Supervisors older than version 2 take the limit alone; those older than this verb answer UNSUPPORTED.
 func (h *Handle) SetTiming(ctx context.Context, limit time.Duration, warnings []*supervisorv1.Warning) (*supervisorv1.StepState, error) {
 	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Limit{
 		Limit: &supervisorv1.Limit{TimeLimitMs: uint64(max(limit, 0) / time.Millisecond), Warnings: warnings}}})

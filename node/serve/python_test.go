@@ -70,7 +70,7 @@ func TestPythonsHeartbeatReachesTheAgentOnlyFromAJobAndNeverHoldsItUp(t *testing
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := NewLocalServer(LocalHandler(host, "n1", f.identity.Certificate, f.identity.CAPEM, slog.New(slog.DiscardHandler)))
+	server := NewLocalServer(LocalHandler(host, "n1", f.signer, slog.New(slog.DiscardHandler)))
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = server.Serve(l) }) // It ends with an error when it is closed.
 	defer serving.Wait()

@@ -2,6 +2,7 @@ package serve
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -524,7 +525,7 @@ func TestAUserIsWhomTheKernelSays(t *testing.T) {
 		protocols := new(http.Protocols)
 		protocols.SetHTTP1(true)
 		protocols.SetUnencryptedHTTP2(true)
-		server := &http.Server{Handler: LocalHandler(f, "n1", f.identity.Certificate, f.identity.CAPEM, slog.New(slog.DiscardHandler)),
+		server := &http.Server{Handler: LocalHandler(f, "n1", f.signer, slog.New(slog.DiscardHandler)),
 			ConnContext: KeepCredentials, Protocols: protocols}
 		served := make(chan error, 1)
 		go func() { served <- server.Serve(l) }()
@@ -564,7 +565,7 @@ func TestAUserIsWhomTheKernelSays(t *testing.T) {
 
 func TestWithoutTheKernelsWordNobodyIsVouchedFor(t *testing.T) {
 	f := newFixture(t)
-	server := httptest.NewServer(LocalHandler(f, "n1", f.identity.Certificate, nil, slog.New(slog.DiscardHandler))) // over TCP
+	server := httptest.NewServer(LocalHandler(f, "n1", f.signer, slog.New(slog.DiscardHandler))) // over TCP
 	defer server.Close()
 	client := nodev1connect.NewVouchServiceClient(connect.NewClient(connecthttp.NewTransport(http.DefaultClient, server.URL)))
 	if _, err := client.Vouch(t.Context(), &nodev1.VouchRequest{}); errdetail.Reason(err) != rpc.ReasonUnauthenticated {
@@ -608,3 +609,5 @@ func TestAReaderFollowsAStepThatIsPreparedAgain(t *testing.T) {
 		})
 	}
 }
+
+func (f *fixture) signer() (tls.Certificate, []byte) { return f.identity.Certificate, f.identity.CAPEM }

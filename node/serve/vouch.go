@@ -15,17 +15,11 @@ import (
 	"github.com/muster-hpc/muster/rpc/agentsocket"
 )
 
-// LocalHandler answers on the local socket: VouchService, ProgressService and LoginService. The certificate is the node's, with its key. It must be
-// served with KeepCredentials.
-func LocalHandler(host Host, node string, certificate tls.Certificate, caPEM []byte, log *slog.Logger) http.Handler {
-	return RenewingLocalHandler(host, node, func() (tls.Certificate, []byte) { return certificate, caPEM }, log)
-}
-
 // Signer returns the host's current certificate, with its key, and the CAs that it trusts.
 type Signer func() (certificate tls.Certificate, caPEM []byte)
 
-// RenewingLocalHandler is LocalHandler for a certificate that is renewed while it serves.
-func RenewingLocalHandler(host Host, node string, signer Signer, log *slog.Logger) http.Handler {
+// LocalHandler answers on the local socket: VouchService, ProgressService and LoginService. It must be served with KeepCredentials.
+func LocalHandler(host Host, node string, signer Signer, log *slog.Logger) http.Handler {
 	server := connect.NewServer()
 	nodev1connect.RegisterVouchServiceHandler(server, &vouchService{host, newTokenIssuer(node, signer, log)})
 	nodev1connect.RegisterProgressServiceHandler(server, progressService{host})

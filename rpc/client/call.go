@@ -232,13 +232,13 @@ func (a *attempts) try(t *target) answer {
 // failed decides what follows a try that failed; an error ends the call.
 func (a *attempts) failed(got answer) error {
 	a.said[got.target.address] = got.err
-	if detail := rpc.Detail(got.err); detail.GetReason() == rpc.ReasonDiskFull && !slices.Contains(a.full, detail.Subject) {
+	if detail := errdetail.Of(got.err); detail.GetReason() == rpc.ReasonDiskFull && !slices.Contains(a.full, detail.Subject) {
 		a.full = append(a.full, detail.Subject)
 	}
 	a.u.balancer.log.Debug("a call failed at one controller", "procedure", a.u.spec.Procedure,
 		"address", got.target.address, "error", got.err)
 	a.unclear = a.unclear || !nothingDone(got.err)
-	if rpc.Reason(got.err) == rpc.ReasonNoQuorum {
+	if errdetail.Reason(got.err) == rpc.ReasonNoQuorum {
 		a.quorum = got.err
 		if a.enough == nil && a.u.hasty() {
 			a.enough = time.After(noQuorumWait)
@@ -271,11 +271,11 @@ func (a *attempts) failed(got answer) error {
 		a.wrong[got.target] = true
 		if len(a.wrong) == len(a.u.balancer.order()) {
 			return rpc.Refuse(connect.CodeUnavailable, "WRONG_PEER", got.target.address,
-				fmt.Sprintf("no controller of this cluster answers at %s: %s", got.target.address, rpc.Sentence(got.err)))
+				fmt.Sprintf("no controller of this cluster answers at %s: %s", got.target.address, errdetail.Sentence(got.err)))
 		}
 	case again:
 	}
-	if hint := rpc.Detail(got.err).GetLeaderAddress(); hint != "" && hint != got.target.address && a.hinted < len(a.said)+1 {
+	if hint := errdetail.Of(got.err).GetLeaderAddress(); hint != "" && hint != got.target.address && a.hinted < len(a.said)+1 {
 		a.hinted++
 		t := a.u.balancer.prefer(hint)
 		if i := slices.Index(a.round, t); i >= 0 {
@@ -324,7 +324,7 @@ func (a *attempts) giveUp(began time.Time) error {
 	case a.allRefused():
 		sentence = fmt.Sprintf("no controller%s answers: nothing listens at %s; running jobs are not affected", name, strings.Join(a.u.balancer.addresses(), ", "))
 	case a.quorum != nil:
-		reason, sentence = rpc.ReasonNoQuorum, rpc.Sentence(a.quorum)
+		reason, sentence = rpc.ReasonNoQuorum, errdetail.Sentence(a.quorum)
 	case len(a.full) > 0:
 		slices.Sort(a.full)
 		reason, sentence = rpc.ReasonDiskFull, "nothing can be stored, because the disk is full on "+strings.Join(a.full, ", ")+

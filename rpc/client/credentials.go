@@ -15,6 +15,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Bounds of vouching.
@@ -82,12 +83,12 @@ func (v *voucher) ask(ctx context.Context) (_ *nodev1.VouchResponse, later bool,
 	err := callAgent(ctx, v.socket, nodev1connect.VouchServiceVouchProcedure, &nodev1.VouchRequest{}, answer)
 	if err != nil {
 		later = judge(err) == again && !errors.Is(err, fs.ErrPermission)
-		if rpc.Detail(err) != nil {
+		if errdetail.Of(err) != nil {
 			return nil, later, rpc.Local(err)
 		}
 		return nil, later, rpc.Refuse(connect.CodeUnavailable, "NO_AGENT", v.socket, fmt.Sprintf(
 			"cannot authenticate through this node's agent (%s: %s): is muster-agent running here? For another socket set %s; outside the cluster run `muster login`",
-			v.socket, rpc.Sentence(err), SocketVariable))
+			v.socket, errdetail.Sentence(err), SocketVariable))
 	}
 	if len(answer.Controllers) == 0 {
 		return nil, true, rpc.Refuse(connect.CodeUnavailable, "NO_CONTROLLERS", v.socket,

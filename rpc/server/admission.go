@@ -49,9 +49,11 @@ func (s *Server) admitCalls(next connect.ServerFunc) connect.ServerFunc {
 	}
 }
 
-// AdmitHandshakes returns the configuration with TLS handshakes that come after renewals under overload. It includes PaceHandshakes.
+// AdmitHandshakes returns the configuration with TLS handshakes that come after renewals under overload. They take turns with
+// all other work. Those that wait for too long are refused before they have cost anything, so that a crowd of agents gets through at
+// full speed instead of timing out together.
 func (s *Server) AdmitHandshakes(config *tls.Config) *tls.Config {
-	config = PaceHandshakes(config)
+	config = turnstile.New().Pace(config)
 	paced := config.GetConfigForClient
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		if !s.admission.Admit(hello.Context(), admission.Handshakes) {

@@ -5,36 +5,25 @@ import (
 	"log/slog"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/ops/telemetry/jobtrace"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/server/internal/core"
 )
 
 // Replica is the part of a Raft member that handlers need. *replica.Replica is one; its documentation says what the
 // methods do.
 type Replica interface {
-	ID() string
-	Propose(context.Context, *logv1.Command) (*logv1.Result, error)
-	View() *fsm.View
-	Changed() <-chan struct{}
-	ReadIndex(context.Context) (uint64, error)
-	WaitIndex(context.Context, uint64) (*fsm.View, error)
-	Leader() replica.Leader
-	LeaderChanged() <-chan struct{}
-	Servers() []replica.Server
+	core.Replica
 	AddLearner(ctx context.Context, id, address string) error
 	Promote(ctx context.Context, id string) error
 	Remove(ctx context.Context, id string) error
 	Transfer(ctx context.Context, id string) error
 	DigestAt(index uint64) (uint64, bool)
 	Quarantine(reason string)
-	Quarantined() string
-	DiskFull() bool
 }
 
 // Control is the part of the leader's hands that handlers need. On a follower its methods return Config.ErrNotLeading.
@@ -77,7 +66,7 @@ type Founder interface {
 	Founding() (mayBootstrap bool, formerClusterID string)
 }
 
-// Faults is deprecated and has no effect; see package planted.
+// Faults names the bugs that the overlay of e2e/controllers/chaos/planted can switch on. Without it they have no effect.
 type Faults struct{ AnswerBelowSeen, GrantUncommitted bool }
 
 // Config describes a server.
@@ -111,6 +100,6 @@ type Config struct {
 	Directives Directives
 	// Log takes the log.
 	Log *slog.Logger
-	// Faults is deprecated and has no effect.
+	// Faults is for tests with planted bugs.
 	Faults Faults
 }

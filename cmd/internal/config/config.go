@@ -12,9 +12,6 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Unlimited is the time limit that stands for none, in seconds.
-const Unlimited = value.Unlimited
-
 // Load reads a configuration in JSON: the fields of muster.api.v1.Configuration. An unknown field is an error: a
 // misspelt limit must not be silently no limit.
 func Load(path string) (*apiv1.Configuration, error) {
@@ -41,7 +38,7 @@ func ParseMemory(text string) (uint64, error) {
 
 // FormatTime writes seconds as D-HH:MM:SS without leading parts that are 0, at least M:SS; "UNLIMITED" for none.
 func FormatTime(seconds uint32) string {
-	if seconds == Unlimited {
+	if seconds == value.Unlimited {
 		return "UNLIMITED"
 	}
 	return value.Elapsed(int64(seconds))

@@ -24,7 +24,7 @@ func TestMemoryIsReadInMebibytes(t *testing.T) {
 
 func TestTimeIsReadAsSlurmReadsIt(t *testing.T) {
 	for text, want := range map[string]uint32{
-		"10": 600, "10:30": 630, "1:00:00": 3600, "2-12": 216000, "1-0:30": 88200, "1-02:03:04": 93784, "infinite": Unlimited, "UNLIMITED": Unlimited, "0": 0,
+		"10": 600, "10:30": 630, "1:00:00": 3600, "2-12": 216000, "1-0:30": 88200, "1-02:03:04": 93784, "infinite": value.Unlimited, "UNLIMITED": value.Unlimited, "0": 0,
 	} {
 		if got, err := value.Seconds(text); err != nil || got != want {
 			t.Errorf("%s: %d s, %v; expected %d", text, got, err, want)
@@ -35,7 +35,7 @@ func TestTimeIsReadAsSlurmReadsIt(t *testing.T) {
 			t.Errorf("%q was read as %d s", text, got)
 		}
 	}
-	for seconds, want := range map[uint32]string{0: "0:00", 65: "1:05", 3661: "1:01:01", 90061: "1-01:01:01", Unlimited: "UNLIMITED"} {
+	for seconds, want := range map[uint32]string{0: "0:00", 65: "1:05", 3661: "1:01:01", 90061: "1-01:01:01", value.Unlimited: "UNLIMITED"} {
 		if got := FormatTime(seconds); got != want {
 			t.Errorf("%d s is written %q, expected %q", seconds, got, want)
 		}

@@ -179,7 +179,7 @@ func (n *node) start(plan *supervisorv1.StepPlan) *step {
 	must(n.t, err)
 	n.t.Cleanup(func() {
 		defer cancel()
-		if _, err := s.Terminate(ctx, 0, ""); err == nil {
+		if _, err := s.End(ctx, &supervisorv1.Terminate{}); err == nil {
 			s.wait()
 			_ = s.Dismiss(ctx)
 		}
@@ -189,7 +189,7 @@ func (n *node) start(plan *supervisorv1.StepPlan) *step {
 			n.t.Errorf("%d processes of the step were left: %v", left, err)
 		}
 	})
-	_, err = s.Start(ctx, nil)
+	_, err = s.Begin(ctx, &supervisorv1.Start{})
 	must(n.t, err)
 	return s
 }

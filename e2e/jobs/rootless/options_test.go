@@ -146,7 +146,7 @@ func TestEntrypointRunsOnceAndPreparesEveryTask(t *testing.T) {
 
 	hanging := n.start(planWith(logged, "sh", "-c", "echo waiting; exec sleep 1000"))
 	hanging.awaitOutput("waiting")
-	_, err := hanging.Terminate(hanging.ctx, patience, "")
+	_, err := hanging.End(hanging.ctx, &supervisorv1.Terminate{GraceMs: uint32(patience.Milliseconds())})
 	must(t, err)
 	hanging.expect("0:15 0:15", "waiting\n")
 }

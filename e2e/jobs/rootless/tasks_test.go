@@ -59,13 +59,13 @@ func TestSignalsReachTheTaskAfterTheAgentReconnects(t *testing.T) {
 	var err error
 	s.Handle, err = run.Attach(s.ctx, s.dir)
 	must(t, err)
-	_, err = s.Signal(s.ctx, 1, uint32(unix.SIGUSR1), false)
+	_, err = s.Deliver(s.ctx, &supervisorv1.Signal{Ordinal: 1, Signal: uint32(unix.SIGUSR1)})
 	must(t, err)
 	s.awaitOutput("usr1")
-	_, err = s.Signal(s.ctx, 2, uint32(unix.SIGUSR2), true)
+	_, err = s.Deliver(s.ctx, &supervisorv1.Signal{Ordinal: 2, Signal: uint32(unix.SIGUSR2), Tree: true})
 	must(t, err)
 	s.awaitOutput("usr2")
-	_, err = s.Terminate(s.ctx, patience, "")
+	_, err = s.End(s.ctx, &supervisorv1.Terminate{GraceMs: uint32(patience.Milliseconds())})
 	must(t, err)
 	s.expect("3:0", "ready\nusr1\nusr2\nterm\n")
 }

@@ -47,7 +47,7 @@ func TestTheRealFrameworksPickTheTargetOfARollback(t *testing.T) {
 			c.Origin, c.Fence, c.Abandoned = apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_OWN, &apiv1.Fence{Attempt: 1}, c.Step > 2
 			ledger = append(ledger, c)
 		}
-		_, err = store.SetAside(t.Context(), request, ledger)
+		_, _, err = store.Arrange(t.Context(), request, ledger, store.Rules{})
 		d.check(err)
 	}
 	output := runPython(t, "testdata/pick.py", "load", root)

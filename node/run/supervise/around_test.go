@@ -115,7 +115,7 @@ func TestStepThatIsEndedDuringAPrologExecutesNothing(t *testing.T) {
 	s := launch(t, normal, plan)
 	s.start()
 	eventually(t, "the prolog runs", func() bool { return s.file("err.0") != "" })
-	if _, err := s.Terminate(bound(t), time.Minute, ""); err != nil {
+	if _, err := s.End(bound(t), &supervisorv1.Terminate{GraceMs: 60_000}); err != nil {
 		t.Fatal(err)
 	}
 	state := s.ended()
@@ -132,7 +132,7 @@ func TestEpilogsRunAfterTERMAndNotAfterKILL(t *testing.T) {
 		s := launch(t, normal, plan)
 		s.start()
 		s.ready()
-		if _, err := s.Terminate(bound(t), grace, ""); err != nil {
+		if _, err := s.End(bound(t), &supervisorv1.Terminate{GraceMs: uint32(grace.Milliseconds())}); err != nil {
 			t.Fatal(err)
 		}
 		s.ended()
@@ -202,7 +202,7 @@ func TestWarningsComeInTimeAndOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "the first warning again", func() bool { return strings.Count(s.file("out.0"), "usr1") == 2 })
-	if _, err := s.SetTimeLimit(bound(t), time.Millisecond); err != nil {
+	if _, err := s.SetTiming(bound(t), time.Millisecond, nil); err != nil {
 		t.Fatal(err)
 	}
 	if state := s.ended(); !state.GetTimeLimit() || len(state.GetWarned()) != 2 {

@@ -22,17 +22,6 @@ import (
 // IsIdle reports whether this process was started ahead: its argument is no directory, but room for one.
 func IsIdle(argument string) bool { return strings.HasPrefix(argument, run.IdlePrefix) }
 
-// Await is the time of a supervisor that was started ahead: it makes everything ready that does not depend on the step, and
-// waits until it is given one. nil without error means that the agent went away: there is nothing to do. It must be called
-// from the main goroutine, with the process's arguments as they came, and only once. Serve also runs further steps.
-func Await(args []string) (*run.Handed, error) {
-	if err := becomeIdle(); err != nil {
-		return nil, err
-	}
-	defer unix.Close(run.IdleFD)
-	return awaitStep(args[1])
-}
-
 // becomeIdle does what does not depend on a step.
 func becomeIdle() error {
 	runtime.LockOSThread()

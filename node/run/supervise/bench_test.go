@@ -52,7 +52,7 @@ func BenchmarkStep(b *testing.B) {
 		lap("launch-ms")
 		<-h.Events()
 		lap("prepared-ms")
-		if _, err := h.Start(b.Context(), nil); err != nil {
+		if _, err := h.Begin(b.Context(), &supervisorv1.Start{}); err != nil {
 			b.Fatal(err)
 		}
 		lap("exec-ms")

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/cgroup"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
@@ -33,11 +34,7 @@ func confine(plan *supervisorv1.StepPlan) (*confinement, error) {
 	if where == nil {
 		return nil, nil
 	}
-	roots := make(map[string]string)
-	for _, root := range where.GetRoots() {
-		roots[root.GetController()] = root.GetPath()
-	}
-	h, err := cgroup.New(cgroup.Version(where.GetVersion()), roots)
+	h, err := run.OpenHierarchy(where)
 	if err != nil {
 		return nil, fmt.Errorf("the step's cgroups: %w", err)
 	}

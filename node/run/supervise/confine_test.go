@@ -145,7 +145,7 @@ func TestRankThatIsKilledForMemoryIsSaid(t *testing.T) {
 		t.Errorf("state %v", state)
 	}
 	eventually(t, "it is said in the output", func() bool { return s.file("err.1") == "slurmstepd-n1: error: r"+verdict+"\n" })
-	if _, err := s.Terminate(bound(t), 0, ""); err != nil {
+	if _, err := s.End(bound(t), &supervisorv1.Terminate{}); err != nil {
 		t.Fatal(err)
 	}
 	if state = s.ended(); state.GetTasks()[0].GetExit().GetOutOfMemory() {
@@ -160,7 +160,7 @@ func TestForkBombEndsWithItsStep(t *testing.T) {
 	s.start()
 	step := h.Find(cgroup.Name{Job: 17, Attempt: 1, IsStep: true})
 	eventually(t, "the bomb went off", func() bool { pids, err := step.Procs(); return err == nil && len(pids) > 60 })
-	if _, err := s.Terminate(bound(t), 0, ""); err != nil {
+	if _, err := s.End(bound(t), &supervisorv1.Terminate{}); err != nil {
 		t.Fatal(err)
 	}
 	s.ended()

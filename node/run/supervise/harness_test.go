@@ -114,7 +114,7 @@ func actAsAgent() int {
 	if err != nil {
 		panic(err)
 	}
-	if _, err := h.Start(context.Background(), nil); err != nil {
+	if _, err := h.Begin(context.Background(), &supervisorv1.Start{}); err != nil {
 		panic(err)
 	}
 	fmt.Println("started")
@@ -176,7 +176,7 @@ func (s *step) clean() {
 	defer cancel()
 	_ = s.Close()
 	if h, err := run.Attach(ctx, s.dir); err == nil {
-		_, _ = h.Terminate(ctx, 0, "")
+		_, _ = h.End(ctx, &supervisorv1.Terminate{})
 		for open := true; open; {
 			var state *supervisorv1.StepState
 			select {
@@ -244,7 +244,7 @@ func (s *step) ended() *supervisorv1.StepState {
 
 func (s *step) start(env ...string) {
 	s.t.Helper()
-	if _, err := s.Start(bound(s.t), env); err != nil {
+	if _, err := s.Begin(bound(s.t), &supervisorv1.Start{Env: env}); err != nil {
 		s.t.Fatal(err)
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -89,7 +88,7 @@ func TestTaskThatDoesNotReadDelaysInputAndNothingElse(t *testing.T) {
 			t.Fatalf("a piece that nobody reads: %v", err)
 		}
 	}
-	if _, err := s.Signal(bound(t), 1, uint32(unix.SIGCONT), true); err != nil {
+	if _, err := s.Deliver(bound(t), &supervisorv1.Signal{Ordinal: 1, Signal: uint32(unix.SIGCONT), Tree: true}); err != nil {
 		t.Errorf("a signal beside the input: %v", err)
 	}
 	select {
@@ -101,7 +100,7 @@ func TestTaskThatDoesNotReadDelaysInputAndNothingElse(t *testing.T) {
 	for range kept {
 		<-results
 	}
-	if _, err := s.Terminate(bound(t), 0, ""); err != nil {
+	if _, err := s.End(bound(t), &supervisorv1.Terminate{}); err != nil {
 		t.Fatal(err)
 	}
 	wantExit(t, s.ended(), 0, "0:9")
@@ -116,7 +115,7 @@ func TestInputThatNobodyReadsIsTaken(t *testing.T) {
 		t.Errorf("taken %d, error %v", taken, err)
 	}
 	eventually(t, "the other task got it", func() bool { return len(s.file("out.1")) == 1<<20 })
-	_, _ = s.Terminate(bound(t), 0, "")
+	_, _ = s.End(bound(t), &supervisorv1.Terminate{})
 	s.ended()
 }
 
@@ -216,7 +215,7 @@ func TestFullPipeOfTheUserDoesNotHoldUpTheEnd(t *testing.T) {
 	plan.Tasks[0].StderrPath = path
 	s := launch(t, normal, plan)
 	s.start()
-	if _, err := s.Terminate(bound(t), time.Hour, "a line that does not fit"); err != nil {
+	if _, err := s.End(bound(t), &supervisorv1.Terminate{GraceMs: 3_600_000, Sentence: "a line that does not fit"}); err != nil {
 		t.Fatal(err)
 	}
 	wantExit(t, s.ended(), 0, "0:15")

@@ -35,12 +35,12 @@ func TestNothingRunsBeforeStart(t *testing.T) {
 	plan := shell("echo ran")
 	s := launch(t, normal, plan)
 	s.phase(supervisorv1.Phase_PHASE_PREPARED)
-	state, err := s.Terminate(bound(t), 0, "")
+	state, err := s.End(bound(t), &supervisorv1.Terminate{})
 	if err != nil || state.GetPhase() != supervisorv1.Phase_PHASE_ENDED {
 		t.Fatalf("state %v, error %v", state, err)
 	}
 	wantExit(t, state, 0, "0:15")
-	if _, err := s.Start(bound(t), nil); !refused(err, "STATE") {
+	if _, err := s.Begin(bound(t), &supervisorv1.Start{}); !refused(err, "STATE") {
 		t.Errorf("a start after the end: %v", err)
 	}
 	if s.file("out.0") != "" {
@@ -145,7 +145,7 @@ func TestAgentReattachesAndTheResultOutlivesTheSupervisor(t *testing.T) {
 	if err := s.Dismiss(bound(t)); !refused(err, "STATE") {
 		t.Errorf("a dismissal of a running step: %v", err)
 	}
-	if _, err := s.Terminate(bound(t), time.Hour, "*** cancelled ***"); err != nil {
+	if _, err := s.End(bound(t), &supervisorv1.Terminate{GraceMs: 3_600_000, Sentence: "*** cancelled ***"}); err != nil {
 		t.Fatal(err)
 	}
 	state := s.ended()

@@ -37,7 +37,7 @@ func startAheadOfDeadline(t *testing.T, lead time.Duration, newPlan func(lead ti
 	for ; ; lead = min(2*lead, longestLead) {
 		began, plan := time.Now(), newPlan(lead)
 		s := launch(t, normal, plan)
-		_, err := s.Start(bound(t), nil)
+		_, err := s.Begin(bound(t), &supervisorv1.Start{})
 		isReady := func() bool { return strings.Contains(s.file("out.0"), "ready") }
 		isLate := func() bool { return lead < longestLead && time.Since(began) > lead/4 }
 		if err != nil && !isLate() {
@@ -73,7 +73,7 @@ func TestLeaseDeadlineKillsTheTreeAtOnce(t *testing.T) {
 		plan.KillGraceMs = 600_000
 		return plan
 	})
-	if _, err := s.Terminate(bound(t), time.Hour, ""); err != nil {
+	if _, err := s.End(bound(t), &supervisorv1.Terminate{GraceMs: 3_600_000}); err != nil {
 		t.Fatal(err)
 	}
 	state := s.ended()
@@ -96,7 +96,7 @@ func TestExtendedDeadlineKeepsTheStep(t *testing.T) {
 	s.start()
 	// The step lives past its first deadline: a signal that it answers only after it proves that.
 	eventually(t, "the first deadline passed", func() bool { return run.BootNow() > plan.DeadlineBootNs+int64(50*time.Millisecond) })
-	state, err := s.Signal(bound(t), 1, uint32(unix.SIGCONT), false)
+	state, err := s.Deliver(bound(t), &supervisorv1.Signal{Ordinal: 1, Signal: uint32(unix.SIGCONT)})
 	if err != nil || state.GetPhase() != supervisorv1.Phase_PHASE_RUNNING || state.GetDeadline() {
 		t.Errorf("state %v, error %v", state, err)
 	}
@@ -133,7 +133,7 @@ func TestStartOfASelfStoppingStepNeedsADeadlineAhead(t *testing.T) {
 	plan := selfStopping(t, time.Hour, "echo ran")
 	plan.BootId = "another boot"
 	s := launch(t, normal, plan)
-	if _, err := s.Start(bound(t), nil); !refused(err, "LEASE") {
+	if _, err := s.Begin(bound(t), &supervisorv1.Start{}); !refused(err, "LEASE") {
 		t.Errorf("a start with the deadline of another boot: %v", err)
 	}
 	if _, err := s.Extend(bound(t), run.BootNow()+int64(time.Hour)); err != nil {
@@ -173,7 +173,7 @@ func TestTimeLimitCanBeChanged(t *testing.T) {
 	plan.TimeLimitMs = 3_600_000
 	s := launch(t, normal, plan)
 	s.start()
-	if _, err := s.SetTimeLimit(bound(t), 50*time.Millisecond); err != nil {
+	if _, err := s.SetTiming(bound(t), 50*time.Millisecond, nil); err != nil {
 		t.Fatal(err)
 	}
 	state := s.ended()
@@ -201,7 +201,7 @@ func TestSecondTerminateShortensTheGrace(t *testing.T) {
 	s.ready()
 	began := time.Now()
 	for _, grace := range []time.Duration{time.Hour, 100 * time.Millisecond, time.Hour} {
-		if _, err := s.Terminate(bound(t), grace, "once"); err != nil {
+		if _, err := s.End(bound(t), &supervisorv1.Terminate{GraceMs: uint32(grace.Milliseconds()), Sentence: "once"}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -220,7 +220,7 @@ func TestStoppedTaskTakesTERM(t *testing.T) {
 	s := launch(t, normal, shell("trap 'exit 9' TERM; echo ready; kill -STOP $$; while :; do sleep 0.01; done"))
 	s.start()
 	s.ready()
-	if _, err := s.Terminate(bound(t), time.Minute, ""); err != nil {
+	if _, err := s.End(bound(t), &supervisorv1.Terminate{GraceMs: 60_000}); err != nil {
 		t.Fatal(err)
 	}
 	wantExit(t, s.ended(), 0, "9:0")
@@ -232,15 +232,15 @@ func TestSignalsAreDeliveredOnce(t *testing.T) {
 	s.start()
 	s.ready()
 	for range 2 { // The second comes when the first was taken, so that they could not merge.
-		if _, err := s.Signal(bound(t), 1, uint32(unix.SIGUSR1), false); err != nil {
+		if _, err := s.Deliver(bound(t), &supervisorv1.Signal{Ordinal: 1, Signal: uint32(unix.SIGUSR1)}); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the signal was seen", func() bool { return strings.Contains(s.file("out.0"), "1\n") })
 	}
-	if _, err := s.Signal(bound(t), 2, 65, false); !refused(err, "INVALID") {
+	if _, err := s.Deliver(bound(t), &supervisorv1.Signal{Ordinal: 2, Signal: 65}); !refused(err, "INVALID") {
 		t.Errorf("signal 65: %v", err)
 	}
-	if _, err := s.Signal(bound(t), 2, uint32(unix.SIGUSR2), false); err != nil {
+	if _, err := s.Deliver(bound(t), &supervisorv1.Signal{Ordinal: 2, Signal: uint32(unix.SIGUSR2)}); err != nil {
 		t.Fatal(err)
 	}
 	state := s.ended()
@@ -254,10 +254,10 @@ func TestTreeSignalReachesDescendantsAndPlainOneDoesNot(t *testing.T) {
 	s := launch(t, normal, shell("trap : USR1; setsid sh -c 'trap \"echo child; exit\" USR1; echo ready; while :; do sleep 0.01; done'; exit 0"))
 	s.start()
 	s.ready()
-	if _, err := s.Signal(bound(t), 1, uint32(unix.SIGUSR1), false); err != nil {
+	if _, err := s.Deliver(bound(t), &supervisorv1.Signal{Ordinal: 1, Signal: uint32(unix.SIGUSR1)}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Signal(bound(t), 2, uint32(unix.SIGUSR1), true); err != nil {
+	if _, err := s.Deliver(bound(t), &supervisorv1.Signal{Ordinal: 2, Signal: uint32(unix.SIGUSR1), Tree: true}); err != nil {
 		t.Fatal(err)
 	}
 	wantExit(t, s.ended(), 0, "0:0")
@@ -293,7 +293,7 @@ func TestForkingProcessesDoNotEscapeKILL(t *testing.T) {
 	s := launch(t, normal, shell("for i in 1 2 3 4 5 6 7 8; do setsid "+hop+" & done; exec sleep 1000"))
 	s.start()
 	eventually(t, "all of them go on", func() bool { return strings.Count(s.file("out.0"), "hop") > 50 })
-	if _, err := s.Terminate(bound(t), 0, ""); err != nil {
+	if _, err := s.End(bound(t), &supervisorv1.Terminate{}); err != nil {
 		t.Fatal(err)
 	}
 	wantExit(t, s.ended(), 0, "0:9")
@@ -313,7 +313,7 @@ func TestTheOrderToEndIsSaidInSlurmsWords(t *testing.T) {
 	} {
 		s := launch(t, normal, shell("sleep 60"))
 		s.start()
-		if _, err := s.Terminate(bound(t), 0, sentence); err != nil {
+		if _, err := s.End(bound(t), &supervisorv1.Terminate{Sentence: sentence}); err != nil {
 			t.Fatal(err)
 		}
 		s.ended()

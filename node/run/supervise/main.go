@@ -26,7 +26,7 @@ type Config struct {
 	WriteResult func(dir string, state *supervisorv1.StepState) error
 	// Fault is called at named points of its life, for tests that stop it there; nil in programs.
 	Fault func(point string)
-	// Handed is what Await returned; nil for a supervisor that was started for its step.
+	// Handed is the step that Serve has received; nil for a supervisor that was started for its step.
 	Handed *run.Handed
 }
 

@@ -43,7 +43,7 @@ func managed(t *testing.T, nodes ...[]string) []*step {
 		steps = append(steps, s)
 	}
 	for _, s := range steps {
-		if _, err := s.StartMPI(bound(t), nil, root); err != nil {
+		if _, err := s.Begin(bound(t), &supervisorv1.Start{PmiRoot: root}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -149,7 +149,7 @@ func TestAStepWithAProcessManagerMayEndBeforeItsStart(t *testing.T) {
 	plan.ProcessManager = &supervisorv1.ProcessManager{Size: 2, Nodes: 2, NodeList: "n[1-2]", Key: make([]byte, 32), Listen: "127.0.0.1"}
 	s := launch(t, normal, plan)
 	s.phase(supervisorv1.Phase_PHASE_PREPARED)
-	if _, err := s.Terminate(bound(t), 0, ""); err != nil {
+	if _, err := s.End(bound(t), &supervisorv1.Terminate{}); err != nil {
 		t.Fatal(err)
 	}
 	s.ended()

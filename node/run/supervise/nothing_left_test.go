@@ -109,7 +109,7 @@ func TestWhatNothingCanEndDoesNotKeepTheStep(t *testing.T) {
 		b, err := os.ReadFile(filepath.Join(freezer, "freezer.state"))
 		return err == nil && string(b) == "FROZEN\n"
 	})
-	if _, err := s.Terminate(bound(t), 0, ""); err != nil {
+	if _, err := s.End(bound(t), &supervisorv1.Terminate{}); err != nil {
 		t.Fatal(err)
 	}
 	state := s.ended()
@@ -199,7 +199,7 @@ func oneStep(h *cgroup.Hierarchy, dir string, n uint32) error {
 		return err
 	}
 	defer handle.Close()
-	if _, err := handle.Start(ctx, nil); err != nil {
+	if _, err := handle.Begin(ctx, &supervisorv1.Start{}); err != nil {
 		return err
 	}
 	for state := range handle.Events() {
@@ -219,7 +219,7 @@ func TestASupervisorLeavesWhenItsDirectoryIsGone(t *testing.T) {
 	if err := os.RemoveAll(s.dir); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Terminate(bound(t), 0, ""); err != nil {
+	if _, err := s.End(bound(t), &supervisorv1.Terminate{}); err != nil {
 		t.Fatal(err)
 	}
 	_ = s.Close()

@@ -81,11 +81,11 @@ func TestSlowWatcherHoldsUpNobody(t *testing.T) {
 	}
 	s.start()
 	for ordinal := range uint32(300) {
-		if _, err := s.Signal(bound(t), ordinal+1, uint32(unix.SIGCONT), false); err != nil {
+		if _, err := s.Deliver(bound(t), &supervisorv1.Signal{Ordinal: ordinal + 1, Signal: uint32(unix.SIGCONT)}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := s.Terminate(bound(t), time.Minute, ""); err != nil {
+	if _, err := s.End(bound(t), &supervisorv1.Terminate{GraceMs: 60_000}); err != nil {
 		t.Fatal(err)
 	}
 	s.ended()

@@ -151,7 +151,7 @@ func TestOutputInAMissingWorkingDirectoryFailsThePreparation(t *testing.T) {
 		t.Errorf("state %v", state)
 	}
 	wantExit(t, state, 0, "0:53")
-	if _, err := s.Start(bound(t), nil); !refused(err, "STATE") {
+	if _, err := s.Begin(bound(t), &supervisorv1.Start{}); !refused(err, "STATE") {
 		t.Errorf("a start after a failed preparation: %v", err)
 	}
 	if stored, err := run.ReadResult(s.dir); err != nil || !proto.Equal(stored, state) {
@@ -221,7 +221,7 @@ func TestAsRootTasksAreTheUser(t *testing.T) {
 		string(out) != "65533 65532 600\n65533 65532 600\n" {
 		t.Errorf("files: %s, error %v", out, err)
 	}
-	if _, err := s.Terminate(bound(t), 0, ""); err != nil {
+	if _, err := s.End(bound(t), &supervisorv1.Terminate{}); err != nil {
 		t.Fatal(err)
 	}
 	wantExit(t, s.ended(), 0, "0:9")

@@ -45,7 +45,7 @@ func TestTasksAreFreeAfterTheirStart(t *testing.T) {
 	if out := s.file("out.0"); !strings.Contains(out, "TracerPid:\t0\n") {
 		t.Errorf("the task is traced: %s", out)
 	}
-	if _, err := s.Terminate(bound(t), 0, ""); err != nil {
+	if _, err := s.End(bound(t), &supervisorv1.Terminate{}); err != nil {
 		t.Fatal(err)
 	}
 	s.phase(supervisorv1.Phase_PHASE_ENDED)

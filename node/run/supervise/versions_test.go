@@ -163,13 +163,13 @@ func understandOlderSupervisor(t *testing.T, version uint32) {
 	if _, err := h.SetTiming(bound(t), 2*time.Hour, []*supervisorv1.Warning{{Number: 1, Signal: 10, AfterMs: 5}}); err != nil {
 		t.Errorf("another limit: %v", err)
 	}
-	if _, err := h.Start(bound(t), []string{"ADDED=late"}); err != nil {
+	if _, err := h.Begin(bound(t), &supervisorv1.Start{Env: []string{"ADDED=late"}}); err != nil {
 		t.Errorf("the start: %v", err)
 	}
 	if _, err := h.Input(bound(t), 0, []byte("typed\n"), true); err != nil {
 		t.Errorf("input: %v", err)
 	}
-	if _, err := h.Signal(bound(t), 1, 18, true); err != nil {
+	if _, err := h.Deliver(bound(t), &supervisorv1.Signal{Ordinal: 1, Signal: 18, Tree: true}); err != nil {
 		t.Errorf("a signal: %v", err)
 	}
 	state := s.ended()

@@ -89,7 +89,7 @@ func TestAWitnessIsApartFromTheStep(t *testing.T) {
 	s.start()
 	s.ready()
 	eventually(t, "the witness is asked", has(dir, "asked"))
-	if _, err := s.Signal(bound(t), 1, uint32(unix.SIGUSR1), true); err != nil {
+	if _, err := s.Deliver(bound(t), &supervisorv1.Signal{Ordinal: 1, Signal: uint32(unix.SIGUSR1), Tree: true}); err != nil {
 		t.Fatal(err)
 	}
 	state := s.ended()

@@ -108,9 +108,9 @@ func TestALimitCountsFromTheBeginning(t *testing.T) {
 
 func TestWhenAStepEndsTheRhythmIsAnotherOne(t *testing.T) {
 	play(t, func(s *scene) {
-		s.w.Tend(Attempt{Name: "a", Rules: Rules{Hang: byRhythm}})
+		s.w.Tend(Attempt{Name: "a", Rules: Rules{Hang: byRhythm}, Steps: map[uint32]time.Time{0: time.Now()}})
 		s.beat(3, 10*time.Second)
-		s.w.StepOver("a")
+		s.w.EndStep("a", 0)
 		time.Sleep(time.Hour) // the script packs its results
 		s.expect("step 0, step 0")
 	})

@@ -122,8 +122,8 @@ func (w *Watch) Forget(name string) {
 	delete(w.attempts, name)
 }
 
-// EndStep is StepOver if a step of Attempt.Steps was the last one that may have trained. The end of any other step, such
-// as a user's look into the job, changes nothing.
+// EndStep forgets the attempt's rhythm if a step of Attempt.Steps was the last one that may have trained. The end of any other step,
+// such as a user's look into the job, changes nothing.
 func (w *Watch) EndStep(name string, id uint32) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -135,15 +135,6 @@ func (w *Watch) EndStep(name string, id uint32) {
 	created, isKnown := a.Steps[id]
 	delete(a.Steps, id)
 	if isKnown && mayHaveTrained(created) && !slices.ContainsFunc(slices.Collect(maps.Values(a.Steps)), mayHaveTrained) {
-		a.stepOver(w.now())
-	}
-}
-
-// StepOver says that the step that trained has ended here.
-func (w *Watch) StepOver(name string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if a := w.attempts[name]; a != nil {
 		a.stepOver(w.now())
 	}
 }

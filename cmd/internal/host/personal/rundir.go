@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 const (
@@ -112,7 +113,7 @@ func (d runDir) ensureCA() error {
 }
 
 // certify gives the daemon with a data directory a new key and certificate.
-func (d runDir) certify(dataDir, name string, role pki.Role, host string) error {
+func (d runDir) certify(dataDir, name string, role rpc.Role, host string) error {
 	ca, err := pki.LoadCA(d.path("ca"))
 	if err != nil {
 		return fmt.Errorf("%w; the run directory must be on storage that all nodes share", err)
@@ -122,7 +123,7 @@ func (d runDir) certify(dataDir, name string, role pki.Role, host string) error 
 		return err
 	}
 	tlsDir := filepath.Join(dataDir, "tls")
-	if err := identity.Save(tlsDir); err != nil || role != pki.RoleController {
+	if err := identity.Save(tlsDir); err != nil || role != rpc.RoleController {
 		return err
 	}
 	return ca.Save(tlsDir) // Controllers sign the certificates of the nodes that join.

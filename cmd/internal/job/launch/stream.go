@@ -13,7 +13,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // source names one stream of one task.
@@ -30,7 +30,7 @@ func (a *attachment) read(ctx context.Context, reader *nodeReader) {
 		placed := a.placing.Err() != nil
 		exits, progress, err := a.readOnce(ctx, reader, offsets)
 		// A lease keeper listens only while its agent is away, so its absence would hide why the agent cannot be reached.
-		if isKeeperAbsent := reader.atKeeper.Load() && !progress && err != nil && rpc.Detail(err) == nil; isKeeperAbsent {
+		if isKeeperAbsent := reader.atKeeper.Load() && !progress && err != nil && errdetail.Of(err) == nil; isKeeperAbsent {
 			reader.contact.waits()
 		} else {
 			reader.contact.broke(err)
@@ -52,7 +52,7 @@ func (a *attachment) read(ctx context.Context, reader *nodeReader) {
 		if progress {
 			retry.Reset()
 		}
-		if err != nil && rpc.Detail(err) == nil { // nobody answered there
+		if err != nil && errdetail.Of(err) == nil { // nobody answered there
 			reader.switchAddress()
 		}
 		wake.Sleep(ctx, retry.NextBackOff())
@@ -215,7 +215,7 @@ func (a *attachment) offerInput(ctx context.Context, node *nodeReader, offset ui
 	})
 	isCut := connect.CodeOf(err) == connect.CodeDataLoss
 	if isCut && !a.inputCut.Swap(true) {
-		a.printer.message("error: %s", rpc.Sentence(err))
+		a.printer.message("error: %s", errdetail.Sentence(err))
 	}
 	return err == nil || isCut || refused(err) || connect.CodeOf(err) == connect.CodeFailedPrecondition
 }

@@ -18,7 +18,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Pauses before a node is asked again, and the time for a last word to it.
@@ -92,11 +92,11 @@ func (t *transfer) run(ctx context.Context) error {
 			}
 			offset = next
 			continue
-		case rpc.Reason(err) == "TRANSFER_UNKNOWN" && offset > 0:
+		case errdetail.Reason(err) == "TRANSFER_UNKNOWN" && offset > 0:
 			offset = 0 // its directory was emptied meanwhile
-		case rpc.Reason(err) == "HASH_MISMATCH" && !t.again:
+		case errdetail.Reason(err) == "HASH_MISMATCH" && !t.again:
 			t.again, offset = true, 0
-		case rpc.Reason(err) == "JOB_NOT_HERE" && offset == 0 && time.Since(progress) < notYet && ctx.Err() == nil:
+		case errdetail.Reason(err) == "JOB_NOT_HERE" && offset == 0 && time.Since(progress) < notYet && ctx.Err() == nil:
 			// The controllers know of the job's start before its nodes do.
 		case ctx.Err() != nil, permanent(err), time.Since(progress) > t.timeout:
 			t.abort(ctx)

@@ -19,7 +19,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -295,7 +295,7 @@ func (g *groupSet) awaitEnd(ctx context.Context, step *apiv1.Step) *apiv1.Step {
 		switch {
 		case answer.GetStep().GetState() > apiv1.StepState_STEP_STATE_RUNNING && answer.Step.Diagnosis.GetDeadline() == nil:
 			return answer.GetStep()
-		case over[rpc.Reason(err)] || ctx.Err() != nil:
+		case over[errdetail.Reason(err)] || ctx.Err() != nil:
 			return nil
 		case err != nil:
 			time.Sleep(outagePause)

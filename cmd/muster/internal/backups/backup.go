@@ -17,8 +17,8 @@ import (
 	"github.com/muster-hpc/muster/ops/backup/store"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const backupHelp = `Create, check and restore backups of the cluster's state and CA.
@@ -126,7 +126,7 @@ func recordBackup(ctx context.Context, a *cli.App, c *client.Client, archive sto
 		Change:    &apiv1.ChangeBackupsRequest_Stored{Stored: archive.Record(host)},
 	})
 	if err != nil {
-		fmt.Fprintln(a.ErrOut, "muster: warning: the backup was written, but the cluster has not recorded it:", rpc.Sentence(err))
+		fmt.Fprintln(a.ErrOut, "muster: warning: the backup was written, but the cluster has not recorded it:", errdetail.Sentence(err))
 	}
 	status, err := c.Backups().GetBackupStatus(ctx, &apiv1.GetBackupStatusRequest{})
 	if err == nil && status.Recipient != "" && status.Recipient != archive.Header.Recipient {

@@ -174,7 +174,7 @@ func printBackupStatus(a *cli.App, status *apiv1.GetBackupStatusResponse) error 
 	default:
 		f.Add("Schedule", "on")
 	}
-	f.Add("Interval", "%s", formatBackupInterval(schedule.GetIntervalS()))
+	f.Add("Interval", "%s", describe.Interval(schedule.GetIntervalS()))
 	f.Add("Retention", "the newest %d, and the last backup of %d days", schedule.GetKeep(), schedule.GetKeepDays())
 	destination := schedule.GetDestination()
 	f.Add("Destination", "%s", cmp.Or(destination.GetLocation(), "the default directory of each controller"))
@@ -207,14 +207,4 @@ func describeStoredBackup(stored *apiv1.StoredBackup) string {
 		location = stored.Host + ":" + location
 	}
 	return fmt.Sprintf("%s, %s, %s", describe.Timestamp(stored.Time), humanize.IBytes(stored.SizeBytes), location)
-}
-
-func formatBackupInterval(seconds uint32) string {
-	switch {
-	case seconds%3600 == 0:
-		return fmt.Sprintf("%dh", seconds/3600)
-	case seconds%60 == 0:
-		return fmt.Sprintf("%dm", seconds/60)
-	}
-	return fmt.Sprintf("%ds", seconds)
 }

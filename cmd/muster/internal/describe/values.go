@@ -20,6 +20,17 @@ func Timestamp(t *timestamppb.Timestamp) string {
 // Duration writes a duration as Slurm does: M:SS, H:MM:SS, D-HH:MM:SS.
 func Duration(d time.Duration) string { return value.Elapsed(int64(max(d, 0) / time.Second)) }
 
+// Interval writes seconds in the largest unit that leaves a whole number: "2h", "90m", "45s".
+func Interval(seconds uint32) string {
+	switch {
+	case seconds%3600 == 0:
+		return fmt.Sprintf("%dh", seconds/3600)
+	case seconds%60 == 0:
+		return fmt.Sprintf("%dm", seconds/60)
+	}
+	return fmt.Sprintf("%ds", seconds)
+}
+
 // DateTime writes a time in local time: "2026-03-01 08:00:00".
 func DateTime(t time.Time) string { return t.Local().Format(time.DateTime) }
 

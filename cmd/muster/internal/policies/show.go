@@ -196,7 +196,7 @@ func formatLimits(limits map[string]uint32) string {
 	var words []string
 	for _, limit := range recovery.TimeLimits {
 		if seconds := limits[limit.Name]; seconds > 0 {
-			words = append(words, limit.Name+"="+formatSeconds(seconds))
+			words = append(words, limit.Name+"="+describe.Interval(seconds))
 		}
 	}
 	for _, name := range []string{"nan-lines", "stalled-tries"} {
@@ -216,14 +216,4 @@ func describePauses(memory *apiv1.ProgressMemory) string {
 		text += fmt.Sprintf(", and at least %d s without work", memory.LongestStillS)
 	}
 	return text
-}
-
-func formatSeconds(seconds uint32) string {
-	switch {
-	case seconds%3600 == 0:
-		return fmt.Sprintf("%dh", seconds/3600)
-	case seconds%60 == 0:
-		return fmt.Sprintf("%dm", seconds/60)
-	}
-	return fmt.Sprintf("%ds", seconds)
 }

@@ -9,50 +9,6 @@ import (
 	"testing"
 )
 
-func TestRequestsAreRead(t *testing.T) {
-	for s, want := range map[string]Request{
-		"gpu":            {"gpu", "", 1},
-		"gpu:4":          {"gpu", "", 4},
-		"gpu:0":          {"gpu", "", 0},
-		"gpu:h100":       {"gpu", "h100", 1},
-		"gpu:H100:4":     {"gpu", "h100", 4},
-		"gpu:2g.24gb:1":  {"gpu", "2g.24gb", 1},
-		"gpu:1g.10gb+me": {"gpu", "1g.10gb+me", 1},
-		"ib:mlx5:2":      {"ib", "mlx5", 2},
-	} {
-		if got, err := ParseRequest(s); err != nil || got != want {
-			t.Errorf("%q is %+v, %v; want %+v", s, got, err, want)
-		}
-	}
-}
-
-func TestWrongRequestsAreRefusedWithTheFault(t *testing.T) {
-	for s, fault := range map[string]string{
-		"": "name", ":4": "name", "gpu:": "type", "gpu:h100:": "not a count", "gpu:h100:x": "not a count", "gpu:1:2": "two counts",
-		"gpu:a:b:c": "three parts", "gpu:99999999": "more than", "gpu:h 100:1": "type", "gpu:-1": "type", "g/pu": "name",
-	} {
-		got, err := ParseRequest(s)
-		if !errors.Is(err, ErrRequest) || !strings.Contains(err.Error(), fault) {
-			t.Errorf("%q gives %+v, %v; the fault is %q", s, got, err, fault)
-		}
-	}
-}
-
-func FuzzParseRequest(f *testing.F) {
-	for _, s := range []string{"gpu", "gpu:4", "gpu:h100:4", "gpu:2g.24gb:1", "::", "gpu:1:2:3"} {
-		f.Add(s)
-	}
-	f.Fuzz(func(t *testing.T, s string) {
-		r, err := ParseRequest(s)
-		if (err == nil) == (r == Request{}) {
-			t.Errorf("%q gives %+v and %v", s, r, err)
-		}
-		if err == nil && (!isWord(r.Name) || r.Type != "" && !isWord(r.Type) || r.Count > maxCount) {
-			t.Errorf("%q gives %+v", s, r)
-		}
-	})
-}
-
 func TestGenericResourcesAreDeclared(t *testing.T) {
 	for s, want := range map[string]Gres{
 		"Name=ib Type=mlx5 File=/dev/infiniband/uverbs[0-2]": {"ib", "mlx5", []string{"/dev/infiniband/uverbs0", "/dev/infiniband/uverbs1", "/dev/infiniband/uverbs2"}, 3},
