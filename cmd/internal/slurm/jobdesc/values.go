@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 )
 
 // number is an integer that may be unset or infinite.
@@ -75,7 +77,7 @@ func parseList(raw json.RawMessage) ([]string, error) {
 	if json.Unmarshal(raw, &text) != nil {
 		return nil, errors.New("expected a list of strings")
 	}
-	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' }), nil
+	return value.Items(text), nil
 }
 
 func parseBool(raw json.RawMessage) (bool, error) {

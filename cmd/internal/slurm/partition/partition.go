@@ -83,14 +83,14 @@ func Set(p *apiv1.Partition, key, text string) error {
 	case "allowaccounts":
 		p.AllowAccounts = allowList(text)
 	case "denyaccounts":
-		p.DenyAccounts = Names(text)
+		p.DenyAccounts = value.Names(text)
 	case "allowqos":
 		p.AllowQos = allowList(text)
 	case "denyqos":
-		p.DenyQos = Names(text)
+		p.DenyQos = value.Names(text)
 	case "allowgroups":
 		if p.AllowGroups = nil; !strings.EqualFold(text, "ALL") {
-			p.AllowGroups = strings.FieldsFunc(text, func(r rune) bool { return r == ',' })
+			p.AllowGroups = value.Items(text)
 		}
 	case "hidden":
 		return assign(&p.Hidden, text, ParseBool)
@@ -136,16 +136,11 @@ func assign[T any](field *T, text string, parse func(string) (T, error)) error {
 	return err
 }
 
-// Names splits a list of accounts or QOS, which Slurm keeps in lower case.
-func Names(text string) []string {
-	return strings.FieldsFunc(strings.ToLower(text), func(r rune) bool { return r == ',' || r == ' ' })
-}
-
 func allowList(text string) []string {
 	if strings.EqualFold(text, "ALL") {
 		return nil
 	}
-	return Names(text)
+	return value.Names(text)
 }
 
 func parseQos(text string) (string, error) {

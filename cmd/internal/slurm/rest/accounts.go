@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/document"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/rest/accountdoc"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -57,5 +57,5 @@ func (c *call) listRecords(ctx context.Context, member string, filters []string,
 
 // selection returns the names that the path or a query parameter gives.
 func (c *call) selection(parameter string) accountdoc.Selection {
-	return strings.FieldsFunc(cmp.Or(c.request.PathValue(parameter), c.parameter(parameter)), func(r rune) bool { return r == ',' })
+	return value.Items(cmp.Or(c.request.PathValue(parameter), c.parameter(parameter)))
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/sdiag"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/squeue"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/sshare"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 )
 
 func ping(ctx context.Context, c *call) *failure {
@@ -124,5 +125,5 @@ func (c *call) otherParameters(known ...string) []string {
 func (c *call) parameter(name string) string { return strings.Join(c.query[name], ",") }
 
 func (c *call) flags() []string {
-	return strings.FieldsFunc(strings.ToUpper(c.parameter("flags")), func(r rune) bool { return r == ',' })
+	return value.Items(strings.ToUpper(c.parameter("flags")))
 }

@@ -87,7 +87,7 @@ func parseNodeChanges(body []byte) (changes []*apiv1.UpdateNodesRequest, err err
 		case "extra":
 			change.Change = &apiv1.UpdateNodesRequest_Extra{Extra: text}
 		case "features", "features_act": // The active ones come last, and so count.
-			features := strings.FieldsFunc(text, func(r rune) bool { return r == ',' })
+			features := value.Items(text)
 			change.Change = &apiv1.UpdateNodesRequest_Features{Features: &apiv1.NodeFeatures{Names: features}}
 		default:
 			return nil, fmt.Errorf("the member %.100q is not supported; state, reason, comment, extra, features and features_act are", name)

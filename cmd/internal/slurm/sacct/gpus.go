@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -62,7 +63,7 @@ func withGPUs(of statistic, others func(*line) string) func(*line) string {
 		if l.Step == nil || usage == nil {
 			return others(l)
 		}
-		items := strings.FieldsFunc(others(l), func(r rune) bool { return r == ',' })
+		items := value.Items(others(l))
 		gpus, tasks := l.Job.GetStatus().GetNumGpus(), uint64(cmp.Or(l.Step.GetNumTasks(), 1))
 		if of == maxOfTasks || gpus == 1 && tasks == 1 {
 			items = append(items, "gres/gpumem="+l.kilobytes(usage.MaxMemoryMb<<10))

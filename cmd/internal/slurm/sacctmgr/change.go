@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -114,12 +115,12 @@ func (c *call) add(entity string, w *spec) error {
 	switch entity {
 	case "accounts":
 		more, _ := take(&settings, "account")
-		return c.addAccounts(append(w.names, split(more)...), settings)
+		return c.addAccounts(append(w.names, value.Names(more)...), settings)
 	case "coordinators":
 		return c.addCoordinators(w)
 	case "users":
 		more, _ := take(&settings, "user")
-		return c.addUsers(append(w.names, split(more)...), settings)
+		return c.addUsers(append(w.names, value.Names(more)...), settings)
 	default:
 		var added []string
 		for _, name := range w.names {
@@ -211,7 +212,7 @@ func (c *call) addUsers(names []string, settings []assignment) error {
 	}
 	var users, lines []string
 	for _, name := range names {
-		for _, account := range split(accounts) {
+		for _, account := range value.Names(accounts) {
 			if c.account(account) == nil {
 				return fmt.Errorf("This account '%s' doesn't exist.\n        Contact your admin to add this account.", account)
 			}
@@ -227,7 +228,7 @@ func (c *call) addUsers(names []string, settings []assignment) error {
 			lines = append(lines, fmt.Sprintf("  C = %-10s A = %-20s U = %-9s", c.cluster.ClusterName(), account, name))
 		}
 		if c.user(name) == nil || given || leveled {
-			u := &apiv1.User{Name: name, DefaultAccount: split(accounts)[0], AdminLevel: admin}
+			u := &apiv1.User{Name: name, DefaultAccount: value.Names(accounts)[0], AdminLevel: admin}
 			if old := c.user(name); old != nil {
 				u = proto.CloneOf(old)
 				if leveled {
@@ -386,7 +387,7 @@ func (c *call) modifyUsers(w *spec) error {
 			continue
 		}
 		for _, a := range c.have.Accounts {
-			if some && !slices.Contains(split(accounts), a.Name) || member(a, u.Name) == nil {
+			if some && !slices.Contains(value.Names(accounts), a.Name) || member(a, u.Name) == nil {
 				continue
 			}
 			if reset {
@@ -459,7 +460,7 @@ func (c *call) removeUsers(w *spec) error {
 		for _, a := range c.have.Accounts {
 			switch {
 			case member(a, u.Name) == nil:
-			case some && !slices.Contains(split(accounts), a.Name):
+			case some && !slices.Contains(value.Names(accounts), a.Name):
 				left++
 			default:
 				next := c.edit(a.Name)

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 )
 
 // coordinatorTargets returns the accounts that a command about coordinators names.
@@ -13,12 +15,12 @@ func (c *call) coordinatorTargets(w *spec) ([]string, error) {
 	take(&conditions, "cluster", "clusters")
 	list, _ := take(&conditions, "account", "accounts")
 	if users, given := take(&conditions, "user", "users"); given {
-		w.names = append(w.names, split(users)...)
+		w.names = append(w.names, value.Names(users)...)
 	}
 	if len(conditions) > 0 {
 		return nil, fmt.Errorf("Unknown condition: %s=%s", conditions[0].key, conditions[0].value)
 	}
-	accounts := split(list)
+	accounts := value.Names(list)
 	for _, name := range accounts {
 		if c.account(name) == nil {
 			return nil, fmt.Errorf("This account '%s' doesn't exist.", name)

@@ -78,7 +78,7 @@ func (q *eventQuery) setCondition(key, text string, now time.Time) (err error) {
 	case "reason":
 		q.reasons = strings.Split(strings.ToLower(text), ",")
 	case "users":
-		q.users = split(text)
+		q.users = value.Names(text)
 	case "mincpus":
 		q.minCPUs, err = value.Count(text, 0)
 	case "maxcpus":
@@ -88,11 +88,11 @@ func (q *eventQuery) setCondition(key, text string, now time.Time) (err error) {
 			return errors.New("the only flag is Open")
 		}
 	case "events":
-		if !slices.ContainsFunc(split(text), func(kind string) bool { return strings.HasPrefix("nodes", kind) }) {
+		if !slices.ContainsFunc(value.Names(text), func(kind string) bool { return strings.HasPrefix("nodes", kind) }) {
 			return errors.New("only events of nodes are recorded; `muster audit` lists changes of the cluster")
 		}
 	case "states":
-		for _, state := range split(text) {
+		for _, state := range value.Names(text) {
 			switch state {
 			case "down":
 				q.down = true
@@ -153,7 +153,7 @@ func (c *call) showEvents(ctx context.Context, words []string) int {
 
 // respellEventFields turns the documented names Start and End into those of their columns.
 func respellEventFields(list string) string {
-	fields := split(list)
+	fields := value.Names(list)
 	for i, field := range fields {
 		if name, _, _ := strings.Cut(field, "%"); name == "start" || name == "end" {
 			fields[i] = "time" + field

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/config/textfile"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/dumpfile"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -144,7 +145,7 @@ func listSettings(options []dumpfile.Option) []assignment {
 			settings = append(settings, a)
 			continue
 		}
-		for _, item := range split(a.value) {
+		for _, item := range value.Names(a.value) {
 			if item[0] == '+' || item[0] == '-' {
 				a.sign, item = item[0], item[1:]
 			}
@@ -197,7 +198,7 @@ func (l *loader) applyUser(name string, settings []assignment) error {
 		user.AdminLevel = level
 	}
 	coordinated, _ := take(&settings, "coordinator")
-	for _, account := range split(coordinated) {
+	for _, account := range value.Names(coordinated) {
 		l.coordinators[account] = append(l.coordinators[account], name)
 	}
 	account := l.next.account(l.parent)

@@ -85,7 +85,7 @@ func (t *target) setText(a assignment) (bool, error) {
 
 // lists replaces a list, adds to it, or takes from it.
 func lists(old []string, a assignment) []string {
-	names := split(a.value)
+	names := value.Names(a.value)
 	switch a.sign {
 	case '+':
 		for _, n := range names {
@@ -335,7 +335,7 @@ func (t *target) setQuality(a assignment) (bool, error) {
 	case "preempt":
 		q.Preempts = lists(q.Preempts, a)
 	case "preemptmode":
-		modes := split(a.value)
+		modes := value.Names(a.value)
 		q.PreemptWithin = slices.Contains(modes, "within")
 		q.PreemptMode = strings.Join(slices.DeleteFunc(modes, func(mode string) bool { return mode == "within" || mode == "cluster" }), ",")
 	case "gracetime":

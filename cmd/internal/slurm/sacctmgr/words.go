@@ -3,6 +3,8 @@ package sacctmgr
 import (
 	"slices"
 	"strings"
+
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 )
 
 // assignment is "KEY=VALUE", "KEY+=VALUE" or "KEY-=VALUE".
@@ -30,7 +32,7 @@ func parse(words []string) *spec {
 	to := &w.where
 	for _, word := range words {
 		low := strings.ToLower(word)
-		key, value, given := strings.Cut(word, "=")
+		key, text, given := strings.Cut(word, "=")
 		flag, isFlag := findKeyword(flagWords, low)
 		switch {
 		case low == "where":
@@ -40,18 +42,18 @@ func parse(words []string) *spec {
 		case isFlag:
 			w.flags = append(w.flags, flag.means)
 		case !given:
-			w.names = append(w.names, split(word)...)
+			w.names = append(w.names, value.Names(word)...)
 		default:
-			a := assignment{key: strings.ToLower(key), value: strings.Trim(value, `"'`), sign: '='}
+			a := assignment{key: strings.ToLower(key), value: strings.Trim(text, `"'`), sign: '='}
 			if n := len(a.key); n > 0 && (a.key[n-1] == '+' || a.key[n-1] == '-') {
 				a.key, a.sign = a.key[:n-1], a.key[n-1]
-			} else if value != "" && (value[0] == '+' || value[0] == '-' && !isNumber(value)) {
-				a.sign, a.value = value[0], value[1:]
+			} else if text != "" && (text[0] == '+' || text[0] == '-' && !isNumber(text)) {
+				a.sign, a.value = text[0], text[1:]
 			}
 			a = spellOut(a)
 			if a.key == "name" {
-				w.matchesNothing = w.matchesNothing || len(split(a.value)) == 0
-				w.names = append(w.names, split(a.value)...)
+				w.matchesNothing = w.matchesNothing || len(value.Names(a.value)) == 0
+				w.names = append(w.names, value.Names(a.value)...)
 				continue
 			}
 			*to = append(*to, a)
@@ -61,10 +63,6 @@ func parse(words []string) *spec {
 }
 
 func isNumber(s string) bool { return strings.Trim(s, "-0123456789") == "" }
-
-func split(list string) []string {
-	return strings.FieldsFunc(strings.ToLower(list), func(c rune) bool { return c == ',' || c == ' ' })
-}
 
 // take removes the assignments of a key and returns the last value.
 func take(list *[]assignment, keys ...string) (value string, found bool) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/partition"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/errdetail"
@@ -160,9 +161,9 @@ func resolveListEdit(p *apiv1.Partition, a assignment) (string, error) {
 	case "nodes":
 		return editNodeList(p.Nodes, a)
 	case "denyaccounts":
-		return strings.Join(editNames(p.DenyAccounts, a.sign, partition.Names(a.text)), ","), nil
+		return strings.Join(editNames(p.DenyAccounts, a.sign, value.Names(a.text)), ","), nil
 	case "denyqos":
-		return strings.Join(editNames(p.DenyQos, a.sign, partition.Names(a.text)), ","), nil
+		return strings.Join(editNames(p.DenyQos, a.sign, value.Names(a.text)), ","), nil
 	case "allowaccounts":
 		return editAllowList(p.AllowAccounts, a)
 	case "allowqos":
@@ -189,7 +190,7 @@ func editAllowList(present []string, a assignment) (string, error) {
 	if len(present) == 0 {
 		return "", errListIsAll
 	}
-	names := editNames(present, a.sign, partition.Names(a.text))
+	names := editNames(present, a.sign, value.Names(a.text))
 	if len(names) == 0 {
 		return "", errors.New("an empty list would allow all; write ALL if that is meant, or set State=DOWN")
 	}

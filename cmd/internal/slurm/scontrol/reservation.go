@@ -224,7 +224,7 @@ func assign(r *apiv1.Reservation, list []assignment, now time.Time) error {
 		case "groups":
 			r.Groups = names(r.Groups, a)
 		case "licenses":
-			r.Licenses = splitList(a.text)
+			r.Licenses = value.Items(a.text)
 		case "corecnt", "corecount":
 			var err error
 			if r.Cores, err = parseCores(a.text); err != nil {
@@ -284,13 +284,9 @@ func assign(r *apiv1.Reservation, list []assignment, now time.Time) error {
 	return nil
 }
 
-func splitList(text string) []string {
-	return strings.FieldsFunc(text, func(c rune) bool { return c == ',' })
-}
-
 // names changes a list of names: it is replaced, or added to with "+=", or taken from with "-=".
 func names(old []string, a assignment) []string {
-	given := splitList(a.text)
+	given := value.Items(a.text)
 	switch a.sign {
 	case '+':
 		for _, name := range given {

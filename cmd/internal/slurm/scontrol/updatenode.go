@@ -88,7 +88,7 @@ func parseNodeUpdate(list []assignment) (*nodeUpdate, error) {
 				return nil, fmt.Errorf("%s%c= is not supported; give the whole list", a.key, a.sign)
 			}
 			if features == nil || a.key == "activefeatures" { // Constraints match the active ones, and no reboot changes them.
-				features = &apiv1.NodeFeatures{Names: splitList(text)}
+				features = &apiv1.NodeFeatures{Names: value.Items(text)}
 			}
 		default:
 			return nil, fmt.Errorf("update of a node's %s is not supported yet: State, Reason, Comment, Extra and AvailableFeatures are; "+

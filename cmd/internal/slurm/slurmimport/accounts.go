@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurm/partition"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -48,7 +48,7 @@ func (im *importer) convertAccounting() error {
 
 func (im *importer) convertEnforcement() {
 	f := im.globals.take("AccountingStorageEnforce")
-	words := partition.Names(f.text())
+	words := value.Names(f.text())
 	has := func(some ...string) bool {
 		return slices.ContainsFunc(words, func(word string) bool { return slices.Contains(some, word) })
 	}
@@ -208,7 +208,7 @@ func (t *accountTree) inherited(a *apiv1.Account) (list []string, byDefault stri
 func (t *accountTree) qosOf(s statement, parent *apiv1.Account) (list []string, byDefault string) {
 	inherited, inheritedDefault := t.inherited(parent)
 	f := s.take("QOS", "QosLevel")
-	words := partition.Names(f.text())
+	words := value.Names(f.text())
 	if len(words) > 0 && strings.ContainsAny(words[0][:1], "+-") {
 		list = slices.Clone(inherited)
 	}
@@ -297,7 +297,7 @@ func (im *importer) convertQos(line statement) {
 		}
 	}
 	flags := s.take("Flags")
-	for _, flag := range partition.Names(flags.text()) {
+	for _, flag := range value.Names(flags.text()) {
 		if flag == "denyonlimit" {
 			qos.DenyOnLimit = true
 		} else {
@@ -324,7 +324,7 @@ func (im *importer) convertQos(line statement) {
 		return
 	}
 	qos.PreemptWithin = hasWithin(modeField)
-	qos.Preempts = partition.Names(strings.ReplaceAll(preempts.text(), "+", ""))
+	qos.Preempts = value.Names(strings.ReplaceAll(preempts.text(), "+", ""))
 	if mode != apiv1.PreemptMode_PREEMPT_MODE_UNSPECIFIED {
 		qos.PreemptMode = modeWord(mode)
 	}

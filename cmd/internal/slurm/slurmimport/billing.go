@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/partition"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -70,13 +71,13 @@ func (im *importer) gpuTypesOf(p *apiv1.Partition) (types []string) {
 }
 
 func (im *importer) hasPriorityFlag(flag string) bool {
-	return slices.Contains(partition.Names(im.globals.find("PriorityFlags").text()), flag)
+	return slices.Contains(value.Names(im.globals.find("PriorityFlags").text()), flag)
 }
 
 // convertPriorityFlags gives a note to each flag that is lost.
 func (im *importer) convertPriorityFlags(settings *apiv1.PrioritySettings) {
 	flags := im.globals.take("PriorityFlags")
-	for _, flag := range partition.Names(flags.text()) {
+	for _, flag := range value.Names(flags.text()) {
 		switch flag {
 		case "max_tres":
 			settings.BillLargest = true

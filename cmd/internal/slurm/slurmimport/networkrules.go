@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/proto/fabric"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -50,7 +51,7 @@ func (im *importer) convertTopologyParam() (isOptional bool) {
 		return false
 	}
 	part := *all
-	for _, part.value = range strings.FieldsFunc(all.value, func(c rune) bool { return c == ',' }) {
+	for _, part.value = range value.Items(all.value) {
 		switch strings.ToLower(part.value) {
 		case "topooptional":
 			isOptional = true

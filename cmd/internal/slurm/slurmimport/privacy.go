@@ -3,12 +3,12 @@ package slurmimport
 import (
 	"slices"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurm/partition"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 )
 
 func (im *importer) convertPrivateData() {
 	f := im.takeSetting("PrivateData", "private_jobs")
-	kinds := slices.DeleteFunc(partition.Names(f.text()), func(kind string) bool { return kind == "none" })
+	kinds := slices.DeleteFunc(value.Names(f.text()), func(kind string) bool { return kind == "none" })
 	if len(kinds) == 0 {
 		return
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"regexp"
 	"strings"
+
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 )
 
 // schedulerOptions says what Muster does in place of options that change what happens to jobs.
@@ -24,7 +26,7 @@ func (im *importer) convertSchedulerParameters() {
 	}
 	var tuning []string
 	part := *all
-	for _, option := range strings.FieldsFunc(all.value, func(c rune) bool { return c == ',' }) {
+	for _, option := range value.Items(all.value) {
 		name, number, _ := strings.Cut(strings.ToLower(option), "=")
 		switch part.value = option; {
 		case tuningOption.MatchString(name):

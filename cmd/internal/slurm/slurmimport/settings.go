@@ -129,7 +129,7 @@ func (im *importer) convertHealthCheck() {
 		return
 	}
 	interval := im.number(im.globals.take("HealthCheckInterval"))
-	isStartOnly := slices.Contains(partition.Names(im.globals.find("HealthCheckNodeState").text()), "start_only")
+	isStartOnly := slices.Contains(value.Names(im.globals.find("HealthCheckNodeState").text()), "start_only")
 	if interval == 0 && !isStartOnly {
 		im.note(NotNeeded, program, "Slurm does not run it periodically without a HealthCheckInterval")
 		return
@@ -142,7 +142,7 @@ func (im *importer) convertHealthCheck() {
 		check.Command = append([]string{"/bin/sh", "-c", untilPassed, "sh"}, check.Command...)
 		im.note(Changed, states, "a shell wrapper runs the program after each boot, and again at the interval only until it has passed")
 	} else if states != nil {
-		list := partition.Names(states.value)
+		list := value.Names(states.value)
 		if slices.Contains(list, "idle") && !slices.Contains(list, "alloc") && !slices.Contains(list, "mixed") {
 			check.Times[0] = apiv1.CheckTime_CHECK_TIME_IDLE
 		}
@@ -250,12 +250,12 @@ func (im *importer) preemptType() string {
 // within is the word of a PreemptMode that lets the jobs of one QOS preempt each other.
 const within = "within"
 
-func hasWithin(f *field) bool { return slices.Contains(partition.Names(f.text()), within) }
+func hasWithin(f *field) bool { return slices.Contains(value.Names(f.text()), within) }
 
 // preemptMode reads a list such as "SUSPEND,GANG".
 func (im *importer) preemptMode(f *field) apiv1.PreemptMode {
 	var mode apiv1.PreemptMode
-	for _, word := range partition.Names(f.text()) {
+	for _, word := range value.Names(f.text()) {
 		if word == within && im.preemptType() == "qos" {
 			continue // See hasWithin.
 		}

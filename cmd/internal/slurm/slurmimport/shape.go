@@ -6,6 +6,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/config"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/partition"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -18,7 +19,7 @@ func (im *importer) readShape(n *node) *apiv1.NodeShape {
 		Cpus:      cmp.Or(im.number(n.line.take("CPUs", "Procs")), sockets*factor("CoresPerSocket")*threads),
 		MemoryMb:  1,
 		TmpDiskMb: uint64(im.number(n.line.take("TmpDisk"))),
-		Features:  strings.FieldsFunc(n.options.Features, func(r rune) bool { return r == ',' }),
+		Features:  value.Items(n.options.Features),
 	}
 	if threads > 1 && !n.options.CoresAsCPUs && shape.Cpus%threads == 0 {
 		shape.ThreadsPerCore = threads

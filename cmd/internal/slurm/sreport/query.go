@@ -124,11 +124,11 @@ func (q *query) setCondition(key, text string, now time.Time) (err error) {
 	case "all_clusters":
 		q.clusters = "all"
 	case "accounts":
-		q.accounts = append(q.accounts, splitList(strings.ToLower(text))...)
+		q.accounts = append(q.accounts, value.Items(strings.ToLower(text))...)
 	case "users":
-		q.users = append(q.users, splitList(text)...)
+		q.users = append(q.users, value.Items(text)...)
 	case "partitions":
-		q.partitions = append(q.partitions, splitList(text)...)
+		q.partitions = append(q.partitions, value.Items(text)...)
 	case "nodes":
 		q.nodes, err = value.Hosts(text)
 	case "jobs":
@@ -151,13 +151,9 @@ func (q *query) setCondition(key, text string, now time.Time) (err error) {
 	return err
 }
 
-func splitList(list string) []string {
-	return strings.FieldsFunc(list, func(c rune) bool { return c == ',' })
-}
-
 func parseIDs(list string) ([]uint32, error) {
 	var ids []uint32
-	for _, word := range splitList(list) {
+	for _, word := range value.Items(list) {
 		id, err := value.Count(word, 0)
 		if err != nil {
 			return nil, errors.New("give numeric ids, such as 17,18")

@@ -92,7 +92,7 @@ func shortText(a argument) (string, error) {
 }
 
 func commaList(a argument) ([]string, error) {
-	return strings.FieldsFunc(a.text, func(c rune) bool { return c == ',' }), nil
+	return value.Items(a.text), nil
 }
 
 // atLeast reads a decimal count.

@@ -3,6 +3,7 @@ package submit
 import (
 	"strings"
 
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/proto/dependency"
 )
 
@@ -33,7 +34,7 @@ func trimArray(text string) string {
 		text = strings.Replace(text[1:], "]", "", 1)
 	}
 	list, limit, _ := strings.Cut(text, "%")
-	list = strings.Join(strings.FieldsFunc(list, func(c rune) bool { return c == ',' }), ",")
+	list = strings.Join(value.Items(list), ",")
 	if limit == "" {
 		return list
 	}
