@@ -124,7 +124,11 @@ func wordsOf(r *Request) string {
 		words = append(words, fmt.Sprintf("each %d of them in one block", r.Segment))
 	}
 	if r.limitsSwitches() {
-		words = append(words, "at no more than "+textfmt.Plural(r.Switches, "switch")+map[bool]string{true: "es"}[r.Switches > 1])
+		noun := "switches"
+		if r.Switches == 1 {
+			noun = "switch"
+		}
+		words = append(words, fmt.Sprintf("at no more than %d %s", r.Switches, noun))
 	}
 	if r.Contiguous {
 		words = append(words, "that follow one another by name")
