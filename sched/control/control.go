@@ -187,8 +187,8 @@ func (c *Control) Lead(ctx context.Context, term uint64) error {
 		if time.Since(began) > panicAlarmFor {
 			restarts = 1
 		}
-		surveyPause = backoff(restarts, time.Second, time.Minute)
-		if !wake.Sleep(ctx, backoff(restarts, failedWait, time.Second)) {
+		surveyPause = wake.BackoffAfter(restarts, time.Second, time.Minute)
+		if !wake.Sleep(ctx, wake.BackoffAfter(restarts, failedWait, time.Second)) {
 			return nil
 		}
 	}
@@ -387,14 +387,3 @@ func now(v *fsm.View) time.Time {
 
 // stamp is a time as a message.
 func stamp(t time.Time) *timestamppb.Timestamp { return timestamppb.New(t) }
-
-// backoff is the wait before the next of several tries in a row: first·2^(n-1), at most most.
-func backoff(n int, first, most time.Duration) time.Duration {
-	d := first
-	for range n - 1 {
-		if d *= 2; d >= most {
-			return most
-		}
-	}
-	return min(d, most)
-}
