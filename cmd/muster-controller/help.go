@@ -13,13 +13,14 @@ import (
 var errUsage = errors.New("usage error")
 
 const commandList = `Commands:
-  check     Check that the controller can start on this machine with the given options
-  config    Print a commented configuration file with the given options
-  rejoin    Move damaged state aside and rejoin the cluster as a new member
-  skip      Drop a log entry that stops every controller
-  verify    Check the data directory of a stopped controller
-  version   Print the version
-  help      Show help for a command
+  check        Check that the controller can start on this machine with the given options
+  config       Print a commented configuration file with the given options
+  raise-level  Raise the state of an older release, while all controllers are stopped
+  rejoin       Move damaged state aside and rejoin the cluster as a new member
+  skip         Drop a log entry that stops every controller
+  verify       Check the data directory of a stopped controller
+  version      Print the version
+  help         Show help for a command
 `
 
 const configHeader = `Options of muster-controller. The keys are the names of its flags, and a flag overrides this file.
@@ -43,6 +44,14 @@ Check that a controller with these options can start on this machine. It opens n
 	"config": `Usage: muster-controller config [--config FILE] [options]
 
 Check the options and print them as a configuration file for --config, with every other option as a comment.
+`,
+	"raise-level": `Usage: muster-controller raise-level --dir DIR [--others TERM:INDEX[,…]]
+
+Raise a state below feature level 12 to that level, so that this release can run it. Stop all controllers first. Jobs, accounts and
+the history stay; the old Raft log and snapshots are moved to DIR/replaced-TIME. A state of level 12 or higher is left alone.
+
+With several controllers, the command first changes nothing and prints where its log ends. Repeat it on the controller with the
+newest log, and give the ends of the other voters' logs in --others. Then rejoin the others. See docs/operator/upgrades.md.
 `,
 	"rejoin": `Usage: muster-controller rejoin --dir DIR [--join HOST:PORT[,…]]
        muster-controller rejoin --dir DIR --name NAME --listen HOST:PORT --raft HOST:PORT --join HOST:PORT[,…] [options]

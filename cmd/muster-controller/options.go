@@ -38,6 +38,8 @@ type options struct {
 	console             consoleport.Options
 	// skipIndex is the log entry of the verb "skip".
 	skipIndex uint64
+	// otherLogs are the ends of the other voters' logs, for the verb "raise-level".
+	otherLogs []replica.LogPosition
 	// file has the options that were set, by flag or by --config.
 	file *daemonconfig.Options
 }
@@ -70,6 +72,10 @@ func parse(verb string, args []string, help io.Writer) (_ *options, err error) {
 	if verb == "skip" {
 		flags.Uint64Var(&o.skipIndex, "index", 0, "`index` of the log entry to skip")
 	}
+	var others daemonconfig.CommaList
+	if verb == "raise-level" {
+		flags.Var(&others, "others", "the ends of the other voters' logs, as `TERM:INDEX[,…]`")
+	}
 	err = flags.Parse(args)
 	if errors.Is(err, flag.ErrHelp) {
 		printHelp(help, verb, flags)
@@ -99,7 +105,10 @@ func parse(verb string, args []string, help io.Writer) (_ *options, err error) {
 	if verb == "skip" && o.skipIndex == 0 {
 		return nil, errors.New("--index is required: the controller's log names the entry that can't be applied")
 	}
-	if verb == "verify" || verb == "skip" || verb == "rejoin" && o.name == "" {
+	if o.otherLogs, err = parseLogPositions(others); err != nil {
+		return nil, fmt.Errorf("--others: %w", err)
+	}
+	if verb == "verify" || verb == "skip" || verb == "raise-level" || verb == "rejoin" && o.name == "" {
 		return o, nil
 	}
 	for _, need := range []struct{ name, value string }{{"name", o.name}, {"listen", o.listen}, {"raft", o.raft}} {

@@ -71,6 +71,9 @@ type controller struct {
 // run runs a controller until ctx ends: open the state, serve, enter the cluster, say that it is ready, and when ctx
 // ends hand over and leave.
 func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
+	if err := replica.CheckLevel(o.dir); err != nil { // first, so that the older release finds its files as it left them
+		return err
+	}
 	log := o.log.NewLogger(stderr).With("controller", o.name)
 	telemetry.LogErrors(log)
 	tracer, stopTracing := traces.Start(ctx, "muster-controller", o.name, log)

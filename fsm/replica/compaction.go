@@ -72,20 +72,25 @@ func (m *Member[V]) boundTrailing() {
 	}
 }
 
-// snapshotIfDue begins a snapshot if the entries since the last one are too big. Only keep calls it; Close waits for the snapshot.
+// snapshotIfDue begins a snapshot if the entries since the last one are too big, or if the feature level has risen, so that
+// a restart replays only the present level. Only keep calls it; Close waits for the snapshot.
 func (m *Member[V]) snapshotIfDue() {
 	if m.DiskFull() || m.snapshotting.Load() {
 		return
 	}
+	before := m.seenLevel
+	m.seenLevel = m.View().Level()
+	isRaised := before != 0 && m.seenLevel > before
 	n, err := m.bolt.bytesAfter(m.snaps.last().Index)
-	if err != nil || n < m.cfg.Profile.SnapshotBytes { // an error that matters has quarantined the member
+	isDue := isRaised || n >= m.cfg.Profile.SnapshotBytes
+	if err != nil || !isDue { // an error that matters has quarantined the member
 		return
 	}
 	m.snapshotting.Store(true)
 	m.wg.Go(func() {
 		defer m.snapshotting.Store(false)
 		if err := m.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
-			m.log.Warn("a snapshot triggered by log size failed", "bytes", n, "again_in", snapshotPause, "err", err)
+			m.log.Warn("a snapshot failed", "bytes", n, "again_in", snapshotPause, "err", err)
 			m.sleep(context.Background(), snapshotPause)
 		}
 	})

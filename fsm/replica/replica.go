@@ -40,7 +40,8 @@ type Member[V View] struct {
 	handed  atomic.Value // string: id of the member to which this one handed over last because it could not lead
 
 	started      atomic.Bool // raft is set
-	snapshotting atomic.Bool // a snapshot that is due by size is being taken
+	snapshotting atomic.Bool // snapshotIfDue is taking a snapshot
+	seenLevel    uint32      // the feature level when snapshotIfDue last looked
 	notify       chan bool
 	observations chan raft.Observation
 	stop         chan struct{} // closed by Close

@@ -56,7 +56,7 @@ type Restored struct {
 }
 
 // Restore begins a new incarnation of the state in machine, and writes it to a data directory as a cluster of one new member. A
-// state below level.Restores is raised to that level. If Restore is interrupted, the directory holds the old member or the new one.
+// state below level.Min is raised to that level. If Restore is interrupted, the directory holds the old member or the new one.
 func Restore(machine *fsm.Machine, r Restoration) (*Restored, error) {
 	if r.Time.IsZero() {
 		r.Time = time.Now()
@@ -130,27 +130,13 @@ func restoreCommands(old *fsm.View, r Restoration, id string) []*logv1.Command {
 	if !r.Time.After(old.StateTime()) {
 		now = timestamppb.New(old.StateTime().Add(time.Microsecond))
 	}
-	var commands []*logv1.Command
-	announce := func(member *apiv1.Member, remove bool) {
-		commands = append(commands, &logv1.Command{Op: &logv1.Command_AnnounceMember{AnnounceMember: &logv1.AnnounceMember{Member: member, Remove: remove}}})
-	}
-	members := slices.Collect(old.Members())
-	for _, member := range members {
-		announce(member, true)
-	}
-	announce(&apiv1.Member{
-		Id: id, Name: r.Member.Name, RaftAddress: r.Member.RaftAddress, ApiAddress: r.Member.ApiAddress,
-		SupportedLevel: fsm.MaxLevel, Version: r.Member.Version,
-	}, false)
-	if old.Level() < level.Restores {
-		commands = append(commands, &logv1.Command{Op: &logv1.Command_RaiseLevel{RaiseLevel: &logv1.RaiseLevel{Level: level.Restores}}})
-	}
+	commands := takeOverCommands(old, r.Member, id)
 	if names := HostsFreedByRestore(old, r.Member.Name); len(names) > 0 {
 		remove := &apiv1.ChangeHostsRequest{Names: names, Change: &apiv1.ChangeHostsRequest_Remove{Remove: true}}
 		commands = append(commands, &logv1.Command{Op: &logv1.Command_ChangeHosts{ChangeHosts: &logv1.ChangeHosts{Request: remove}}})
 	}
 
-	former := slices.Concat(members, records.LastRestore(old).GetFormerMembers())
+	former := slices.Concat(slices.Collect(old.Members()), records.LastRestore(old).GetFormerMembers())
 	restore := &logv1.Restore{
 		Incarnation: max(old.Incarnation()+restoreIncarnationGap, uint64(r.Time.UnixMilli())), Time: now, Source: r.Source,
 		StateRevision: old.Revision(), StateTime: old.Now(), LastJobId: old.NextJobID() - 1, LastNodeNumber: old.NextNodeNumber() - 1,
@@ -165,11 +151,34 @@ func restoreCommands(old *fsm.View, r Restoration, id string) []*logv1.Command {
 		Incarnation: restore.Incarnation, JobIdsAbove: firstJobID - 1,
 		Rollback: &logv1.Rollback{Time: now, Found: fsm.PositionOf(old), NextJobId: firstJobID, Restore: restore},
 	}}})
-	for _, command := range commands {
-		command.Principal = &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER, Name: r.Member.Name}
-		command.ProposedAt, command.Level = now, fsm.LevelOf(command)
+	stampCommands(commands, r.Member.Name, now)
+	return commands
+}
+
+// takeOverCommands make one controller, under a new id, the only member, and raise a level below level.Min.
+func takeOverCommands(old *fsm.View, self *apiv1.Member, id string) (commands []*logv1.Command) {
+	announce := func(member *apiv1.Member, remove bool) {
+		commands = append(commands, &logv1.Command{Op: &logv1.Command_AnnounceMember{AnnounceMember: &logv1.AnnounceMember{Member: member, Remove: remove}}})
+	}
+	for member := range old.Members() {
+		announce(member, true)
+	}
+	announce(&apiv1.Member{
+		Id: id, Name: self.Name, RaftAddress: self.RaftAddress, ApiAddress: self.ApiAddress,
+		SupportedLevel: level.Max, Version: self.Version,
+	}, false)
+	if old.Level() < level.Min {
+		commands = append(commands, &logv1.Command{Op: &logv1.Command_RaiseLevel{RaiseLevel: &logv1.RaiseLevel{Level: level.Min}}})
 	}
 	return commands
+}
+
+// stampCommands fills in what Propose and the proposing controller would.
+func stampCommands(commands []*logv1.Command, controller string, now *timestamppb.Timestamp) {
+	for _, command := range commands {
+		command.Principal = &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER, Name: controller}
+		command.ProposedAt, command.Level = now, fsm.LevelOf(command)
+	}
 }
 
 // applyAll applies commands as one entry. A refusal is an error.

@@ -18,6 +18,9 @@ var ErrNoState = errors.New("the data directory holds no cluster state")
 // LogPosition is the index and term of a log entry.
 type LogPosition struct{ Index, Term uint64 }
 
+// String returns TERM:INDEX.
+func (p LogPosition) String() string { return fmt.Sprintf("%d:%d", p.Term, p.Index) }
+
 // IsAheadOf compares the ends of two logs as an election does.
 func (p LogPosition) IsAheadOf(other LogPosition) bool {
 	return p.Term > other.Term || (p.Term == other.Term && p.Index > other.Index)
@@ -36,6 +39,9 @@ type Survivor struct {
 	// SnapshotIndex is the last entry that the files prove to be committed.
 	SnapshotIndex uint64
 }
+
+// Level returns the feature level of the survivor's state.
+func (s *Survivor) Level() uint32 { return s.Machine.Publish().Level() }
 
 // MemberID returns the id with which the member in a data directory would start; empty if it has none that can be read.
 func MemberID(dir string) string {
@@ -58,6 +64,11 @@ func ReadSurvivor(dir string) (*Survivor, error) {
 
 // readSurvivorBefore applies only the entries below an index.
 func readSurvivorBefore(dir string, end uint64) (*Survivor, error) {
+	return readSurvivorUntil(dir, func(_ *Survivor, next uint64) bool { return next >= end })
+}
+
+// readSurvivorUntil asks isDone before each entry.
+func readSurvivorUntil(dir string, isDone func(s *Survivor, next uint64) bool) (*Survivor, error) {
 	if err := completeSeed(dir); err != nil {
 		return nil, err
 	}
@@ -80,7 +91,7 @@ func readSurvivorBefore(dir string, end uint64) (*Survivor, error) {
 	if err := s.readSnapshot(dir); err != nil {
 		return nil, err
 	}
-	if err := guard(func() error { return s.replayLog(dir, end) }); err != nil {
+	if err := guard(func() error { return s.replayLog(dir, isDone) }); err != nil {
 		return nil, fmt.Errorf("replay %s: %w", dbPath(dir), err)
 	}
 	return s, nil
@@ -105,7 +116,7 @@ func (s *Survivor) readSnapshot(dir string) error {
 	return nil
 }
 
-func (s *Survivor) replayLog(dir string, end uint64) error {
+func (s *Survivor) replayLog(dir string, isDone func(s *Survivor, next uint64) bool) error {
 	db, err := openDB(dbPath(dir), true)
 	if err != nil {
 		return err
@@ -115,7 +126,7 @@ func (s *Survivor) replayLog(dir string, end uint64) error {
 	if err != nil {
 		return err
 	}
-	for index := max(log.first, s.SnapshotIndex, 1); index <= log.last && index < end; index++ {
+	for index := max(log.first, s.SnapshotIndex, 1); index <= log.last && !isDone(s, index); index++ {
 		var entry raft.Log
 		if _, err := readEntry(db, index, &entry); err != nil {
 			return fmt.Errorf("entry %d: %w", index, err)

@@ -71,9 +71,7 @@ func (s *Server) ownMemberWithVersion() *apiv1.Member {
 // heard of it through Raft or ctx ends. It returns at once if this controller is a member already.
 func (s *Server) JoinCluster(ctx context.Context, c *client.Client) error {
 	for !s.core.IsMember() {
-		trying, cancel := context.WithTimeout(ctx, client.DefaultTimeout)
-		_, err := c.Cluster().ChangeMember(trying, &apiv1.ChangeMemberRequest{Change: &apiv1.ChangeMemberRequest_AddLearner{AddLearner: s.ownMemberWithVersion()}})
-		cancel()
+		err := s.askToJoin(ctx, c)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -91,6 +89,23 @@ func (s *Server) JoinCluster(ctx context.Context, c *client.Client) error {
 		}
 	}
 	return nil
+}
+
+// askToJoin leaves a cluster alone until its feature level is one at which this controller runs.
+func (s *Server) askToJoin(ctx context.Context, c *client.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, client.DefaultTimeout)
+	defer cancel()
+	// The answer may come from a controller that is joining too, and would wait in vain to catch up.
+	stale := &apiv1.ReadOptions{Consistency: apiv1.ReadConsistency_READ_CONSISTENCY_STALE}
+	status, err := c.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{Read: stale})
+	if err != nil {
+		return err
+	}
+	if err := level.CheckRunnable(status.Level); err != nil {
+		return err
+	}
+	_, err = c.Cluster().ChangeMember(ctx, &apiv1.ChangeMemberRequest{Change: &apiv1.ChangeMemberRequest_AddLearner{AddLearner: s.ownMemberWithVersion()}})
+	return err
 }
 
 // stepAside leaves this controller's removal to another one, and reports whether another one can lead. A controller that has been

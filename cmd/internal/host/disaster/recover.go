@@ -6,10 +6,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"slices"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/pki"
@@ -87,14 +84,8 @@ func readSurvivor(dir string) (*replica.Survivor, error) {
 	return survivor, err
 }
 
-// describeSurvivor keeps the addresses that the state has. If the controller starts at others, it records those itself.
 func describeSurvivor(survivor *replica.Survivor, name string) *apiv1.Member {
-	member := &apiv1.Member{}
-	if announced := survivor.Machine.Publish().Member(survivor.ID); announced != nil {
-		member = proto.CloneOf(announced)
-	} else if i := slices.IndexFunc(survivor.Servers, func(s replica.Server) bool { return s.ID == survivor.ID }); i >= 0 {
-		member.RaftAddress = survivor.Servers[i].Address
-	}
+	member := survivor.Member()
 	member.Name, member.Version = name, version.Version
 	return member
 }

@@ -48,7 +48,7 @@ func (o *Outcome) Write(w io.Writer) {
 }
 
 // RaisesLevel reports whether restoring a state raises its feature level.
-func RaisesLevel(state *fsm.View) bool { return state.Level() < level.Restores }
+func RaisesLevel(state *fsm.View) bool { return state.Level() < level.Min }
 
 // WriteLoss says what continuing from a state loses and changes.
 func WriteLoss(w io.Writer, state *fsm.View, r replica.Restoration) {
@@ -77,7 +77,7 @@ func WriteLoss(w io.Writer, state *fsm.View, r replica.Restoration) {
 		fmt.Fprintln(w, "Tokens:     suspended, because revocations may be lost; repeat those, then run `muster token reinstate --all`")
 	}
 	if RaisesLevel(state) {
-		fmt.Fprintf(w, "Level:      raised from %d to %d; controllers of an earlier release cannot join\n", state.Level(), level.Restores)
+		fmt.Fprintf(w, "Level:      raised from %d to %d; controllers of an earlier release cannot join\n", state.Level(), level.Min)
 	}
 }
 

@@ -92,6 +92,9 @@ func (h *host) startCopy() (addresses []string, _ error) {
 		}
 		controllers, addresses = append(controllers, c), append(addresses, c.API)
 	}
+	if _, err := raiseOldState(runDir(h.localDir)); err != nil {
+		return nil, err
+	}
 	for _, c := range controllers {
 		if err := h.startController(c, h.localDir, h.localDir, addresses); err != nil {
 			return nil, err

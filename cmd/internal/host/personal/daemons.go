@@ -139,13 +139,15 @@ type controller struct {
 	API, Raft, Console string
 }
 
+func controllerName(index int) string { return fmt.Sprintf("c%d", index+1) }
+
 // planController chooses free ports, so that several clusters can share the machine.
 func planController(index int, address string, ports *startcheck.Ports) (controller, error) {
 	addresses, err := ports.Choose(address, 3)
 	if err != nil {
 		return controller{}, err
 	}
-	return controller{Name: fmt.Sprintf("c%d", index+1), API: addresses[0], Raft: addresses[1], Console: addresses[2]}, nil
+	return controller{Name: controllerName(index), API: addresses[0], Raft: addresses[1], Console: addresses[2]}, nil
 }
 
 // listenAddress leaves a name out: on its own host it may mean loopback.

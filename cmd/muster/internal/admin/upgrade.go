@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/host/upgrade"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/version"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
@@ -35,6 +36,9 @@ func upgradeCommand(a *cli.App) *cobra.Command {
 		Use: "upgrade", Short: "Show every member's version and the next step of a rolling upgrade", Args: cli.NoArguments,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return withUpgradeState(c.Context(), a, func(_ apiv1connect.ClusterServiceClient, cluster upgrade.Cluster) error {
+				if err := level.CheckRunnable(cluster.Level); err != nil {
+					return err
+				}
 				return printUpgrade(a, cluster, goal)
 			})
 		},
@@ -269,18 +273,18 @@ func finalizeUpgrade(ctx context.Context, a *cli.App, api apiv1connect.ClusterSe
 	if err := cluster.CheckLevelLeft(fsm.MaxLevel); err != nil {
 		return err
 	}
-	level := cluster.SupportedLevel()
+	target := cluster.SupportedLevel()
 	answer := &apiv1.ChangeMemberResponse{}
 	outcome := fmt.Sprintf("The feature level is %d, the highest that this release supports", cluster.Level)
-	if level > cluster.Level {
+	if target > cluster.Level {
 		var err error
-		answer, err = api.ChangeMember(ctx, &apiv1.ChangeMemberRequest{Change: &apiv1.ChangeMemberRequest_RaiseLevel{RaiseLevel: level}, DryRun: dryRun})
+		answer, err = api.ChangeMember(ctx, &apiv1.ChangeMemberRequest{Change: &apiv1.ChangeMemberRequest_RaiseLevel{RaiseLevel: target}, DryRun: dryRun})
 		if err != nil {
 			return err
 		}
-		outcome = fmt.Sprintf("Raised the feature level from %d to %d", cluster.Level, level)
+		outcome = fmt.Sprintf("Raised the feature level from %d to %d", cluster.Level, target)
 		if dryRun {
-			outcome = fmt.Sprintf("The feature level can be raised from %d to %d; nothing was changed", cluster.Level, level)
+			outcome = fmt.Sprintf("The feature level can be raised from %d to %d; nothing was changed", cluster.Level, target)
 		}
 	}
 	if a.JSON {

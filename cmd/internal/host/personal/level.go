@@ -1,0 +1,53 @@
+package personal
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/replica"
+)
+
+// raiseOldState raises the stopped controllers below stateDir if an older release has left them below level.Min. The one with the
+// newest log is raised, and the others copy its state when they start. All keep their old files. It may be interrupted and repeated.
+func raiseOldState(stateDir runDir) (isRaised bool, _ error) {
+	var dirs []string
+	for i := range controllerCount {
+		dirs = append(dirs, stateDir.path(controllerName(i)))
+	}
+	if !slices.ContainsFunc(dirs, func(dir string) bool { return replica.CheckLevel(dir) != nil }) {
+		return false, nil
+	}
+	survivors, newest := map[string]*replica.Survivor{}, ""
+	for _, dir := range dirs {
+		survivor, err := replica.ReadSurvivor(dir)
+		if err != nil {
+			continue // Raise needs only a majority.
+		}
+		survivors[dir] = survivor
+		if newest == "" || survivor.Last.IsAheadOf(survivors[newest].Last) {
+			newest = dir
+		}
+	}
+	if newest == "" {
+		return false, fmt.Errorf("no controller's state in %s can be read", stateDir)
+	}
+	raised := survivors[newest]
+	delete(survivors, newest)
+	var others []replica.LogPosition
+	for _, survivor := range survivors {
+		others = append(others, survivor.Last)
+	}
+	if _, err := raised.Raise(newest, others); err != nil {
+		return false, fmt.Errorf("raise the state in %s to feature level %d: %w", newest, level.Min, err)
+	}
+	for _, dir := range dirs {
+		if dir == newest || replica.MemberID(dir) == "" {
+			continue
+		}
+		if err := replica.SetAside(dir); err != nil {
+			return false, err
+		}
+	}
+	return true, nil
+}
