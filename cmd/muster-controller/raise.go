@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/replica"
 )
@@ -21,6 +22,7 @@ func raiseLevel(o *options, stdout io.Writer) error {
 		_, err := fmt.Fprintf(stdout, "the state in %s is at feature level %d; nothing was changed\n", o.dir, from)
 		return err
 	}
+	warnings := clusterconfig.RaiseWarnings(survivor.Machine.Publish(), level.Min)
 	aside, err := survivor.Raise(o.dir, o.otherLogs)
 	if errors.Is(err, replica.ErrTooFewLogs) {
 		return fmt.Errorf("%w. Stop all controllers, and run this command on each to see where its log ends. On the one with the highest "+
@@ -30,6 +32,9 @@ func raiseLevel(o *options, stdout io.Writer) error {
 		return err
 	}
 	fmt.Fprintf(stdout, "raised the feature level from %d to %d; the old files are in %s\n", from, level.Min, aside)
+	for _, warning := range warnings {
+		fmt.Fprintln(stdout, "warning:", warning)
+	}
 	if len(survivor.Servers) > 1 {
 		fmt.Fprintf(stdout, "start this controller; before you start any other, run there: muster-controller rejoin --dir DIR --join %s\n",
 			address)

@@ -133,7 +133,7 @@ func TestRestoringALevel7StateRaisesTheLevel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if v := restored.View; v.Level() != level.Restores || v.Member("old") != nil || len(records.OpenRestore(v).GetFormerMembers()) != 1 {
+	if v := restored.View; v.Level() != level.Min || v.Member("old") != nil || len(records.OpenRestore(v).GetFormerMembers()) != 1 {
 		t.Fatalf("level %d, restore %v", v.Level(), records.OpenRestore(v))
 	}
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/archive"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
@@ -44,7 +43,7 @@ func (k *Keeper) lead(ctx context.Context) {
 		view := k.replica.View()
 		wait := min(max(archive.ArchiveDelay(view)/4, minLookSpacing), maxLookSpacing)
 		// After a restore, nodes may report attempts of any job.
-		if k.replica.Leader().IsSelf && view.Level() >= level.Archive && records.OpenRestore(view) == nil {
+		if k.replica.Leader().IsSelf && view.Bootstrapped() && records.OpenRestore(view) == nil {
 			var err error
 			fromID, err = k.moveBatch(ctx, view, fromID)
 			if err != nil {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/version"
 )
@@ -73,9 +72,6 @@ type Member struct {
 
 // Revision returns the revision of the state as commands print it.
 func (h Header) Revision() string { return fmt.Sprintf("%d.%d.%d", h.Incarnation, h.Index, h.Ordinal) }
-
-// SupportsSchedule reports whether the state's feature level has a stored key, a schedule and a record of backups.
-func (h Header) SupportsSchedule() bool { return h.Level >= level.Backups }
 
 // Compare orders the backups of one cluster from old to new. The revision decides, because clocks can jump.
 func (h Header) Compare(other Header) int {

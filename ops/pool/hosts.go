@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/pool/lifecycle"
@@ -49,7 +48,7 @@ func (w *worker) readCordons(ctx context.Context, lister provider.Lister, last c
 
 // hosts returns lifecycle.Pool.Hosts.
 func (w *worker) hosts(view *state.View) *lifecycle.Hosts {
-	if _, hasHosts := w.provider.(provider.Hoster); !hasHosts || view.Level() < level.PodMachines {
+	if _, hasHosts := w.provider.(provider.Hoster); !hasHosts {
 		return nil
 	}
 	return &lifecycle.Hosts{Drained: pools.DrainedMachines(view), Cordoned: w.listing.cordons.hosts}
@@ -59,7 +58,7 @@ func (w *worker) hosts(view *state.View) *lifecycle.Hosts {
 func (w *worker) recordLimitation(ctx context.Context, view *state.View) {
 	known := w.listing.cordons
 	isRecorded := (known.limitation != "") == (pools.Status(view, w.name).LimitationMessage != "")
-	if known.hosts == nil || isRecorded || view.Level() < level.PodMachines {
+	if known.hosts == nil || isRecorded {
 		return
 	}
 	limit := &logv1.LimitPool{Pool: w.name, Message: known.limitation}

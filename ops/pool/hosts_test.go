@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/ops/pool/provider"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -70,14 +69,4 @@ func TestHostsAreFollowedWithoutTheRightToCordons(t *testing.T) {
 		c.requirePower("a1", pools.Starting)
 		c.requirePower("a2", pools.Down) // It came to m1 in spite of that.
 	})
-}
-
-func TestNothingAboutHostsIsProposedBelowTheirFeatureLevel(t *testing.T) {
-	// The worker has no cluster, so a proposal would panic.
-	w := &worker{provider: &hostingCloud{}, listing: listing{cordons: cordons{hosts: map[string]bool{}, limitation: "forbidden"}}}
-	view := fsm.New().Publish()
-	w.recordLimitation(t.Context(), view)
-	if hosts := w.hosts(view); hosts != nil {
-		t.Errorf("at level %d the hosts are %v", view.Level(), hosts)
-	}
 }

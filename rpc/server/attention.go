@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -30,7 +29,7 @@ func (s *Server) WatchAttention(ctx context.Context, term uint64, report func(*a
 			view := s.replica.View()
 			list := s.listAttention(view, s.describeCluster(ctx, view), nil)
 			report(list)
-			if news := announcer.Next(list, view.Webhooks(), time.Now()); news != nil && view.Level() >= level.Attention {
+			if news := announcer.Next(list, view.Webhooks(), time.Now()); news != nil {
 				command := &logv1.Command{Op: &logv1.Command_AnnounceAttention{AnnounceAttention: news}}
 				if _, err := s.core.ApplyInTerm(ctx, term, command); err != nil {
 					s.log.Debug("what needs attention could not be announced; retrying", "error", err)

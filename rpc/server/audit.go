@@ -2,16 +2,11 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"strconv"
 
-	"connectrpc.com/connect/v2"
-
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/internal/auditquery"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 )
@@ -35,10 +30,6 @@ func (s auditService) ListAuditRecords(ctx context.Context, request *apiv1.ListA
 	view, err := s.core.View(ctx, request.Read)
 	if err != nil {
 		return nil, err
-	}
-	if view.Level() < level.Audit {
-		return nil, rpc.Refuse(connect.CodeFailedPrecondition, "LEVEL_TOO_LOW", "cluster", fmt.Sprintf(
-			"the audit log needs feature level %d, and the cluster is at level %d; raise it with `muster cluster upgrade finalize`", level.Audit, view.Level()))
 	}
 	page := auditquery.NewPage(filter, before, request.Page.GetSize())
 	page.ReadState(view)

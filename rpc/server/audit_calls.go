@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm/audit"
-	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -41,7 +40,7 @@ func (s *Server) auditCalls(next connect.ServerFunc) connect.ServerFunc {
 		captured := &capturingStream{ServerStream: stream}
 		err := next(ctx, spec, captured)
 		caller := rpc.PrincipalOf(ctx)
-		if s.replica.View().Level() >= level.Audit && deservesRecord(caller, captured.request, err) {
+		if s.replica.View().Bootstrapped() && deservesRecord(caller, captured.request, err) {
 			s.commitAuditRecord(ctx, audit.DescribeCall(caller, action, captured.request, failureReason(err)))
 		}
 		return err

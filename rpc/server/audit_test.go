@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/errdetail"
@@ -35,16 +36,13 @@ func TestAChangeOfMembersIsAuditedOnceThroughAFollower(t *testing.T) {
 	}
 }
 
-func TestTheAuditLogIsForOperatorsFromLevel8(t *testing.T) {
-	old, current := newGuarded(t, 7), newGuarded(t, 8)
+func TestTheAuditLogIsForOperators(t *testing.T) {
+	g := newGuarded(t, level.Min)
 	request := &apiv1.ListAuditRecordsRequest{}
-	if _, err := old.root.Audit().ListAuditRecords(t.Context(), request); errdetail.Reason(err) != "LEVEL_TOO_LOW" {
-		t.Errorf("at level 7: %v", err)
-	}
-	if _, err := current.ann.Audit().ListAuditRecords(t.Context(), request); errdetail.Reason(err) != rpc.ReasonNotAllowed {
+	if _, err := g.ann.Audit().ListAuditRecords(t.Context(), request); errdetail.Reason(err) != rpc.ReasonNotAllowed {
 		t.Errorf("a user: %v", err)
 	}
-	if answer, err := current.otto.Audit().ListAuditRecords(t.Context(), request); err != nil || len(answer.Records) != 1 {
+	if answer, err := g.otto.Audit().ListAuditRecords(t.Context(), request); err != nil || len(answer.Records) != 1 {
 		t.Errorf("an operator: %v, %v", answer, err)
 	}
 }

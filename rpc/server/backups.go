@@ -14,7 +14,6 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/backups"
 	"github.com/muster-hpc/muster/fsm/identity"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
@@ -79,12 +78,7 @@ func (s backupService) CreateBackup(ctx context.Context, request *apiv1.CreateBa
 
 func chooseBackupKey(view *fsm.View, given *apiv1.BackupKey) (*apiv1.BackupKey, error) {
 	key := cmp.Or(given, view.Backups().GetKey())
-	switch {
-	case key == nil && view.Level() < level.Backups:
-		return nil, rpc.Refuse(connect.CodeFailedPrecondition, "BACKUP_KEY_MISSING", "key", fmt.Sprintf(
-			"a cluster at feature level %d stores no recovery key: generate one with `muster backup key generate`, and give it with --key-file",
-			view.Level()))
-	case key == nil:
+	if key == nil {
 		return nil, rpc.Refuse(connect.CodeFailedPrecondition, "BACKUP_KEY_MISSING", "key",
 			"the cluster has no recovery key: create one with `muster backup key create`")
 	}
@@ -134,15 +128,6 @@ func (s backupService) ChangeBackups(ctx context.Context, request *apiv1.ChangeB
 	command, err := intake.Accept(ctx, request.RequestId, request)
 	if err != nil {
 		return nil, err
-	}
-	view, err := s.core.View(ctx, nil)
-	if err != nil {
-		return nil, err
-	}
-	if view.Level() < level.Backups {
-		return nil, rpc.Refuse(connect.CodeFailedPrecondition, "LEVEL_TOO_LOW", "cluster", fmt.Sprintf(
-			"a stored recovery key and scheduled backups need feature level %d, and the cluster is at level %d; until the upgrade is finalized, "+
-				"use `muster backup key generate` and `muster backup create --key-file`", level.Backups, view.Level()))
 	}
 	inner := intake.WithoutRequestID(request)
 	command.Op = &logv1.Command_ChangeBackups{ChangeBackups: &logv1.ChangeBackups{Change: &logv1.ChangeBackups_Request{Request: inner}}}

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
@@ -45,7 +46,7 @@ func TestAListingCostsByItsSizeAndStarvesNobodyElse(t *testing.T) {
 	for name, request := range map[string]string{"small": `{"page":{"size":400}}`, "large": `{}`} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				g := guard(newVirtualClusterAt(t, 1, 8))
+				g := guard(newVirtualClusterAt(t, 1, level.Min))
 				g.changeSettings(func(s *apiv1.Settings) { s.UserCallsPerS = proto.Uint32(1) })
 				many := &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID()}
 				for range 2 * jobquery.SmallListingJobs {
@@ -83,7 +84,7 @@ func TestAListingCostsByItsSizeAndStarvesNobodyElse(t *testing.T) {
 func TestThrottledCallsAndStreamsSucceedAfterTheirWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const perSecond = 100
-		g := guard(newVirtualClusterAt(t, 1, 8))
+		g := guard(newVirtualClusterAt(t, 1, level.Min))
 		g.changeSettings(func(s *apiv1.Settings) { s.UserCallsPerS = proto.Uint32(perSecond) })
 		rates := &g.members[0].server.rates
 		const burstAndHalfASecond = 10*perSecond + perSecond/2
@@ -107,7 +108,7 @@ func TestThrottledCallsAndStreamsSucceedAfterTheirWait(t *testing.T) {
 }
 
 func TestFullStorageIsRefusedWithRetryAfter(t *testing.T) {
-	g := newGuarded(t, 8)
+	g := newGuarded(t, level.Min)
 	g.changeSettings(func(s *apiv1.Settings) { s.UserMaxStoredMb = proto.Uint32(1) })
 	response := g.post(apiv1connect.ClusterServicePutBlobProcedure, `{"sha256":"`+strings.Repeat("a", 64)+`","size":2000000,"data":"AA=="}`)
 	if response.StatusCode != http.StatusTooManyRequests || response.Header.Get("Retry-After") != "60" {
@@ -116,7 +117,7 @@ func TestFullStorageIsRefusedWithRetryAfter(t *testing.T) {
 }
 
 func TestALimitWithoutEnforcementGivesAWarning(t *testing.T) {
-	g := newGuarded(t, 8)
+	g := newGuarded(t, level.Min)
 	limited := []*apiv1.Account{{Name: "chem", UserLimits: &apiv1.Limits{Submitted: proto.Uint32(5)}}}
 	for _, isEnforced := range []bool{true, false} {
 		configured, err := g.configure(g.root, func(c *apiv1.Configuration) { c.Settings.EnforceAccounts = isEnforced })

@@ -86,7 +86,7 @@ func (s checkpointService) CommitCheckpoint(ctx context.Context, request *apiv1.
 	if err != nil {
 		return nil, err
 	}
-	entry = intake.CheckpointAtLevel(s.replica.View().Level(), entry)
+	entry = intake.BareCheckpoint(entry)
 	command.Op = &logv1.Command_CommitCheckpoint{CommitCheckpoint: &logv1.CommitCheckpoint{Checkpoint: entry, Final: request.Final}}
 	stored, revision, err := s.enter(ctx, command, entry.JobId, entry.Path)
 	if err != nil {

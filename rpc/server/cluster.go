@@ -17,7 +17,6 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/clusterconfig"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -78,7 +77,7 @@ func (s clusterService) ListNodes(ctx context.Context, request *apiv1.ListNodesR
 func (s clusterService) UpdateNodes(ctx context.Context, request *apiv1.UpdateNodesRequest) (*apiv1.UpdateNodesResponse, error) {
 	untrusted := access.CheckOperatorHost(s.core.Replica.View(), rpc.PrincipalOf(ctx))
 	_, comments := request.Change.(*apiv1.UpdateNodesRequest_Comment)
-	mayBeOwn := request.GetDrain() || request.GetResume() || s.core.Replica.View().Level() >= level.Repairs && (request.GetDown() || comments)
+	mayBeOwn := request.GetDrain() || request.GetResume() || request.GetDown() || comments
 	if untrusted != nil && (len(request.Names) != 1 || !mayBeOwn) {
 		return nil, rpc.FromDetail(untrusted)
 	}
@@ -349,12 +348,8 @@ func (s clusterService) ChangeMember(ctx context.Context, request *apiv1.ChangeM
 	return s.changed(ctx), nil
 }
 
-// raiseLevel raises the feature level, and warns of users who lose access by that.
+// raiseLevel raises the feature level.
 func (s *Server) raiseLevel(ctx context.Context, target uint32, dryRun bool) (*apiv1.ChangeMemberResponse, error) {
-	before, err := s.core.View(ctx, nil)
-	if err != nil {
-		return nil, err
-	}
 	if !dryRun {
 		_, err := s.core.Commit(ctx, &logv1.Command{Principal: rpc.PrincipalOf(ctx),
 			Op: &logv1.Command_RaiseLevel{RaiseLevel: &logv1.RaiseLevel{Level: target}}}, true)
@@ -362,9 +357,7 @@ func (s *Server) raiseLevel(ctx context.Context, target uint32, dryRun bool) (*a
 			return nil, err
 		}
 	}
-	response := s.changed(ctx)
-	response.Warnings = clusterconfig.RaiseWarnings(before, target)
-	return response, nil
+	return s.changed(ctx), nil
 }
 
 // silentReason is shown for a node that is up but silent. Without a lease keeper the controllers cannot tell the two causes apart.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/clusterconfig"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -150,12 +149,6 @@ func checkProposable(view *fsm.View, command *logv1.Command, change *logv1.Confi
 	if refusal := fsm.CheckRole(view, command); refusal != nil {
 		return rpc.FromDetail(refusal)
 	}
-	const raise = `raise it with "muster cluster upgrade finalize"`
-	if change.Configuration != nil && change.Accounts != nil && view.Level() < level.AtomicConfiguration {
-		return rpc.Refuse(connect.CodeFailedPrecondition, "LEVEL_TOO_LOW", "cluster", fmt.Sprintf(
-			"changing the configuration and the accounts at once needs feature level %d, and the cluster is at level %d; "+
-				"apply qos, accounts and users from a file of their own, or %s", level.AtomicConfiguration, view.Level(), raise))
-	}
 	if proto.Size(change) > maxChangeBytes {
 		return rpc.Refuse(connect.CodeInvalidArgument, rpc.ReasonTooLarge, "configuration", fmt.Sprintf(
 			"the change has %d KiB, and at most %d KiB are applied at once; apply the accounts in several files",
@@ -164,7 +157,7 @@ func checkProposable(view *fsm.View, command *logv1.Command, change *logv1.Confi
 	isEmpty := change.Configuration == nil && change.Accounts == nil
 	if needed := fsm.LevelOf(command); dryRun && !isEmpty && needed > view.Level() {
 		return rpc.Refuse(connect.CodeFailedPrecondition, "LEVEL_TOO_LOW", "cluster", fmt.Sprintf(
-			"the change needs feature level %d, and the cluster is at level %d; %s", needed, view.Level(), raise))
+			`the change needs feature level %d, and the cluster is at level %d; raise it with "muster cluster upgrade finalize"`, needed, view.Level()))
 	}
 	return nil
 }

@@ -20,7 +20,6 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/access"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/ops/pki/enroll"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -348,17 +347,6 @@ func TestAHostOfAnotherClusterOrNameDoesNotJoin(t *testing.T) {
 	}
 	if !bytes.Equal(s.load(m.agentDir()).CertPEM, identity.CertPEM) {
 		t.Error("the certificate was replaced")
-	}
-}
-
-func TestHostsNeedTheirFeatureLevel(t *testing.T) {
-	s := newSite(t, 1, level.Hosts-1)
-	_, _, err := enroll.CreateToken(t.Context(), s.admin, enroll.TokenOptions{Role: enroll.Node})
-	wantReason(t, "a token", err, "LEVEL_TOO_LOW")
-	_, err = s.tryJoin(s.newMachine(), "n1", enroll.Token{Role: enroll.Node, CAPin: s.ca.Pin(), Controllers: []string{s.members[0].address}})
-	wantReason(t, "a join", err, "LEVEL_TOO_LOW")
-	if !strings.Contains(errdetail.Of(err).GetSentence(), "muster cluster upgrade finalize") {
-		t.Errorf("no remedy in %v", err)
 	}
 }
 

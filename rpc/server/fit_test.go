@@ -79,7 +79,7 @@ func TestRefusalsNameCauseAndRemedy(t *testing.T) {
 
 func TestEveryWayToSubmitOrChangeAJobAsksThePlanner(t *testing.T) {
 	const want = "the job needs 800G of memory"
-	for _, featureLevel := range []uint32{level.PlannerDecidesFit - 1, fsm.MaxLevel} {
+	for _, featureLevel := range []uint32{level.Min, fsm.MaxLevel} {
 		t.Run(fmt.Sprint("level=", featureLevel), func(t *testing.T) {
 			r := newFitRig(t, featureLevel, &apiv1.Partition{Name: "main", Nodes: "n1", IsDefault: true}, &apiv1.Partition{Name: "fat", Nodes: "fat1"})
 			r.registerGPUNodes(1)
@@ -268,24 +268,21 @@ func TestVerdictsFollowReservationsAndTopology(t *testing.T) {
 }
 
 func TestAJobWithoutATimeLimitMovesIntoAReservation(t *testing.T) {
-	for featureLevel, wantMinS := range map[uint32]uint32{level.FittedMoves - 1: 0, level.FittedMoves: 720} {
-		r := newFitRig(t, featureLevel, mainPartition())
-		r.registerGPUNodes(1)
-		start := time.Now().Add(time.Hour)
-		course := &apiv1.Reservation{Name: "course", NodeList: "n1", Users: []string{fitUser.Name},
-			StartTime: timestamppb.New(start), EndTime: timestamppb.New(start.Add(2 * time.Hour))}
-		r.apply(memberPrincipal, &logv1.Command{Op: &logv1.Command_ChangeReservation{ChangeReservation: &logv1.ChangeReservation{
-			Request: &apiv1.ChangeReservationRequest{Change: &apiv1.ChangeReservationRequest_Create{Create: course}}}}})
-		id := r.submit(runJob(&resources{}))[0].JobId
-		response, err := r.server.changes.UpdateJob(r.ctx, &apiv1.UpdateJobRequest{
-			RequestId: client.NewRequestID(), JobIds: []uint32{id}, Change: &apiv1.UpdateJobRequest_Reservation{Reservation: "course"}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		spec := r.leader.View().Job(id).Spec
-		if hasMoved := spec.Reservation != ""; spec.TimeMinS != wantMinS || hasMoved != (wantMinS > 0) {
-			t.Errorf("level %d: %v, with the refusals %v", featureLevel, spec, response.Refusals)
-		}
+	r := newFitRig(t, level.Min, mainPartition())
+	r.registerGPUNodes(1)
+	start := time.Now().Add(time.Hour)
+	course := &apiv1.Reservation{Name: "course", NodeList: "n1", Users: []string{fitUser.Name},
+		StartTime: timestamppb.New(start), EndTime: timestamppb.New(start.Add(2 * time.Hour))}
+	r.apply(memberPrincipal, &logv1.Command{Op: &logv1.Command_ChangeReservation{ChangeReservation: &logv1.ChangeReservation{
+		Request: &apiv1.ChangeReservationRequest{Change: &apiv1.ChangeReservationRequest_Create{Create: course}}}}})
+	id := r.submit(runJob(&resources{}))[0].JobId
+	response, err := r.server.changes.UpdateJob(r.ctx, &apiv1.UpdateJobRequest{
+		RequestId: client.NewRequestID(), JobIds: []uint32{id}, Change: &apiv1.UpdateJobRequest_Reservation{Reservation: "course"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if spec := r.leader.View().Job(id).Spec; spec.Reservation != "course" || spec.TimeMinS != 720 {
+		t.Errorf("%v, with the refusals %v", spec, response.Refusals)
 	}
 }
 

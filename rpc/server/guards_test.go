@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -28,10 +29,10 @@ type guarded struct {
 	root, ann, bea, otto *client.Client
 }
 
-// atBothLevels runs a test at level 7, where only the server guards, and at the newest level.
+// atBothLevels runs a test at the lowest and the highest level at which a controller runs.
 func atBothLevels(t *testing.T, test func(*testing.T, guarded)) {
-	for _, level := range []uint32{7, fsm.MaxLevel} {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) { test(t, newGuarded(t, level)) })
+	for _, featureLevel := range []uint32{level.Min, level.Max} {
+		t.Run(fmt.Sprint("level ", featureLevel), func(t *testing.T) { test(t, newGuarded(t, featureLevel)) })
 	}
 }
 
@@ -119,7 +120,7 @@ func TestAnOperatorIsNeitherOwnerNorAdmin(t *testing.T) {
 				Checkpoint: &apiv1.Checkpoint{JobId: job, Path: "/tmp/c"}})
 		}
 		_, denied["configure"] = g.configure(g.otto, func(c *apiv1.Configuration) { c.Settings.Prolog = "/tmp/mine" })
-		_, denied["level"] = g.otto.Cluster().ChangeMember(ctx, &apiv1.ChangeMemberRequest{Change: &apiv1.ChangeMemberRequest_RaiseLevel{RaiseLevel: 8}})
+		_, denied["level"] = g.otto.Cluster().ChangeMember(ctx, &apiv1.ChangeMemberRequest{Change: &apiv1.ChangeMemberRequest_RaiseLevel{RaiseLevel: level.Max}})
 		_, denied["member"] = g.otto.Cluster().ChangeMember(ctx, &apiv1.ChangeMemberRequest{Change: &apiv1.ChangeMemberRequest_Remove{Remove: "id-c1"}})
 		_, denied["another operator"] = g.otto.Accounts().ChangeAccounts(ctx, &apiv1.ChangeAccountsRequest{RequestId: id(),
 			Users: []*apiv1.User{{Name: "ann", AdminLevel: apiv1.AdminLevel_ADMIN_LEVEL_OPERATOR}}})
@@ -277,24 +278,6 @@ func TestMistypedAccessListsAreReported(t *testing.T) {
 	})
 }
 
-func TestTheRaiseWarnsOfUsersWhoLoseAQos(t *testing.T) {
-	g := newGuarded(t, 7)
-	gold := func(j *apiv1.JobSubmission) { j.Spec.Qos = "gold" }
-	g.submit(g.bea, gold)
-	submitOne(t, g.ann, "plain")
-	for _, dryRun := range []bool{true, false} {
-		answer, err := g.root.Cluster().ChangeMember(t.Context(), &apiv1.ChangeMemberRequest{DryRun: dryRun,
-			Change: &apiv1.ChangeMemberRequest_RaiseLevel{RaiseLevel: 8}})
-		warnings := strings.Join(answer.GetWarnings(), "\n")
-		if err != nil || !strings.Contains(warnings, "user bea has jobs with QOS gold") || strings.Contains(warnings, "user ann") {
-			t.Errorf("dry run %t: %s, %v", dryRun, warnings, err)
-		}
-		if result := g.submit(g.bea, gold); (result.Refusal == nil) != dryRun {
-			t.Errorf("dry run %t: %v", dryRun, result)
-		}
-	}
-}
-
 func TestUnfinishedUploadsAreSharedAmongUsers(t *testing.T) {
 	for size, share := range map[uint64]int32{1000: 64, 4 << 20: 32} {
 		atBothLevels(t, func(t *testing.T, g guarded) {
@@ -320,7 +303,7 @@ func TestUnfinishedUploadsAreSharedAmongUsers(t *testing.T) {
 }
 
 func TestLongArgumentsStayWholeAndTheirDisplayIsShortened(t *testing.T) {
-	g := newGuarded(t, 7)
+	g := newGuarded(t, level.Min)
 	args := []string{strings.Repeat("é", 64<<10-1)}
 	result := g.submit(g.ann, func(j *apiv1.JobSubmission) { j.Spec.Args, j.Spec.CommandLine = args, "a "+args[0] })
 	spec := g.job(result.JobId).GetSpec()
@@ -330,7 +313,7 @@ func TestLongArgumentsStayWholeAndTheirDisplayIsShortened(t *testing.T) {
 }
 
 func TestListsAreCountedBeforeARequestIsDecoded(t *testing.T) {
-	g := newGuarded(t, 7)
+	g := newGuarded(t, level.Min)
 	_, err := g.ann.Jobs().ListJobs(t.Context(), &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{States: make([]apiv1.JobState, 200_000)}})
 	if errdetail.Reason(err) != rpc.ReasonTooMany || !strings.Contains(errdetail.Sentence(err), "131073 or more") { // a handler would know the length
 		t.Errorf("got %v", err)

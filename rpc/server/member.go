@@ -26,9 +26,7 @@ func (s *Server) announce(ctx context.Context) {
 			continue
 		}
 		member := s.ownMemberWithVersion()
-		if view.Level() >= level.ConsoleLogins {
-			member.ConsoleUrl = s.self.GetConsoleUrl()
-		}
+		member.ConsoleUrl = s.self.GetConsoleUrl()
 		if current := view.Member(s.replica.ID()); current != nil && proto.Equal(current, member) {
 			// Look again soon: while the log is replayed, the state may show an older announcement of this same release.
 			wake.Sleep(ctx, announcePause)

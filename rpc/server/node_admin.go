@@ -2,14 +2,12 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/access"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -40,7 +38,7 @@ func (s nodeAdminService) RemoveNodes(ctx context.Context, request *apiv1.Remove
 // RebootNodes has nodes rebooted once they are idle.
 func (s nodeAdminService) RebootNodes(ctx context.Context, request *apiv1.RebootNodesRequest) (*apiv1.RebootNodesResponse, error) {
 	view := s.core.Replica.View()
-	mayBeOwn := len(request.Names) == 1 && !request.All && view.Level() >= level.Repairs
+	mayBeOwn := len(request.Names) == 1 && !request.All
 	if untrusted := access.CheckOperatorHost(view, rpc.PrincipalOf(ctx)); untrusted != nil && !mayBeOwn {
 		return nil, rpc.FromDetail(untrusted)
 	}
@@ -100,24 +98,8 @@ func (s nodeAdminService) administer(ctx context.Context, request nodeRequest, a
 	if err != nil {
 		return nil, err
 	}
-	if err := s.checkNodeAdminLevel(ctx); err != nil {
-		return nil, err
-	}
 	command.Op = &logv1.Command_AdministerNodes{AdministerNodes: op}
 	return s.core.Commit(ctx, command, false)
-}
-
-// checkNodeAdminLevel keeps the operation from a leader of an older release, which could not name the remedy.
-func (s nodeAdminService) checkNodeAdminLevel(ctx context.Context) error {
-	view, err := s.core.View(ctx, nil)
-	if err != nil || view.Level() >= level.NodeAdministration {
-		return err
-	}
-	return rpc.FromDetail(&apiv1.ErrorDetail{
-		Reason: "LEVEL_NOT_RAISED", Subject: "cluster",
-		Sentence: fmt.Sprintf("this needs feature level %d and the cluster is at level %d; upgrade every controller, "+
-			"then run `muster cluster upgrade finalize`", level.NodeAdministration, view.Level()),
-	})
 }
 
 // findReferences returns the partitions, switches and reservations that name those of the nodes that are removed.

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"fmt"
 
 	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/proto"
@@ -55,14 +54,6 @@ func (s webhookService) RemoveWebhook(ctx context.Context, request *apiv1.Remove
 }
 
 func (s webhookService) changeWebhook(ctx context.Context, command *logv1.Command, change *logv1.ChangeWebhook) (*apiv1.Revision, error) {
-	view, err := s.core.View(ctx, nil)
-	if err != nil {
-		return nil, err
-	}
-	if view.Level() < level.Webhooks {
-		return nil, rpc.Refuse(connect.CodeFailedPrecondition, "LEVEL_TOO_LOW", "cluster", fmt.Sprintf(
-			"webhooks need feature level %d, and the cluster is at level %d: upgrade every controller and raise the level", level.Webhooks, view.Level()))
-	}
 	command.Op = &logv1.Command_ChangeWebhook{ChangeWebhook: change}
 	result, err := s.core.Commit(ctx, command, false)
 	return result.GetRevision(), err

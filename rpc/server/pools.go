@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -85,9 +84,6 @@ func (s poolService) PowerNodes(ctx context.Context, request *apiv1.PowerNodesRe
 		if len(change.Nodes) == 0 {
 			return &apiv1.PowerNodesResponse{Revision: s.core.ReadInfo(view).Revision}, nil
 		}
-	} else if view.Level() < level.PodMachines {
-		return nil, rpc.Refuse(connect.CodeFailedPrecondition, "MACHINE_NOT_DRAINED", "names",
-			fmt.Sprintf("below feature level %d a drain stays with the node's name; run `muster nodes resume NODE`", level.PodMachines))
 	}
 	command.Op = &logv1.Command_ChangePower{ChangePower: change}
 	result, err := s.core.Commit(ctx, command, false)

@@ -79,14 +79,14 @@ func (i issuer) removeHost(name string) {
 }
 
 func TestOnlyADueCertificateIsRenewedAtEveryLevel(t *testing.T) {
-	for _, featureLevel := range []uint32{level.Certificates - 1, level.Certificates} {
+	for _, featureLevel := range []uint32{level.Min, level.Max} {
 		i := newIssuer(t, featureLevel)
 		fresh, _ := i.certify(i.ca, "n1", pki.CertificateLifetime)
 		if answer, err := i.syncAs("n1", fresh); err != nil || len(answer.CertificatePem)+len(answer.CaPem) > 0 {
 			t.Errorf("level %d, a fresh certificate: %v, %v", featureLevel, answer, err)
 		}
-		if recorded := fsmidentity.ReportedCertificate(i.members[0].View(), "n1", false) != nil; recorded != (featureLevel >= level.Certificates) {
-			t.Errorf("level %d: recorded is %v", featureLevel, recorded)
+		if fsmidentity.ReportedCertificate(i.members[0].View(), "n1", false) == nil {
+			t.Errorf("level %d: the certificate is not recorded", featureLevel)
 		}
 		due, _ := i.certify(i.ca, "n1", -time.Second)
 		answer, err := i.syncAs("n1", due)
@@ -101,7 +101,7 @@ func TestOnlyADueCertificateIsRenewedAtEveryLevel(t *testing.T) {
 }
 
 func TestHostRenewsOnlyItsOwnCertificateAndNotAfterItsRemoval(t *testing.T) {
-	i := newIssuer(t, level.Certificates)
+	i := newIssuer(t, level.Min)
 	cert, csr := i.certify(i.ca, "login", -time.Second)
 	if _, err := i.syncAs("n1", cert); errdetail.Reason(err) != rpc.ReasonNotAllowed {
 		t.Errorf("another host's certificate: %v", err)
@@ -119,7 +119,7 @@ func TestHostRenewsOnlyItsOwnCertificateAndNotAfterItsRemoval(t *testing.T) {
 }
 
 func TestExpiredCertificateIsRenewedOnlyForAKnownHostThatHasItsKey(t *testing.T) {
-	i := newIssuer(t, level.Certificates)
+	i := newIssuer(t, level.Min)
 	foreign, err := pki.NewCA("test")
 	if err != nil {
 		t.Fatal(err)
@@ -147,7 +147,7 @@ func TestExpiredCertificateIsRenewedOnlyForAKnownHostThatHasItsKey(t *testing.T)
 }
 
 func TestOverdueCertificatesAndAnExpiringCAAreReported(t *testing.T) {
-	i := newIssuer(t, level.Certificates)
+	i := newIssuer(t, level.Min)
 	cert, _ := i.certify(i.ca, "n1", pki.DefaultHostLifetime)
 	if _, err := i.syncAs("n1", cert); err != nil {
 		t.Fatal(err)

@@ -1,13 +1,10 @@
 package server
 
 import (
-	"strings"
 	"testing"
 
-	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
-	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func keyedRequest(requestID string) *apiv1.SubmitJobsRequest {
@@ -39,21 +36,5 @@ func TestKeyHoldsAtAControllerThatHasNotSeenIt(t *testing.T) {
 		if repeat := submit("", at); repeat.JobId != first.JobId || !repeat.Repeated {
 			t.Errorf("at %s a repeat got %v, the first submission %v", at.name, repeat, first)
 		}
-	}
-}
-
-func TestKeysAreRefusedBelowTheirLevel(t *testing.T) {
-	c := newClusterAt(t, 1, level.IdempotencyKeys-1)
-	c.join("n1")
-	jobs := c.user(1000, "alice").Jobs()
-	_, err := jobs.SubmitJobs(t.Context(), keyedRequest(""))
-	if errdetail.Reason(err) != "LEVEL_TOO_LOW" || !strings.Contains(errdetail.Sentence(err), "raise the level") {
-		t.Errorf("with a key: %v", err)
-	}
-	// The other conveniences leave no trace in the log.
-	job := &apiv1.JobSubmission{ScriptText: "#!/bin/sh\n", Env: map[string]string{"A": "1"}, Spec: &apiv1.JobSpec{WorkDir: "/tmp"}}
-	answer, err := jobs.SubmitJobs(t.Context(), &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{job}})
-	if err != nil || answer.Results[0].JobId == 0 {
-		t.Errorf("without a key: %v, %v", answer, err)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/shape"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -37,7 +36,7 @@ func (r *leaderTerm) beginActivity() step {
 			looked = at.Add(-activityEvery)
 		}
 		lease := time.Duration(v.Settings().GetLeaseMs()) * time.Millisecond
-		if v.Level() < level.Suspects || at.Sub(looked).Abs() < lease {
+		if at.Sub(looked).Abs() < lease {
 			return nil
 		}
 		looked = at

@@ -11,7 +11,6 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -472,7 +471,7 @@ func (g *launchBarrier) timeoutCommand(v *fsm.View, key workKey, w *waiting, nod
 	if key.isStep {
 		return &logv1.Command{Op: &logv1.Command_EndStep{EndStep: &logv1.EndStep{
 			JobId: key.job, StepId: key.step, Fence: w.fence, State: apiv1.StepState_STEP_STATE_FAILED, Sentence: sentence,
-			NotPrepared: v.Level() >= level.InfrastructureFaults}}}
+			NotPrepared: true}}}
 	}
 	blamed := g.blameworthy(v, late)
 	if cmd := g.replace(v, key, w, len(nodes), late, &logv1.Place{Unprepared: blamed, Sentence: sentence}); cmd != nil {

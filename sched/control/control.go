@@ -95,7 +95,7 @@ type Config struct {
 	PowerFence func(ctx context.Context, program, node string) error
 	// Leaderless is how long this member knew no leader before it was elected; nil means no time.
 	Leaderless func() time.Duration
-	// Archives says that from level.Archive the controller moves finished jobs to its history store, so they are not deleted.
+	// Archives says that the controller moves finished jobs to its history store, so they are not deleted.
 	Archives bool
 	// Log is required.
 	Log *slog.Logger

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -32,8 +31,7 @@ func (r *leaderTerm) expire(ctx context.Context) error {
 			continue
 		}
 		var prune *logv1.Prune
-		archives := r.cfg.Archives && v.Level() >= level.Archive
-		if archives {
+		if r.cfg.Archives {
 			from = v.NextJobID() // past all jobs
 		}
 		prune, from = expired(v, now(v), from)
@@ -47,7 +45,7 @@ func (r *leaderTerm) expire(ctx context.Context) error {
 			r.log.Warn("could not purge old records", "jobs", len(prune.JobIds), "blobs", len(prune.Blobs), "error", err)
 		case result.GetRefusal() != nil:
 			r.log.Warn("purging old records was refused", "sentence", result.Refusal.Sentence)
-		case archives && len(prune.Blobs) == pruneMost:
+		case r.cfg.Archives && len(prune.Blobs) == pruneMost:
 			wait = expireBacklogEvery
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -101,44 +100,13 @@ func (r *leaderTerm) admit(v *fsm.View, join *nodev1.JoinRequest, at time.Time) 
 		return nil, nil, refusal
 	}
 	follows := join.AfterEpoch
-	if v.Level() < level.Recovery {
-		follows = nil
-	}
 	if n := v.NodeByName(join.GetSpec().GetName()); n != nil && follows != nil && *follows != n.Epoch && !liveness.IsSameInstance(n.Instance, join.Instance) {
 		return nil, &nodev1.JoinResponse{Again: true, Epoch: n.Epoch}, nil
 	}
 	r.nodes.Joining(join.GetSpec().GetName(), join.Instance, at)
-	spec := proto.CloneOf(join.Spec) // It may be of a newer agent in a cluster that is being upgraded.
-	if v.Level() < level.NodeTopology {
-		spec.Switches, spec.Profile = "", nil
-	}
-	if v.Level() < level.CoreTopology {
-		spec.ThreadStride = 0
-	}
-	if v.Level() < level.IMEXChannels {
-		spec.NvlinkDomain, spec.ImexChannels = "", nil
-	}
-	if v.Level() < level.Containers {
-		spec.RunsContainers = nil
-	}
-	if v.Level() < level.NodeRequests {
-		spec.TmpDiskMb = 0
-	}
-	if v.Level() < level.KeeperAddress {
-		spec.KeeperAddress = ""
-	}
-	if v.Level() < level.NodeAdministration {
-		spec.CanReboot = nil
-	}
-	if v.Level() < level.NodeNetworks {
-		spec.OtherAddresses = nil
-	}
-	if v.Level() < level.DelayedFencing {
-		spec.DelaysFencing = false
-	}
-	op := &logv1.JoinNode{Spec: spec, Instance: join.Instance, TakesOver: takesOver, HighestJobId: join.HighestJobId, AfterEpoch: follows}
-	n := v.NodeByName(spec.Name)
-	op.SilentSinceOutage = r.nodes.SilentSinceOutage(v, n)
+	op := &logv1.JoinNode{Spec: proto.CloneOf(join.Spec), Instance: join.Instance, TakesOver: takesOver, HighestJobId: join.HighestJobId, AfterEpoch: follows}
+	n := v.NodeByName(op.Spec.Name)
+	op.SilentSinceOutage = r.nodes.IsUnreported(n)
 	if n.GetReboot() != nil && join.GetRebootFailure().GetEpoch() == n.Epoch {
 		op.RebootFailureMessage = join.RebootFailure.Message
 	}

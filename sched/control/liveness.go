@@ -9,7 +9,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -264,7 +263,7 @@ func (r *leaderTerm) unavailableNodes() map[uint32]bool {
 // wasLeaderless reports whether this term follows a start of the controllers, or more time without a leader than a failover takes.
 // Leaders that committed nothing do not count: each renewal of a lease needs an entry, so a state that is a lease old shows an outage.
 func (r *leaderTerm) wasLeaderless(v *fsm.View) bool {
-	isStale := v.Level() >= level.ControlPlaneFailures && r.began.Sub(clustertime.ToLocal(v.StateTime())) >= liveness.TimingOf(v).UsualLease()
+	isStale := v.Bootstrapped() && r.began.Sub(clustertime.ToLocal(v.StateTime())) >= liveness.TimingOf(v).UsualLease()
 	return isStale || r.cfg.Leaderless != nil && r.cfg.Leaderless() >= coldAfter
 }
 

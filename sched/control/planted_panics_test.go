@@ -13,9 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
-	"github.com/muster-hpc/muster/fsm"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
@@ -90,43 +87,6 @@ func TestAReleasedJobIsHeldAgainUntilTheCauseIsGone(t *testing.T) {
 		r.eventually(time.Second, "it runs", r.running(bad))
 		r.eventually(2*time.Second, "the alarm ends", func() bool { return !r.hasAlarmWith("job ") })
 	})
-}
-
-func TestBelowLevel9TheJobIsHeldWithoutAMark(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, nil, Faults{})
-		defer r.end()
-		r.depose()
-		r.expectsPanics = true
-		r.log.bootstrapAt(t, 8)
-		r.lead()
-		r.tidy(1)
-		bad := r.submit(panicsIn("mirror"))
-		for range 2 {
-			time.Sleep(5 * time.Second)
-			if s := r.job(bad).Status; s.Held != heldByOperator || s.Sentence != setAsideMessage || s.Obstacle != nil || !r.hasAlarmWith("job 1.") {
-				t.Errorf("the job is %v, and the alarms are %q", s, r.control.Status().Alarms)
-			}
-			r.depose()
-			r.lead()
-		}
-		r.eventually(time.Second, "another job runs", r.running(r.submit(spec(1))))
-	})
-}
-
-// bootstrapAt replaces the state by an empty cluster of a feature level.
-func (l *fakeLog) bootstrapAt(t *testing.T, level uint32) {
-	entry, err := proto.Marshal(&logv1.Batch{Commands: []*logv1.Command{{
-		Level: level, ProposedAt: stamp(time.Now()), Principal: &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER, Name: "c1"},
-		Op: &logv1.Command_Bootstrap{Bootstrap: &logv1.Bootstrap{Configuration: l.view.Configuration(), Incarnation: 1, ClusterId: "x"}},
-	}}})
-	l.machine = fsm.New()
-	if err == nil {
-		_, err = l.machine.Apply(l.index, l.term, entry)
-	}
-	if l.view = l.machine.Publish(); err != nil || l.view.Level() != level {
-		t.Fatalf("level %d: %v", l.view.Level(), err)
-	}
 }
 
 func TestAllJobsOfABadSweepAreHeldAndNoOther(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/preempt"
 	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -129,9 +128,6 @@ func preemptingFor(v *fsm.View, r *apiv1.Reservation, a *apiv1.Attempt) *logv1.C
 
 // sparingOthers withdraws the notices of preemptingFor from the jobs that are no victims any more.
 func sparingOthers(v *fsm.View, victims map[uint32]bool) (commands []*logv1.Command) {
-	if v.Level() < level.ReplacedReservedNodes {
-		return nil
-	}
 	for a := range v.LiveAttempts() {
 		n := fsm.NoticeOf(a)
 		isForReservation := n.GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_PREEMPTION && n.ForJob == 0

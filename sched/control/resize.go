@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/ops/host/wake"
@@ -130,7 +129,7 @@ func (r *resizer) noteProposal(j *runningJob) {
 func newRunningJob(v *fsm.View, id uint32, at time.Time) *runningJob {
 	job := v.Job(id)
 	a := v.Attempt(id, job.GetStatus().GetAttempt())
-	if v.Level() < level.Resizing || a.GetState() != apiv1.AttemptState_ATTEMPT_STATE_RUNNING || suspension.Holds(a.Suspension) {
+	if a.GetState() != apiv1.AttemptState_ATTEMPT_STATE_RUNNING || suspension.Holds(a.Suspension) {
 		return nil
 	}
 	j := &runningJob{view: v, job: job, attempt: a, at: at}
@@ -205,7 +204,7 @@ func (j *runningJob) missingSpares() int {
 
 // refillsSpares reports whether the job only wants lost spares back. One that is about to be stopped has no use for them.
 func (j *runningJob) refillsSpares() bool {
-	return j.view.Level() >= level.GroupRepairs && j.growth() == 0 && fsm.NoticeOf(j.attempt) == nil
+	return j.growth() == 0 && fsm.NoticeOf(j.attempt) == nil
 }
 
 func (j *runningJob) extension(m *mirror.Mirror, add int) sched.Extension {

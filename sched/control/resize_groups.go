@@ -4,7 +4,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -126,7 +125,7 @@ func (g idleGroup) difficulty() int {
 // findMoves completes one group with nodes of the groups that are furthest from running. It returns nothing if they have too few.
 func (j *runningJob) findMoves() (vacant, moving []uint32) {
 	idle := j.findIdleGroups()
-	if j.view.Level() < level.GroupRepairs || len(idle) < 2 || idle[0].isStopped || len(j.attempt.UndiagnosedSteps) > 0 {
+	if len(idle) < 2 || idle[0].isStopped || len(j.attempt.UndiagnosedSteps) > 0 {
 		return nil, nil
 	}
 	isBusy := map[uint32]bool{}

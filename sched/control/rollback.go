@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/host/wake"
@@ -51,7 +50,7 @@ type rollbackCheck struct {
 	confirmed chan struct{}
 	// checking has room for one CheckHistory at a time: the second must see the incarnation that the first began.
 	checking chan struct{}
-	// rollback is the last one found in this term. Below level.History the state does not keep it.
+	// rollback is the last one found in this term.
 	rollback atomic.Pointer[logv1.Rollback]
 	// alarmMu orders updates of the alarm.
 	alarmMu sync.Mutex
@@ -135,10 +134,7 @@ func (r *leaderTerm) beginIncarnation(ctx context.Context, v *fsm.View, request 
 		Seen: &logv1.Position{Revision: &apiv1.Revision{
 			Incarnation: seen.GetRevision().GetIncarnation(), Index: seen.GetRevision().GetIndex(),
 		}, LastJobId: seen.GetLastJobId()}}
-	bootstrap := &logv1.Bootstrap{Incarnation: max(v.Incarnation(), seen.GetRevision().GetIncarnation()) + 1, JobIdsAbove: above}
-	if v.Level() >= level.History {
-		bootstrap.Rollback = rollback
-	}
+	bootstrap := &logv1.Bootstrap{Incarnation: max(v.Incarnation(), seen.GetRevision().GetIncarnation()) + 1, JobIdsAbove: above, Rollback: rollback}
 	// The agent may stop waiting; the decision must still be followed to its end.
 	result, err := r.decide(r.ctx, &logv1.Command{Op: &logv1.Command_Bootstrap{Bootstrap: bootstrap}})
 	if err != nil {

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -44,7 +43,7 @@ type runWatch struct {
 func (r *leaderTerm) beginRuns() step {
 	w := &runWatch{r: r, interrupted: map[uint32]time.Time{}}
 	return func(v *fsm.View, at time.Time) []*logv1.Command {
-		if v.Level() < level.ContinuedRuns {
+		if !v.Bootstrapped() {
 			return nil
 		}
 		w.followState(v)

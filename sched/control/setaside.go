@@ -10,7 +10,6 @@ import (
 	"sync"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -25,7 +24,7 @@ const (
 )
 
 // setAside has the jobs that a control loop has panicked on. The planner leaves them out. One that runs keeps running. One that is
-// pending is held, and from level.Obstacles on marked in the state, so that later leaders leave it out too.
+// pending is held, and marked in the state, so that later leaders leave it out too.
 type setAside struct {
 	mu   sync.Mutex
 	jobs map[uint32]*setAsideJob
@@ -116,9 +115,7 @@ func (r *leaderTerm) holdSetAside(ctx context.Context, v *fsm.View, jobs map[uin
 			continue
 		}
 		reason := &logv1.JobReason{JobId: id, Reason: apiv1.WaitReason_WAIT_REASON_JOB_HELD_ADMIN, Sentence: setAsideMessage}
-		if v.Level() >= level.Obstacles {
-			reason.Obstacle = &apiv1.Obstacle{Kind: apiv1.Obstacle_KIND_SCHEDULER_FAULT}
-		}
+		reason.Obstacle = &apiv1.Obstacle{Kind: apiv1.Obstacle_KIND_SCHEDULER_FAULT}
 		if !mirror.IsSetAside(v.Job(id)) {
 			hold.JobIds, explain.Reasons = append(hold.JobIds, id), append(explain.Reasons, reason)
 		}

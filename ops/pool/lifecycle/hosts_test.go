@@ -27,7 +27,7 @@ func TestANodeLeavesItsHostWhileThatIsClosed(t *testing.T) {
 		return Pool{Nodes: []Node{node(1, pools.Up, traits...)}, Lists: true, Machines: []Machine{pod}, Hosts: hosts}
 	}
 	check(t, []scenario{
-		{"below the feature level", with(nil), 2, ""},
+		{"a provider without hosts", with(nil), 2, ""},
 		{"new", with(openHosts), 2, "locate 1 m1"},
 		{"known", with(openHosts, located), 2, ""},
 		{"cordoned", with(cordonedHosts, located), 2, "locate 1 m1 machine m1 is cordoned in Kubernetes"},

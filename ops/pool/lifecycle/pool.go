@@ -23,7 +23,7 @@ type Pool struct {
 	FenceDelay time.Duration
 	// Machines is the latest listing of a provider.Lister.
 	Machines []Machine
-	// Hosts is nil unless the provider is a provider.Hoster and the cluster has level.PodMachines.
+	// Hosts is nil unless the provider is a provider.Hoster.
 	Hosts *Hosts
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/identity"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -51,7 +50,7 @@ func enumLabel(key, name, prefix string) attribute.KeyValue {
 }
 
 func collectRecoveries(batch *metrics.Batch, view *fsm.View) {
-	if view.Level() < level.RecoveryTotals {
+	if !view.Bootstrapped() {
 		return // zeros would claim that nothing has failed
 	}
 	var bounds []float64

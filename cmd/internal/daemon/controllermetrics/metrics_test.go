@@ -158,7 +158,7 @@ func failAndRecover(c *cluster) {
 }
 
 func TestARecoveryIsCountedOnceAndSurvivesASnapshot(t *testing.T) {
-	c := newCluster(t, level.RecoveryTotals)
+	c := newCluster(t, level.Min)
 	failAndRecover(c)
 	c.end(3, 1, "REQUEUED") // a person's requeue is neither a failure nor a recovery
 	c.now = c.now.Add(time.Minute)
@@ -176,17 +176,6 @@ func TestARecoveryIsCountedOnceAndSurvivesASnapshot(t *testing.T) {
 		`muster_recovery_duration_seconds_bucket{class="hardware",le="15"} 0`,
 		`muster_recovery_duration_seconds_bucket{class="hardware",le="20"} 1`,
 		`muster_recovery_duration_seconds_sum{class="hardware"} 17`)
-}
-
-func TestNoTotalsAreStoredOrExportedBelowTheirLevel(t *testing.T) {
-	c := newCluster(t, level.RecoveryTotals-1)
-	failAndRecover(c)
-	if totals := c.machine.Publish().RecoveryTotals(apiv1.FailureClass_FAILURE_CLASS_HARDWARE); totals != nil {
-		t.Errorf("the previous release could not open a snapshot with %v", totals)
-	}
-	if strings.Contains(c.scrape(), recoveries.Name) {
-		t.Error("recoveries are exported although none are counted")
-	}
 }
 
 func TestJobsNodesAndGPUsAreCountedByState(t *testing.T) {
@@ -335,7 +324,7 @@ func TestOnlyTheLeaderReportsOnTheClusterAndNoScrapeTakesALock(t *testing.T) {
 }
 
 func TestOnlyAJobWithAStragglerHasItsSeries(t *testing.T) {
-	c := newCluster(t, level.Suspects)
+	c := newCluster(t, level.Min)
 	c.join(1, "h100")
 	c.submit("")
 	c.run(1, 1, 1, 0)
@@ -347,7 +336,7 @@ func TestOnlyAJobWithAStragglerHasItsSeries(t *testing.T) {
 }
 
 func TestAJobThatIsFlaggedForIdleGPUsHasItsSeries(t *testing.T) {
-	c := newCluster(t, level.Suspects)
+	c := newCluster(t, level.Min)
 	c.apply(`configure{configuration{cluster_name:"t" partitions{name:"main" nodes:"ALL" is_default:true} settings{idle_gpus{flag_after_s:60}}}}`)
 	c.join(1, "h100")
 	c.submit("")

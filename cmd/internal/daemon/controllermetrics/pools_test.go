@@ -10,7 +10,7 @@ import (
 )
 
 func TestNodesThatAreOffAreNotDownAndAFailedRequestShows(t *testing.T) {
-	c := newCluster(t, level.NodePools)
+	c := newCluster(t, level.Min)
 	c.apply(`configure{configuration{cluster_name:"t" partitions{name:"main" nodes:"ALL" is_default:true}
 		node_pools{name:"gpu" max_nodes:3 shape{cpus:4 memory_mb:1000 gpus:2 gpu_type:"h100"} local{}}}}`)
 	c.now = time.Now().Add(time.Hour) // The back-off outlasts the test.

@@ -26,9 +26,6 @@ const (
 	comparisonPause = time.Minute
 )
 
-// followedFilesLevel is the feature level from which the cluster records the applied version.
-const followedFilesLevel = 12
-
 // fileFollower applies the cluster file when its content changes. Every controller has one, because the machine of any may be
 // down or may get the file late. The cluster records the applied version with the change itself, and refuses the second of two
 // concurrent changes.
@@ -117,7 +114,7 @@ func (f *fileFollower) compare(ctx context.Context, version fileVersion) error {
 }
 
 // compareWithVolume serves a cluster without a record of the applied version. Only the first controller's volume has that
-// version then. The record begins as soon as the feature level allows it.
+// version then. The comparison begins the record.
 func (f *fileFollower) compareWithVolume(ctx context.Context, api *client.Client, cluster *apiv1.GetConfigurationResponse, version fileVersion) error {
 	appliedText, err := os.ReadFile(f.host.appliedFilePath())
 	if err != nil {
@@ -127,23 +124,13 @@ func (f *fileFollower) compareWithVolume(ctx context.Context, api *client.Client
 	if applied, err := clusterfile.Parse(f.host.appliedFilePath(), string(appliedText)); err == nil {
 		appliedEntries = applied.RemovableEntries()
 	}
-	status, err := api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
-	if err != nil {
-		return err
-	}
-	var record *apiv1.FollowedFile
-	if status.Level >= followedFilesLevel {
-		record = &apiv1.FollowedFile{Digest: version.Digest, ArrivalTime: timestamppb.Now()}
-	}
+	record := &apiv1.FollowedFile{Digest: version.Digest, ArrivalTime: timestamppb.Now()}
 
 	if version.text != string(appliedText) {
 		if err := f.apply(ctx, api, cluster, version.text, appliedEntries, record); err != nil {
 			return err
 		}
 		return atomicfile.WriteDurable(f.host.appliedFilePath(), []byte(version.text), 0o600)
-	}
-	if record == nil {
-		return nil
 	}
 	// Applying the file again would undo what operators have changed since.
 	record.Entries = appliedEntries

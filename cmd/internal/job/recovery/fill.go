@@ -291,7 +291,7 @@ func (r *reader) autoResume(text string) error {
 	switch {
 	case r.isTurnedOff:
 		r.policy.Policy = nil
-	case observes || r.policy.Policy != nil: // Other jobs must stay acceptable below feature level 12.
+	case observes || r.policy.Policy != nil: // The controllers give other jobs their policy.
 		r.changePolicy(&apiv1.PolicyChange{Observes: &observes})
 	}
 	return err

@@ -156,15 +156,6 @@ func TestARestartChangesOnlyWhatItsOptionsAndItsPolicyFileName(t *testing.T) {
 	}
 }
 
-func TestOnlyNewOptionsNeedFeatureLevel12(t *testing.T) {
-	for value, want := range map[string]bool{"1": false, "0": false, "observe": true} {
-		spec := &apiv1.JobSpec{Requeue: true}
-		if err := Fill(spec, Usual, nil, given("--auto-resume="+value)); err != nil || NeedsPolicies(spec) != want {
-			t.Errorf("--auto-resume=%s gives %v (%v)", value, spec, err)
-		}
-	}
-}
-
 func TestTheValueTellsAResponseFromALimit(t *testing.T) {
 	change, err := ParseChange([]string{"standstill=warn", "standstill=20m", "nan_lines=4"})
 	want := &apiv1.PolicyChange{

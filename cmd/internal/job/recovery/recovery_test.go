@@ -6,12 +6,10 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
 )
 
 // given reads "--name=value" words.
@@ -164,17 +162,13 @@ func TestWhereAProcessRunsIsReadFromItsEnvironment(t *testing.T) {
 	}
 }
 
-// updater keeps requests, and refuses attempts like an older cluster if told.
+// updater keeps requests.
 type updater struct {
-	old  bool
 	seen []*apiv1.UpdateJobRequest
 }
 
 func (u *updater) UpdateJob(_ context.Context, r *apiv1.UpdateJobRequest) (*apiv1.UpdateJobResponse, error) {
 	u.seen = append(u.seen, r)
-	if u.old && r.Attempt != 0 {
-		return nil, rpc.Refuse(connect.CodeFailedPrecondition, "LEVEL_NOT_RAISED", "", "")
-	}
 	return &apiv1.UpdateJobResponse{}, nil
 }
 
@@ -182,18 +176,16 @@ func TestTheCallersOwnJobIsRequeuedLastAndWithItsAttempt(t *testing.T) {
 	in := Inside{Job: 7, Attempt: 2}
 	for _, c := range []struct {
 		in   Inside
-		old  bool
 		ids  []uint32
 		want []string
 	}{
-		{Inside{}, false, []uint32{7, 8}, []string{"7,8 0"}},
-		{Inside{Job: 7}, false, []uint32{7}, []string{"7 0"}},
-		{in, false, []uint32{8}, []string{"8 0"}},
-		{in, false, []uint32{7}, []string{"7 2"}},
-		{in, false, []uint32{7, 8, 9}, []string{"8,9 0", "7 2"}},
-		{in, true, []uint32{7}, []string{"7 2", "7 0"}},
+		{Inside{}, []uint32{7, 8}, []string{"7,8 0"}},
+		{Inside{Job: 7}, []uint32{7}, []string{"7 0"}},
+		{in, []uint32{8}, []string{"8 0"}},
+		{in, []uint32{7}, []string{"7 2"}},
+		{in, []uint32{7, 8, 9}, []string{"8,9 0", "7 2"}},
 	} {
-		u := &updater{old: c.old}
+		u := &updater{}
 		if _, err := Requeue(t.Context(), u, c.in, true, func() string { return "id" }, c.ids...); err != nil {
 			t.Errorf("%v: %v", c.ids, err)
 		}

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Updater is the part of the job service that Requeue needs.
@@ -39,9 +38,6 @@ func Requeue(ctx context.Context, jobs Updater, in Inside, hold bool, requestID 
 	}
 	ctx = OutlastOwnEnd(ctx)
 	last, err := ask(in.Attempt, in.Job)
-	if errdetail.NeedsUpgrade(err) {
-		last, err = ask(0, in.Job)
-	}
 	if err == nil {
 		proto.Merge(answer, last)
 	}

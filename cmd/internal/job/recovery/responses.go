@@ -110,13 +110,3 @@ func addToChange(change *apiv1.PolicyChange, word string) error {
 func (r *reader) changePolicy(change *apiv1.PolicyChange) {
 	r.policy.Policy = policy.Change(r.policy.Policy, change)
 }
-
-// NeedsPolicies reports whether a job has something that controllers accept only from feature level 12.
-func NeedsPolicies(spec *apiv1.JobSpec) bool {
-	recovery := spec.GetRecovery()
-	return recovery.GetPolicy() != nil || len(recovery.GetErrorRules()) > 0 || spec.GetCheckpoint().GetLayout() != nil
-}
-
-// PoliciesNeedUpgrade takes the place of a refusal that names only a feature level or a field.
-const PoliciesNeedUpgrade = "--auto-resume=observe, --policy and muster policy need feature level 12; " +
-	"ask an admin to finish the cluster's upgrade, or use --requeue or --auto-resume until then"

@@ -1,3 +1,3 @@
-// Package submission sends jobs to the cluster together with the mounts that their directories are on at the submit host. With those,
+// Package submission tries jobs out, and finds the mounts that their directories are on at the submit host. With those,
 // a node can tell a missing mount from a path that never existed before any attempt has run.
 package submission

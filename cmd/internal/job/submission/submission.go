@@ -8,13 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/muster-hpc/muster/proto/advisory"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 
-	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
 	"github.com/muster-hpc/muster/ops/host/mounts"
-	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -64,44 +61,4 @@ func Try(ctx context.Context, plan apiv1connect.PlanServiceClient, job *apiv1.Jo
 		spec.ScriptBlob = hex.EncodeToString(sum[:])
 	}
 	return plan.TryJob(ctx, &apiv1.TryJobRequest{Spec: spec})
-}
-
-// Send submits jobs. If the controller is too old to know JobSpec.submit_mounts, zero_umask or the advisory fields, it submits
-// them without. Such a controller takes a umask of 0 literally.
-func Send(ctx context.Context, jobs apiv1connect.JobServiceClient, in *apiv1.SubmitJobsRequest) (*apiv1.SubmitJobsResponse, error) {
-	answer, err := jobs.SubmitJobs(ctx, in)
-	if errdetail.NeedsUpgrade(err) && recovery.NeedsPolicies(in.Jobs[0].Spec) { // The jobs of a request are copies.
-		refusal := &apiv1.ErrorDetail{Reason: "LEVEL_NOT_RAISED", Subject: "cluster", Sentence: recovery.PoliciesNeedUpgrade}
-		return &apiv1.SubmitJobsResponse{Results: slices.Repeat([]*apiv1.SubmitResult{{Refusal: refusal}}, len(in.Jobs))}, nil
-	}
-	if errdetail.Reason(err) != "UNKNOWN_FIELD" {
-		return answer, err
-	}
-	var warnings []string
-	for _, job := range in.GetJobs() {
-		warnings = append(warnings, advisory.DropForLevel8(job.Spec)...)
-	}
-	if len(warnings) > 0 {
-		answer, err = Send(ctx, jobs, in)
-		return withWarnings(answer, warnings), err
-	}
-	hasNewFields := false
-	for _, job := range in.GetJobs() {
-		hasNewFields = hasNewFields || job.ZeroUmask || len(job.Spec.SubmitMounts) > 0
-		job.ZeroUmask, job.Spec.SubmitMounts = false, nil
-		warnings = append(warnings, advisory.Drop(job.Spec)...)
-	}
-	if !hasNewFields && len(warnings) == 0 {
-		return answer, err
-	}
-	answer, err = jobs.SubmitJobs(ctx, in)
-	return withWarnings(answer, warnings), err
-}
-
-// withWarnings adds to the first result of an answer, which may be nil.
-func withWarnings(answer *apiv1.SubmitJobsResponse, warnings []string) *apiv1.SubmitJobsResponse {
-	if results := answer.GetResults(); len(results) > 0 {
-		results[0].Warnings = append(results[0].Warnings, slices.Compact(warnings)...)
-	}
-	return answer
 }

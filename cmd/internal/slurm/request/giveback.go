@@ -7,7 +7,6 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // GiveBack ends an allocation with the exit code or the signal of what ran in it, and says so if it cannot. It works after an interrupt, too.
@@ -24,9 +23,6 @@ func endAllocation(ctx context.Context, s *session.Session, cluster session.Clus
 	ctx = context.WithoutCancel(ctx)
 	ask.RequestId, ask.Filter = s.RequestID(), &apiv1.JobFilter{JobIds: []uint32{id}}
 	answer, err := cluster.Jobs().CancelJobs(ctx, ask)
-	if errdetail.NeedsUpgrade(err) {
-		answer, err = cluster.Jobs().CancelJobs(ctx, &apiv1.CancelJobsRequest{RequestId: s.RequestID(), Filter: ask.GetFilter()})
-	}
 	if err != nil {
 		s.Errorf("Unable to clean up job allocation %d: %s\nIt keeps its nodes until its time limit, or until you call: scancel %d", id, s.Sentence(err), id)
 		return

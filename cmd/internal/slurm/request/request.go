@@ -131,7 +131,7 @@ func WouldTake(ctx context.Context, s *session.Session, cluster session.Cluster,
 
 // ask sends a request with one job, and says warnings and what was refused.
 func (f Failure) ask(ctx context.Context, s *session.Session, cluster session.Cluster, in *apiv1.SubmitJobsRequest) (uint32, *apiv1.Revision, bool) {
-	answer, err := submission.Send(ctx, cluster.Jobs(), in)
+	answer, err := cluster.Jobs().SubmitJobs(ctx, in)
 	if err != nil {
 		submit.Explain(s, string(f), err)
 		return 0, nil, false

@@ -24,7 +24,7 @@ func send(ctx context.Context, s *session.Session, b *batch) int {
 		return request.ErrorCode(s)
 	}
 	if b.stepAsksToResume {
-		keepAutoResumeIfKnown(ctx, s, cluster, job)
+		s.Line("the job gets --auto-resume, because an srun of its script asks for that")
 	}
 	if failure == request.Test {
 		return request.WouldTake(ctx, s, cluster, job)
@@ -51,18 +51,6 @@ func send(ctx context.Context, s *session.Session, b *batch) int {
 		return wait(ctx, s, cluster, id, b.spec.GetArray())
 	}
 	return 0
-}
-
-// keepAutoResumeIfKnown takes the option back on a cluster that would refuse the job for it.
-func keepAutoResumeIfKnown(ctx context.Context, s *session.Session, cluster session.Cluster, job *apiv1.JobSubmission) {
-	const autoResumeLevel = 10
-	answer, err := cluster.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
-	if err == nil && answer.Level < autoResumeLevel {
-		s.Line("warning: srun --auto-resume needs feature level %d; the job gets only --requeue", autoResumeLevel)
-		job.Spec.Recovery.AutoResume = nil
-		return
-	}
-	s.Line("the job gets --auto-resume, because an srun of its script asks for that")
 }
 
 // wait follows the job, or all elements of an array, to the end. The highest exit code is sbatch's, as in Slurm.

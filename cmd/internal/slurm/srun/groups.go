@@ -42,8 +42,6 @@ type groupSet struct {
 	count uint32
 	// resumesAlone is set under --auto-resume: a group that cannot run leaves the others running.
 	resumesAlone bool
-	// rules decide below feature level 10, where a failed step has no diagnosis.
-	rules *level9Rules
 
 	// stopped is closed when no group is to run any more.
 	stopped chan struct{}
@@ -107,8 +105,8 @@ func (r *run) newGroupSet(ctx context.Context, cluster session.Cluster, whole *a
 	size := max(1, spec.GetRecovery().GetGroupSize())
 	set := &groupSet{
 		run: r, cluster: cluster, spec: proto.CloneOf(whole), count: max(1, answer.GetJob().GetStatus().GetNumNodes()/size),
-		resumesAlone: policy.Acts(spec, policy.Crash), rules: newLevel9Rules(spec.GetRecovery(), settings),
-		stopped: make(chan struct{}), signalled: make(chan struct{}),
+		resumesAlone: policy.Acts(spec, policy.Crash),
+		stopped:      make(chan struct{}), signalled: make(chan struct{}),
 	}
 	set.stop = sync.OnceFunc(func() { close(set.stopped) })
 	ask := set.spec.Resources
@@ -162,7 +160,7 @@ func (g *groupSet) forwardSignals(to []chan os.Signal, done <-chan struct{}) {
 
 // keepRunning runs one group until its program has ended for good, and returns the exit code.
 func (g *groupSet) keepRunning(ctx context.Context, index uint32, signals <-chan os.Signal) int {
-	for restarts, stalled := uint32(0), uint32(0); ; restarts++ {
+	for restarts := uint32(0); ; restarts++ {
 		if restarts > 0 && !g.pause(0) {
 			return 1
 		}
@@ -178,10 +176,8 @@ func (g *groupSet) keepRunning(ctx context.Context, index uint32, signals <-chan
 		case !isLost && !hasFailed:
 			return g.stopAll(max(1, code))
 		}
-		verdict := step.Diagnosis
-		if verdict.GetAction() == apiv1.RecoveryAction_RECOVERY_ACTION_UNSPECIFIED {
-			verdict, stalled = g.rules.decide(step, code, stalled)
-		}
+		// A step that ends with its attempt gets no diagnosis of its own.
+		verdict := cmp.Or(step.Diagnosis, &apiv1.Diagnosis{ActionMessage: step.EndSentence})
 		switch {
 		case verdict.Action == apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE:
 			g.run.s.Line("group %d restarts: %s", index, verdict.CauseMessage)

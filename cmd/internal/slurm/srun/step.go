@@ -77,7 +77,7 @@ func (r *run) stepSpec() (*apiv1.StepSpec, error) {
 		Umask: spec.GetUmask(), Resources: withoutPreference(spec.GetResources()), TaskOptions: spec.GetTaskOptions(),
 		TimeLimitS: spec.GetTimeLimitS(), SubmitHost: spec.GetSubmitHost(), Parts: r.parts,
 		WarnSignal: spec.GetWarnSignal(), NoKill: spec.GetNoKill(),
-		OpenTruncate: spec.GetOpenTruncate() && nodesWriteFiles && r.attempt != 1, // A first attempt truncates at every feature level.
+		OpenTruncate: spec.GetOpenTruncate() && nodesWriteFiles && r.attempt != 1, // A first attempt truncates anyway.
 	}, nil
 }
 
@@ -92,23 +92,6 @@ func (r *run) create(ctx context.Context, cluster session.Cluster, spec *apiv1.S
 		step := &apiv1.CreateStepRequest{
 			RequestId: r.s.RequestID(), JobId: r.job, Attempt: r.attempt, Environment: r.env, Spec: spec, ZeroUmask: spec.GetUmask() == 0,
 		}
-		created, err := r.requestStep(ctx, cluster, step)
-		isClusterTooOld := errdetail.Reason(err) == "UNKNOWN_FIELD" || errdetail.Reason(err) == "LEVEL_TOO_LOW"
-		if isClusterTooOld && r.dropAdvice(spec) {
-			step.RequestId = r.s.RequestID()
-			created, err = r.requestStep(ctx, cluster, step)
-			isClusterTooOld = errdetail.Reason(err) == "UNKNOWN_FIELD" || errdetail.Reason(err) == "LEVEL_TOO_LOW"
-		}
-		if spec.OpenTruncate && isClusterTooOld {
-			r.s.Line("warning: below feature level 8, a restarted job appends to its tasks' own files unless sbatch had --open-mode=truncate")
-			step.RequestId, spec.OpenTruncate = r.s.RequestID(), false
-			created, err = r.requestStep(ctx, cluster, step)
-		}
-		if !step.ZeroUmask || errdetail.Reason(err) != "UNKNOWN_FIELD" {
-			return created, err
-		}
-		// A controller that is too old for the field takes a umask of 0 literally.
-		step.RequestId, step.ZeroUmask = r.s.RequestID(), false
 		return r.requestStep(ctx, cluster, step)
 	}
 	answer, err := ask()

@@ -12,7 +12,6 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
-	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/roles"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -55,10 +54,6 @@ func createConsoleLink(ctx context.Context, cluster *client.Client, controller s
 	status, err := cluster.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
 	if err != nil {
 		return consoleLink{}, err
-	}
-	if status.Level < level.ConsoleLogins {
-		return consoleLink{}, fmt.Errorf("the console needs feature level %d, and the cluster is at level %d; "+
-			"upgrade every controller, then run `muster cluster upgrade finalize`", level.ConsoleLogins, status.Level)
 	}
 	consoles, err := orderConsoles(status.Members, controller)
 	if err != nil {

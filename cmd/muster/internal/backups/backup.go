@@ -31,7 +31,7 @@ const backupCreateHelp = `Write a backup of the running cluster to a file, a dir
 In a directory or under s3://BUCKET/PREFIX the backup gets a name with the cluster and the time. An S3 location that ends
 with .mbak names the object itself. An existing backup is replaced; any other file is not. Retention never deletes these backups.
 
-The backup is encrypted with the cluster's recovery key. Below feature level 8 the cluster stores none: give one with --key-file.`
+The backup is encrypted with the cluster's recovery key. If the cluster stores none, give one with --key-file.`
 
 // Command is `muster backup`.
 func Command(a *cli.App) *cobra.Command {
@@ -114,9 +114,6 @@ func createBackup(ctx context.Context, a *cli.App, c *client.Client, target stor
 
 // recordBackup tells the cluster of its newest backup. The backup is good even if that fails.
 func recordBackup(ctx context.Context, a *cli.App, c *client.Client, archive store.Archive) {
-	if !archive.Header.SupportsSchedule() {
-		return
-	}
 	host := c.NodeName()
 	if host == "" {
 		host, _ = os.Hostname() // only shown to people

@@ -21,7 +21,6 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
-	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
@@ -177,7 +176,7 @@ The directory is moved away, and another node of the job keeps a copy. If the co
 				if final {
 					ctx = recovery.OutlastOwnEnd(ctx)
 				}
-				answer, err := commitSampled(ctx, api, entry, final)
+				answer, err := api.Checkpoints().CommitCheckpoint(ctx, &apiv1.CommitCheckpointRequest{RequestId: client.NewRequestID(), Checkpoint: entry, Final: final})
 				if err != nil {
 					return err
 				}
@@ -417,16 +416,4 @@ func inspectPath(ctx context.Context, a *cli.App, path string) error {
 		err = &cli.ExitError{Code: cli.ExitFailed}
 	}
 	return err
-}
-
-// commitSampled commits an entry, without its weights if the controllers are too old to know that field.
-func commitSampled(ctx context.Context, api *client.Client, entry *apiv1.Checkpoint, final bool) (*apiv1.CommitCheckpointResponse, error) {
-	const unsampled = apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_UNSPECIFIED
-	request := &apiv1.CommitCheckpointRequest{RequestId: client.NewRequestID(), Checkpoint: entry, Final: final}
-	answer, err := api.Checkpoints().CommitCheckpoint(ctx, request)
-	if errdetail.NeedsUpgrade(err) && entry.Weights != unsampled {
-		entry.Weights = unsampled
-		return commitSampled(ctx, api, entry, final)
-	}
-	return answer, err
 }

@@ -2,7 +2,6 @@ package drill
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -98,8 +97,6 @@ func (d *drill) checkJob(ctx context.Context) error {
 		return fmt.Errorf("job %d is not protected; submit it with --auto-resume, or run: muster restart %[1]d --auto-resume", d.id)
 	case job.Spec.Recovery.GroupSize > 0:
 		return fmt.Errorf("job %d cannot be drilled: its replica groups recover from each other, not from a checkpoint", d.id)
-	case d.job.Protection == nil: // An older controller would take a drill for a plain restart.
-		return errors.New("a drill needs feature level 11; ask an admin to finish the cluster's upgrade")
 	}
 	return nil
 }

@@ -23,9 +23,8 @@ flags at each start. --probe-port serves /healthz and /readyz over HTTP. See doc
 const hostRunControllerHelp = `Run a controller and a login agent. All controllers get the same flags and may start in any order.
 
 The first of --controllers founds the cluster once all others have answered that they have none. It leaves the recovery key
-for backups in /var/lib/muster/recovery-key. A change of --cluster-file is applied by the controller that gets it first; below
-feature level 12, only by the first of --controllers. A controller that has lost its volume rejoins by itself. A controller is
-ready while it votes and has caught up.`
+for backups in /var/lib/muster/recovery-key. A change of --cluster-file is applied by the controller that gets it first.
+A controller that has lost its volume rejoins by itself. A controller is ready while it votes and has caught up.`
 
 const hostRunNodeHelp = `Run a compute node with the container's CPU and memory limits.
 

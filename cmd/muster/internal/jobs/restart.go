@@ -3,7 +3,6 @@ package jobs
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -23,7 +22,6 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
-	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
@@ -153,9 +151,6 @@ func (r *restart) send(ctx context.Context, api *client.Client, id uint32) error
 	answer, err := api.Jobs().UpdateJob(ctx, &apiv1.UpdateJobRequest{
 		RequestId: client.NewRequestID(), JobIds: []uint32{id}, Attempt: attempt, Change: &apiv1.UpdateJobRequest_Restart{Restart: &r.request},
 	})
-	if errdetail.NeedsUpgrade(err) && recovery.NeedsPolicies(spec) {
-		return errors.New(recovery.PoliciesNeedUpgrade)
-	}
 	if err != nil {
 		return err
 	}

@@ -159,7 +159,7 @@ func sendSubmission(ctx context.Context, a *cli.App, c *client.Client, r *reques
 // submitJobs sends count copies of a job in one request.
 func submitJobs(ctx context.Context, c *client.Client, job *apiv1.JobSubmission, count int) (*apiv1.SubmitJobsResponse, error) {
 	jobs := slices.Repeat([]*apiv1.JobSubmission{job}, count)
-	return submission.Send(ctx, c.Jobs(), &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: jobs})
+	return c.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: jobs})
 }
 
 // reportResults prints warnings and refusals, and returns an error if a job was refused.
@@ -178,7 +178,7 @@ func reportResults(a *cli.App, results []*apiv1.SubmitResult) error {
 
 // estimateStart validates a job and prints when and where it would start.
 func estimateStart(ctx context.Context, a *cli.App, c *client.Client, job *apiv1.JobSubmission) error {
-	validated, err := submission.Send(ctx, c.Jobs(), &apiv1.SubmitJobsRequest{Jobs: []*apiv1.JobSubmission{job}, ValidateOnly: true})
+	validated, err := c.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{Jobs: []*apiv1.JobSubmission{job}, ValidateOnly: true})
 	if err != nil {
 		return err
 	}

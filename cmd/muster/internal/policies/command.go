@@ -2,7 +2,6 @@ package policies
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -13,7 +12,6 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 	"github.com/muster-hpc/muster/rpc/client"
-	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Command is `muster policy`.
@@ -64,9 +62,6 @@ func sendChange(ctx context.Context, a *cli.App, api *client.Client, id uint32, 
 	answer, err := api.Jobs().UpdateJob(ctx, &apiv1.UpdateJobRequest{
 		RequestId: client.NewRequestID(), JobIds: []uint32{id}, Change: &apiv1.UpdateJobRequest_Policy{Policy: change},
 	})
-	if errdetail.NeedsUpgrade(err) {
-		return errors.New(recovery.PoliciesNeedUpgrade)
-	}
 	if err != nil {
 		return err
 	}

@@ -2,7 +2,6 @@ package agents
 
 import (
 	"cmp"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
 	"hash/fnv"
 	"maps"
@@ -252,7 +251,7 @@ func (b *neighbours) questionsFor(view *fsm.View, number uint32) []*nodev1.PeerQ
 				b.gangs[attempt] = s
 			}
 		}
-		if view.Level() >= level.SampledProbes && !slices.Contains(s.probers, number) {
+		if !slices.Contains(s.probers, number) {
 			continue
 		}
 		for i := range s.silent {

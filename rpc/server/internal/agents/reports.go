@@ -2,12 +2,10 @@ package agents
 
 import (
 	"context"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
@@ -21,7 +19,7 @@ func (h *hold) report(ctx context.Context, view *fsm.View) (*fsm.View, error) {
 	if err := intake.CheckKnown(h.request); err != nil {
 		return nil, err
 	}
-	for _, reports := range divide(atLevel(view.Level(), checkpointsAtLevel(view.Level(), h.request.Reports))) {
+	for _, reports := range divide(h.request.Reports) {
 		result, err := h.service.core.Propose(ctx, &logv1.Command{
 			Principal: rpc.PrincipalOf(ctx),
 			Op: &logv1.Command_ReportTasks{ReportTasks: &logv1.ReportTasks{
@@ -42,45 +40,6 @@ func (h *hold) report(ctx context.Context, view *fsm.View) (*fsm.View, error) {
 		}
 	}
 	return view, nil
-}
-
-// atLevel leaves out of reports what the cluster's level does not know yet: an agent does not know it, and would report in vain.
-func atLevel(clusterLevel uint32, reports []*logv1.TaskReport) []*logv1.TaskReport {
-	if clusterLevel >= level.InfrastructureFaults {
-		return reports
-	}
-	kept := make([]*logv1.TaskReport, len(reports))
-	for i, report := range reports {
-		kept[i] = report
-		if report.GetInfrastructureFault() != nil || report.GetImageResolved() != nil && clusterLevel < level.Containers { // The state was restored to an earlier level.
-			kept[i] = &logv1.TaskReport{JournalId: report.JournalId, JobId: report.JobId, Fence: report.Fence}
-		}
-		if report.GetStepEnded().GetGraceSignalled() && clusterLevel < level.GracePeriods { // The state was restored to an earlier level.
-			kept[i] = proto.CloneOf(report)
-			kept[i].GetStepEnded().GraceSignalled = false
-		}
-		if report.GetStepEnded() != nil && clusterLevel < level.Launch {
-			kept[i] = proto.CloneOf(kept[i])
-			ended := kept[i].GetStepEnded()
-			ended.ElapsedMs, ended.ExecTime, ended.Usage = 0, nil, nil
-		}
-	}
-	return kept
-}
-
-// checkpointsAtLevel applies intake.CheckpointAtLevel to an agent's reports.
-func checkpointsAtLevel(clusterLevel uint32, reports []*logv1.TaskReport) []*logv1.TaskReport {
-	if clusterLevel >= level.CheckpointOrigins {
-		return reports
-	}
-	reports = slices.Clone(reports)
-	for i, report := range reports {
-		if c := report.GetCheckpointSeen().GetCheckpoint(); c != nil {
-			reports[i] = proto.CloneOf(report)
-			reports[i].GetCheckpointSeen().Checkpoint = intake.CheckpointAtLevel(clusterLevel, c)
-		}
-	}
-	return reports
 }
 
 // divide cuts reports into parts that fit into a log entry, and that take little time to apply.

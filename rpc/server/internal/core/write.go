@@ -7,7 +7,6 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/telemetry/jobtrace"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -18,9 +17,6 @@ import (
 // Propose has a command applied and returns its result. Repeatable says that applying it twice does no harm; commands
 // with a request id are always repeatable. A refusal by Apply is in the result, not in the error.
 func (c *Controller) Propose(ctx context.Context, command *logv1.Command, repeatable bool) (*logv1.Result, error) {
-	if err := c.checkRole(ctx, command); err != nil {
-		return nil, err
-	}
 	endSpan := c.attachTrace(ctx, command)
 	defer endSpan()
 	repeatable = repeatable || command.RequestId != ""
@@ -103,19 +99,6 @@ func (c *Controller) ApplyInTerm(ctx context.Context, term uint64, command *logv
 	return result, rpc.FromDetail(result.Refusal)
 }
 
-// checkRole makes the check of roles that Apply makes only from level.Roles. A refusal is confirmed on the newest state.
-func (c *Controller) checkRole(ctx context.Context, command *logv1.Command) error {
-	view := c.Replica.View()
-	if view.Level() >= level.Roles || fsm.CheckRole(view, command) == nil {
-		return nil
-	}
-	view, err := c.View(ctx, nil)
-	if err != nil {
-		return err
-	}
-	return rpc.FromDetail(fsm.CheckRole(view, command))
-}
-
 // submissionKey is the context key of a call's *jobtrace.Submission.
 type submissionKey struct{}
 
@@ -124,12 +107,10 @@ func WithSubmissionTrace(ctx context.Context, trace *jobtrace.Submission) contex
 	return context.WithValue(ctx, submissionKey{}, trace)
 }
 
-// attachTrace gives a command that creates jobs or a step the call's trace, if the feature level allows that. The result must be
-// called when the command is answered.
+// attachTrace gives a command that creates jobs or a step the call's trace. The result must be called when the command is answered.
 func (c *Controller) attachTrace(ctx context.Context, command *logv1.Command) (end func()) {
 	end = func() {}
-	canStore := c.Replica.View().Level() >= level.JobTraces
-	if step := command.GetCreateStep(); step != nil && command.Traceparent != "" && canStore {
+	if step := command.GetCreateStep(); step != nil && command.Traceparent != "" {
 		step.Trace = &apiv1.TraceContext{Traceparent: command.Traceparent}
 	}
 	trace, isTraced := ctx.Value(submissionKey{}).(*jobtrace.Submission)
@@ -137,8 +118,6 @@ func (c *Controller) attachTrace(ctx context.Context, command *logv1.Command) (e
 		return end
 	}
 	stored, end := trace.BeginCommit()
-	if canStore {
-		command.GetSubmitJobs().Trace = stored
-	}
+	command.GetSubmitJobs().Trace = stored
 	return end
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -154,7 +153,7 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 			}
 		}
 	}
-	if d.Want == nodev1.WorkState_WORK_STATE_RUNNING && view.Level() >= level.InfrastructureFaults {
+	if d.Want == nodev1.WorkState_WORK_STATE_RUNNING {
 		d.WatchedPeers = watchedPeers(view, attempt.Placement, spot.index)
 	}
 	if job.Spec.GetCheckpoint().GetLocalDirMb() > 0 {
@@ -203,7 +202,7 @@ func lookAfter(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.Attemp
 		for before := range view.Unconcluded(d.Job.Id) {
 			d.Alone = d.Alone && before.Number >= attempt.Number
 		}
-		if d.Alone && view.Level() >= level.SetAside && len(options.GetDirectories())+len(d.FoundDirectories) > 0 {
+		if d.Alone && len(options.GetDirectories())+len(d.FoundDirectories) > 0 {
 			d.Ledger = &logv1.Ledger{JobId: d.Job.Id, Checkpoints: view.Ledger(d.Job.Id)}
 		}
 	case nodev1.WorkState_WORK_STATE_RUNNING:

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -77,7 +78,7 @@ func (v *fakeView) Unconcluded(uint32) iter.Seq[*apiv1.Attempt] {
 	}
 }
 
-func (v *fakeView) Level() uint32 { return 0 }
+func (v *fakeView) Level() uint32 { return level.Min }
 
 func (v *fakeView) Ledger(uint32) []*apiv1.Checkpoint { return v.ledger }
 
@@ -116,7 +117,8 @@ func TestDesiredOfAGang(t *testing.T) {
 	got[0].Steps = nil
 	want := &nodev1.DesiredAttempt{Job: gang().job, Fence: &apiv1.Fence{Incarnation: 1, Attempt: 2, Placement: 3}, Want: running,
 		NodeList: "n[1-3]", NodeIndex: 2, CpuMask: []uint64{3}, GpuMask: []uint64{3}, MemoryMb: 200, CpusPerNode: "4(x2),2",
-		TasksPerNode: "2(x2),1", NumTasks: 5, StopsItself: true, TimeLimitS: 600, KillGraceS: 30, RestartReason: "node n9 failed"}
+		TasksPerNode: "2(x2),1", NumTasks: 5, StopsItself: true, TimeLimitS: 600, KillGraceS: 30, RestartReason: "node n9 failed",
+		FeatureLevel: level.Min}
 	if !proto.Equal(got[0], want) {
 		t.Errorf("attempt\n got %v\nwant %v", got[0], want)
 	}

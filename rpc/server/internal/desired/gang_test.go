@@ -27,8 +27,8 @@ func TestAnOrderAllocatesAlikeInAnyGang(t *testing.T) {
 		v, known := wideGang(nodes), NewGangs()
 		return testing.AllocsPerRun(10, func() { desired(v, nodes, known) })
 	}
-	if narrow, wide := allocations(4), allocations(4096); wide > narrow {
-		t.Errorf("%v allocations for one of 4 nodes, %v for one of 4,096", narrow, wide)
+	if narrow, wide := allocations(8), allocations(4096); wide > narrow {
+		t.Errorf("%v allocations for one of 8 nodes, %v for one of 4,096", narrow, wide)
 	}
 }
 

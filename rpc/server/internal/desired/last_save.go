@@ -1,13 +1,12 @@
 package desired
 
 import (
-	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // lastSave tells a node how much space a job's saves need; nil if the job has none, or does not wait for space.
 func lastSave(view desiredView, job *apiv1.Job) *apiv1.Checkpoint {
-	if !job.Spec.GetAutomaticRecovery() || view.Level() < level.OutlastedOutages {
+	if !job.Spec.GetAutomaticRecovery() {
 		return nil
 	}
 	var last *apiv1.Checkpoint

@@ -21,7 +21,7 @@ func orderRetention(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.A
 		return
 	}
 	state, hasAllJobs := view.(*fsm.View)
-	d.Retention = &nodev1.DesiredRetention{ReportWeightsOnly: hasAllJobs && state.Level() >= level.CheckpointOrigins}
+	d.Retention = &nodev1.DesiredRetention{ReportWeightsOnly: hasAllJobs}
 	if hasAllJobs && records.OpenRestore(state) != nil {
 		return // jobs that the restored state lacks may resume from these checkpoints
 	}
@@ -65,7 +65,7 @@ func savedBefore(restore *logv1.Restore, ledger []*apiv1.Checkpoint) map[string]
 // after a restore.
 func bestCommitted(view desiredView, job uint32) *apiv1.Checkpoint {
 	ledger := view.Ledger(job)
-	if view.Level() < level.Restores || !slices.ContainsFunc(ledger, checkpoint.IsCommitted) {
+	if !slices.ContainsFunc(ledger, checkpoint.IsCommitted) {
 		return nil
 	}
 	for _, candidate := range checkpoint.Candidates(ledger, nil) {

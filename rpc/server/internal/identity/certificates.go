@@ -14,7 +14,6 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/identity"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -57,9 +56,6 @@ func (s certificateService) GetCertificates(ctx context.Context, request *apiv1.
 		NextPageToken: next,
 		Info:          s.core.ReadInfo(view),
 	}
-	if view.Level() < level.Certificates {
-		response.Warnings = append(response.Warnings, "hosts' certificates are not recorded: "+describeLevelNeed(view))
-	}
 	return response, nil
 }
 
@@ -100,10 +96,6 @@ func (s *Service) describeCAs(view *fsm.View, daemons []*apiv1.HostCertificate) 
 	return described
 }
 
-func describeLevelNeed(view *fsm.View) string {
-	return fmt.Sprintf("that needs feature level %d and the cluster is at level %d; run `muster cluster upgrade finalize`", level.Certificates, view.Level())
-}
-
 // acceptCertificateChange returns the command for an admin's request, and a current view.
 func (s *Service) acceptCertificateChange(ctx context.Context, requestID string, request proto.Message) (*logv1.Command, *fsm.View, error) {
 	command, err := intake.Accept(ctx, requestID, request)
@@ -113,10 +105,6 @@ func (s *Service) acceptCertificateChange(ctx context.Context, requestID string,
 	view, err := s.core.View(ctx, nil)
 	if err != nil {
 		return nil, nil, err
-	}
-	if view.Level() < level.Certificates {
-		return nil, nil, rpc.Refuse(connect.CodeFailedPrecondition, "LEVEL_TOO_LOW", "certificates",
-			"certificates cannot be changed on request: "+describeLevelNeed(view))
 	}
 	return command, view, nil
 }

@@ -3,7 +3,6 @@ package identity
 import (
 	"context"
 	"crypto/sha256"
-	"fmt"
 	"strings"
 
 	"connectrpc.com/connect/v2"
@@ -13,7 +12,6 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/identity"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -49,11 +47,6 @@ func (s consoleService) CreateConsoleLink(ctx context.Context, request *apiv1.Cr
 	view, err := s.core.View(ctx, nil)
 	if err != nil {
 		return nil, err
-	}
-	if view.Bootstrapped() && view.Level() < level.ConsoleLogins {
-		return nil, rpc.Refuse(connect.CodeFailedPrecondition, "LEVEL_TOO_LOW", "cluster", fmt.Sprintf(
-			"the console needs feature level %d, and the cluster is at level %d; upgrade every controller, then run `muster cluster upgrade finalize`",
-			level.ConsoleLogins, view.Level()))
 	}
 	change := &logv1.ChangeTokens{Change: &logv1.ChangeTokens_CreateLink{
 		CreateLink: &apiv1.CreateConsoleLinkRequest{SecretSha256: request.SecretSha256, ReadOnly: request.ReadOnly},

@@ -13,7 +13,6 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/identity"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -37,11 +36,6 @@ func (s *Service) viewWithHosts(ctx context.Context) (*fsm.View, error) {
 	}
 	if !view.Bootstrapped() {
 		return nil, rpc.Refuse(connect.CodeUnavailable, rpc.ReasonNotBootstrapped, "cluster", "the cluster has not been bootstrapped yet")
-	}
-	if view.Level() < level.Hosts {
-		return nil, rpc.Refuse(connect.CodeFailedPrecondition, "LEVEL_TOO_LOW", "cluster", fmt.Sprintf(
-			"joining, trusting and removing hosts need feature level %d, and the cluster is at level %d; "+
-				"upgrade every controller, then run `muster cluster upgrade finalize`", level.Hosts, view.Level()))
 	}
 	return view, nil
 }

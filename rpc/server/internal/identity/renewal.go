@@ -15,7 +15,6 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/identity"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -222,7 +221,7 @@ func (h heldCertificate) report(request *apiv1.SyncCertificateRequest) *apiv1.Ho
 func (s *Service) recordReport(ctx context.Context, view *fsm.View, report *apiv1.HostCertificate) error {
 	stored := identity.ReportedCertificate(view, report.Name, report.Controller)
 	report.RenewalRequested = stored.GetRenewalRequested()
-	if view.Level() < level.Certificates || proto.Equal(stored, report) {
+	if !view.Bootstrapped() || proto.Equal(stored, report) {
 		return nil
 	}
 	return s.proposeAsController(ctx, &logv1.ChangeCertificates{Change: &logv1.ChangeCertificates_Report{Report: report}})

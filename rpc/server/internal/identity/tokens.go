@@ -13,7 +13,6 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/identity"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/host/nss"
@@ -84,15 +83,6 @@ func warnOfToken(view *fsm.View, token *apiv1.ServiceToken) (warnings []string) 
 
 // changeTokens has a change applied, and returns a view that includes it.
 func (s tokenService) changeTokens(ctx context.Context, command *logv1.Command, change *logv1.ChangeTokens) (*fsm.View, error) {
-	view, err := s.core.View(ctx, nil)
-	if err != nil {
-		return nil, err
-	}
-	if view.Bootstrapped() && view.Level() < level.Identities {
-		return nil, rpc.Refuse(connect.CodeFailedPrecondition, "LEVEL_TOO_LOW", "cluster", fmt.Sprintf(
-			"service tokens need feature level %d, and the cluster is at level %d; upgrade every controller, then run `muster cluster upgrade finalize`",
-			level.Identities, view.Level()))
-	}
 	command.Op = &logv1.Command_ChangeTokens{ChangeTokens: change}
 	return s.core.CommitAndView(ctx, command)
 }

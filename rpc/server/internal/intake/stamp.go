@@ -10,7 +10,6 @@ import (
 	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -117,15 +116,11 @@ func SortElements(all []*apiv1.ArrayElements) []*apiv1.ArrayElements {
 	return ordered
 }
 
-// CheckpointAtLevel returns an entry as it may be proposed: without what only Apply sets, and without what the cluster's level does not know.
-func CheckpointAtLevel(clusterLevel uint32, c *apiv1.Checkpoint) *apiv1.Checkpoint {
+// BareCheckpoint returns an entry as it may be proposed: without what only Apply sets.
+func BareCheckpoint(c *apiv1.Checkpoint) *apiv1.Checkpoint {
 	bare := proto.CloneOf(c)
 	bare.Origin, bare.OtherJobId, bare.Shared, bare.Excluded = apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_UNSPECIFIED, 0, false, false
 	bare.Skipped, bare.Abandoned, bare.SkipMessage = false, false, ""
-	bare.WeightsOnly = bare.WeightsOnly && clusterLevel >= level.CheckpointOrigins
 	bare.FiniteLossFollowed = false
-	if clusterLevel < level.SampledWeights {
-		bare.Weights = apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_UNSPECIFIED
-	}
 	return bare
 }

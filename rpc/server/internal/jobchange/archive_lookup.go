@@ -8,7 +8,6 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/archive"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/outputs"
 	"github.com/muster-hpc/muster/ops/archive/outcome"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -25,7 +24,7 @@ const maxLookups = 10
 func (s *Service) proposeWithLookup(ctx context.Context, command *logv1.Command) (*logv1.Result, error) {
 	view := s.core.Replica.View()
 	isRequeue := command.GetUpdateJobs().GetRequest().GetRequeue()
-	if view.Level() < level.Archive || (!isRequeue && len(fsm.Dependents(view, command)) == 0) {
+	if !isRequeue && len(fsm.Dependents(view, command)) == 0 {
 		return s.core.Propose(ctx, command, false)
 	}
 	ctx, cancel := core.WithDeadline(ctx)

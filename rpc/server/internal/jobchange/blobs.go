@@ -10,8 +10,6 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/blobs"
-	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -81,38 +79,12 @@ func (s *Service) putBlobs(ctx context.Context, principal *apiv1.Principal, blob
 
 // PutPiece stores one piece and returns how much is there. Storing it again does no harm.
 func (s *Service) PutPiece(ctx context.Context, principal *apiv1.Principal, piece *apiv1.PutBlobRequest) (uint64, error) {
-	done, err := s.admitPiece(ctx, principal.Uid, piece)
-	if err != nil {
-		return 0, err
-	}
-	defer done()
 	result, err := s.core.Commit(ctx, &logv1.Command{Principal: principal,
 		Op: &logv1.Command_PutBlob{PutBlob: &logv1.PutBlob{Piece: piece}}}, true)
 	if err != nil {
 		return 0, err
 	}
 	return result.Stored, nil
-}
-
-// admitPiece makes the check of upload shares that Apply makes only from level.UploadShares. The user's other pieces wait until
-// done is called, so that concurrent calls cannot all pass on the same count.
-func (s *Service) admitPiece(ctx context.Context, uid uint32, piece *apiv1.PutBlobRequest) (done func(), err error) {
-	if s.core.Replica.View().Level() >= level.UploadShares {
-		return func() {}, nil
-	}
-	done, err = s.uploads.Acquire(ctx)
-	if err != nil {
-		return nil, err
-	}
-	view, err := s.core.View(ctx, nil)
-	if err == nil {
-		err = rpc.FromDetail(blobs.CheckUploadShare(view, uid, piece))
-	}
-	if err != nil {
-		done()
-		return nil, err
-	}
-	return done, nil
 }
 
 // resubmittedBlob returns the contents of a blob that a submission names by hash, if only archived jobs of the caller refer to it.

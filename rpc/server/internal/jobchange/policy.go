@@ -4,7 +4,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
@@ -13,9 +12,6 @@ import (
 // This file completes policies before they are proposed, so that Apply knows no defaults.
 
 func completePolicy(view *fsm.View, spec *apiv1.JobSpec) error {
-	if view.Level() < level.Policies {
-		return nil
-	}
 	partition := view.DefaultPartition()
 	if len(spec.Partitions) > 0 {
 		partition = view.Partition(spec.Partitions[0])
@@ -28,7 +24,7 @@ func completePolicy(view *fsm.View, spec *apiv1.JobSpec) error {
 
 // completeRestartPolicy returns a restart with new recovery options with its whole policy, and any other request as it is.
 func completeRestartPolicy(view *fsm.View, request *apiv1.UpdateJobRequest) (*apiv1.UpdateJobRequest, error) {
-	if view.Level() < level.Policies || request.GetRestart().GetRecovery() == nil {
+	if request.GetRestart().GetRecovery() == nil {
 		return request, nil
 	}
 	request = proto.CloneOf(request)

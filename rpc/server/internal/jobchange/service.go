@@ -74,14 +74,12 @@ type Service struct {
 	directives Directives
 	verifier   CheckpointVerifier
 	hooks      *rpc.Slots // submit hooks that run
-	uploads    *rpc.Slots // see admitPiece
 }
 
 // New returns a service.
 func New(config Config) *Service {
 	return &Service{
 		core: config.Core, archived: config.Archived, gate: config.Gate, queries: config.Queries, control: config.Control, tracer: config.Tracer,
-		directives: config.Directives, hooks: rpc.NewSlots(maxHooks, maxHooks/2), uploads: rpc.NewSlots(rpc.MaxUserCalls, 1),
-		verifier: config.Verifier,
+		directives: config.Directives, hooks: rpc.NewSlots(maxHooks, maxHooks/2), verifier: config.Verifier,
 	}
 }

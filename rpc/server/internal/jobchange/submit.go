@@ -9,9 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/admission"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/telemetry/jobtrace"
-	"github.com/muster-hpc/muster/proto/advisory"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -183,15 +181,6 @@ func (s *Service) prepare(ctx context.Context, view *fsm.View, newest func() (*f
 	}
 	if spec.Array != "" {
 		spec.Array = intake.SortIndexes(spec.Array)
-	}
-	if view.Level() < level.StorageOutages {
-		spec.SubmitMounts = nil
-	}
-	if view.Level() < level.NodeRequests {
-		sub.warnings = advisory.Drop(spec)
-	}
-	if view.Level() < level.NodeSharing {
-		sub.warnings = append(sub.warnings, advisory.DropForLevel8(spec)...)
 	}
 	sub.spec, sub.warnings = spec, append(sub.warnings, warnOfFewCPUs(view, spec)...)
 	if s.checkSpec(ctx, view, spec) != nil {

@@ -9,7 +9,6 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/ops/host/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -65,7 +64,7 @@ func (s *Service) completeJob(ctx context.Context, view *fsm.View, job *apiv1.Jo
 
 // fitIntoReservation lets a job without a time limit of its own have what is left of its reservation when it starts.
 func fitIntoReservation(view *fsm.View, owner *apiv1.Principal, spec *apiv1.JobSpec) {
-	if spec.GetReservation() == "" || view.Level() < level.NodeRequests {
+	if spec.GetReservation() == "" {
 		return
 	}
 	if draft := fsm.Draft(view, spec, owner); draft != nil {

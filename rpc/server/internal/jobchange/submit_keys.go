@@ -6,10 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"connectrpc.com/connect/v2"
-
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/requests"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -57,9 +54,6 @@ func (s *Service) prepareOnce(ctx context.Context, view *fsm.View, newest func()
 	}
 	if job.IdempotencyKey == "" || job.Spec == nil {
 		return s.prepareWithEvaluation(ctx, view, newest, index, job, printed)
-	}
-	if err := checkKeysLevel(view, newest); err != nil {
-		return nil, err
 	}
 	key, err := jobinput.Key(job, ids.caller)
 	if err != nil {
@@ -122,19 +116,6 @@ func chargeExpansion(ctx context.Context, sent int, job *apiv1.JobSubmission, su
 
 func refusedSubmission(index int, err error) *submission {
 	return &submission{index: index, refusal: intake.DetailOf(err, fmt.Sprintf("job %d of the request", index))}
-}
-
-func checkKeysLevel(view *fsm.View, newest func() (*fsm.View, error)) error {
-	if view.Level() >= level.IdempotencyKeys {
-		return nil
-	}
-	newer, err := newest()
-	if err != nil || newer.Level() >= level.IdempotencyKeys {
-		return err
-	}
-	return rpc.Refuse(connect.CodeFailedPrecondition, "LEVEL_TOO_LOW", "idempotency_key", fmt.Sprintf(
-		"idempotency keys need feature level %d and the cluster is at level %d; upgrade every controller and raise the level",
-		level.IdempotencyKeys, newer.Level()))
 }
 
 // keysOf returns SubmitJobs.keys for some submissions.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/access"
-	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -18,7 +17,7 @@ import (
 )
 
 // updateReview puts the jobs of one UpdateJob through the checks of a submission. It checks what Apply does not: the submit hook,
-// features, room in reservations and the planner's verdict, and below level.CheckedUpdates everything else.
+// features, room in reservations and the planner's verdict.
 type updateReview struct {
 	service *Service
 	view    *fsm.View
@@ -72,7 +71,7 @@ func (s *Service) reviewUpdate(ctx context.Context, request *apiv1.UpdateJobRequ
 	op := &logv1.UpdateJobs{Request: passed}
 	// Apply repeats neither the hook's nor the planner's verdict. HookSaw makes it refuse a job that another such update changed meanwhile.
 	askedHook := view.Settings().GetSubmitHook() != "" && !stopsJobs(request)
-	if view.Level() >= level.CheckedUpdates && (askedHook || changesFit(request)) {
+	if askedHook || changesFit(request) {
 		op.HookSaw = view.Revision()
 	}
 	return op, r, nil

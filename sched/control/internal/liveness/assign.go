@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -94,7 +93,7 @@ type reporter struct {
 
 // PlanWitnesses returns the command that brings the witnesses of healthy nodes up to date, or nil.
 func (t *Tracker) PlanWitnesses(v *fsm.View, at time.Time) *logv1.Command {
-	if v.Level() < level.Witnesses || at.Before(t.ring.nextPlan) || t.IsMassOutage() && !t.hasOutlastedPause(TimingOf(v), at) {
+	if at.Before(t.ring.nextPlan) || t.IsMassOutage() && !t.hasOutlastedPause(TimingOf(v), at) {
 		return nil
 	}
 	t.ring.nextPlan = at.Add(time.Duration(v.NodeCount()) * planPausePerNode)

@@ -4,7 +4,6 @@ import (
 	"maps"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -27,9 +26,4 @@ func (t *Tracker) IsUnreported(n *apiv1.Node) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.unreported[n.GetNumber()]
-}
-
-// SilentSinceOutage returns the field of that name for a command about a node, which may be nil.
-func (t *Tracker) SilentSinceOutage(v *fsm.View, n *apiv1.Node) bool {
-	return v.Level() >= level.PowerCuts && t.IsUnreported(n)
 }

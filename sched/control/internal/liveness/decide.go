@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -54,7 +53,7 @@ func (p *pass) clearSuspects() {
 func (p *pass) recordOutage() {
 	isRecorded := p.at.Sub(clustertime.ToLocal(p.view.Outage().GetEndTime().AsTime())) < p.timing.UsualLease()/2
 	isOverLimit := max(p.Overdue, p.missingSinceColdStart) > p.Limit
-	if isOverLimit && p.view.Level() >= level.ControlPlaneFailures && !isRecorded {
+	if isOverLimit && !isRecorded {
 		p.decide(nil, "", &logv1.Command{Op: &logv1.Command_Tick{Tick: &logv1.Tick{Outage: true}}})
 	}
 }
@@ -67,7 +66,6 @@ func (p *pass) chooseCommands(n *absentNode) {
 	case n.silence >= p.timing.LostAfter:
 		p.loseAfterLongSilence(n) // That ends its attempts, and the next survey goes on from there.
 		return
-	case p.view.Level() < level.Recovery:
 	case !n.Suspect:
 		p.decide(n.Node, "silent", suspectNodeCommand(n.Node, true)) // The other nodes of its jobs then probe it.
 	default:
@@ -101,7 +99,7 @@ func (p *pass) endUnreachableAttempts(n *absentNode) {
 			continue
 		}
 		hasLiveAttempt = true
-		if p.endsWithNode(a) && p.probesOf(n, a) == unreachable {
+		if isRunning(a) && p.probesOf(n, a) == unreachable {
 			p.endAttempt(n, a, apiv1.FailureClass_FAILURE_CLASS_HARDWARE,
 				fmt.Sprintf("node %s did not respond for %v, and none of the job's other nodes can reach it", n.Spec.Name, p.timing.Lease))
 		}
@@ -120,12 +118,7 @@ func hasFailedOn(a *apiv1.Attempt, n *apiv1.Node) bool {
 	return hasEnded || slices.ContainsFunc(a.Membership.GetChanges(), isItsFailure)
 }
 
-// endsWithNode reports whether an attempt runs and is affected by the failure of one of its nodes. Below level 9, a job with --no-kill
-// waits for proof of the node's death.
-func (p *pass) endsWithNode(a *apiv1.Attempt) bool {
-	waitsForProof := p.view.Level() < level.Resizing && p.view.Job(a.JobId).GetSpec().GetNoKill()
-	return a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING && !waitsForProof
-}
+func isRunning(a *apiv1.Attempt) bool { return a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING }
 
 type probeResult uint8
 
@@ -172,7 +165,7 @@ func (p *pass) concludeSelfFencedWork(n *absentNode) {
 		case isEnding && awaitsPowerFence && !fsm.NeverStartsOn(p.view, a, n.Number):
 		case !p.isLiveOn(a, n.Number):
 			p.confirmCleanup(n, a)
-		case p.silent[n.Number] && p.endsWithNode(a):
+		case p.silent[n.Number] && isRunning(a):
 			p.endSelfFencedAttempt(n, a)
 		}
 	}
@@ -206,7 +199,7 @@ func (p *pass) confirmUnstartedAttempts(n *absentNode) {
 func (p *pass) endAttempt(n *absentNode, a *apiv1.Attempt, class apiv1.FailureClass, message string) {
 	end := &logv1.EndAttempt{JobId: a.JobId, Fence: a.Fence, Failure: class, FaultTime: timestamppb.New(clustertime.FromLocal(n.lastSign)), Sentence: message}
 	if class == apiv1.FailureClass_FAILURE_CLASS_HARDWARE {
-		end.FaultNode, end.SilentSinceOutage = n.Number, p.tracker.SilentSinceOutage(p.view, n.Node)
+		end.FaultNode, end.SilentSinceOutage = n.Number, p.tracker.IsUnreported(n.Node)
 	}
 	p.decide(n.Node, fmt.Sprintf("failed for job %d", a.JobId), &logv1.Command{Op: &logv1.Command_EndAttempt{EndAttempt: end}})
 }
@@ -218,7 +211,7 @@ func (p *pass) confirmCleanup(n *absentNode, a *apiv1.Attempt) {
 
 // LoseNodeCommand marks a node as down.
 func (t *Tracker) LoseNodeCommand(v *fsm.View, n *apiv1.Node, message string) *logv1.Command {
-	lose := &logv1.LoseNode{Node: n.Number, Epoch: n.Epoch, Sentence: message, SilentSinceOutage: t.SilentSinceOutage(v, n)}
+	lose := &logv1.LoseNode{Node: n.Number, Epoch: n.Epoch, Sentence: message, SilentSinceOutage: t.IsUnreported(n)}
 	return &logv1.Command{Op: &logv1.Command_LoseNode{LoseNode: lose}}
 }
 

@@ -28,7 +28,7 @@ func (p *pass) concludeDelayedWork(n *absentNode) {
 			if !p.tracker.awaitsPowerFence(p.view, n.Node, p.at) {
 				p.confirmCleanup(n, a)
 			}
-		case p.endsWithNode(a):
+		case isRunning(a):
 			p.endAttempt(n, a, apiv1.FailureClass_FAILURE_CLASS_HARDWARE,
 				fmt.Sprintf("node %s did not respond for %v, and the job's tasks on it have self-fenced", n.Spec.Name, n.silence.Round(time.Second)))
 		}

@@ -7,13 +7,12 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// This file allows for nodes that have no witnesses: all of them below feature level 9, and those with an older agent. Such a node
+// This file allows for nodes that have no witnesses: one that has just joined, the only node, and one with an older agent. Such a node
 // polls the peers in its book, and keeps running while more of them have no lease than the outage limit allows. The leader fences
 // nothing in that case, provided that it counts the same nodes against the same limit. Two things can make the counts differ:
 //
@@ -76,7 +75,7 @@ func (h *pollHistory) countListedDownNodes(p *pass) (count int) {
 			count++
 		}
 	}
-	if !isAnyPolling && p.view.Level() >= level.Witnesses {
+	if !isAnyPolling {
 		return 0
 	}
 	return count

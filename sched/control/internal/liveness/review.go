@@ -8,8 +8,6 @@ import (
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
-
-	"github.com/muster-hpc/muster/fsm/level"
 )
 
 // stuckCleanupAfter is how long a node that answers may take to confirm its cleanup before a person is called. Its tasks may be
@@ -20,7 +18,7 @@ const stuckCleanupAfter = 10 * time.Minute
 func (p *pass) reviewAttempts() {
 	t := p.tracker
 	nodesHadTimeToReport := p.at.Sub(t.termBegan) >= p.timing.Deadline()
-	if p.view.Level() < level.Diagnoses || p.at.Before(t.nextReview) || !nodesHadTimeToReport {
+	if p.at.Before(t.nextReview) || !nodesHadTimeToReport {
 		return
 	}
 	t.nextReview = p.at.Add(p.timing.Lease / 2)

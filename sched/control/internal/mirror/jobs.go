@@ -7,7 +7,6 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/gang"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/sched"
@@ -42,7 +41,7 @@ func (m *Mirror) followJobRecord(v *fsm.View, id uint32, j *apiv1.Job) {
 	}
 	waiting := m.queuedJob(v, j)
 	waiting.Keep = keep
-	if isRestart := j.Status.Restarts > 0; isRestart && keep == nil && v.Level() >= level.GroupRepairs {
+	if isRestart := j.Status.Restarts > 0; isRestart && keep == nil {
 		waiting.Request.Spares, waiting.Request.SparePercent = 0, 0 // No restart waits for spares. It gets them while it runs.
 	}
 	m.outages.avoid(v, j, &waiting)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/admission"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/priority"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/tally"
@@ -131,7 +130,7 @@ func (m *Mirror) followQuotaUse(v *fsm.View) {
 // quotaWith translates a quota of which the given sum is in use.
 func quotaWith(v *fsm.View, q *quota.Quota, sum tally.Use) sched.Quota {
 	limits := perJobLimits(q)
-	limits.CountsNodesOnce = v.Level() >= level.SharedNodes
+	limits.CountsNodesOnce = true
 	limits.Most, limits.Used, limits.Exhausted = useOf(q.Most()), useOf(q.Used(sum)), q.Exhausted(sum)
 	return limits
 }
@@ -151,14 +150,12 @@ var limitKinds = map[tally.Kind]apiv1.Obstacle_Kind{
 	tally.QosAccount: apiv1.Obstacle_KIND_ACCOUNT_LIMIT,
 }
 
-// Obstacle returns the codes to store with a reason; nil if it has none, or the cluster's level stores none.
+// Obstacle returns the codes to store with a reason; nil if it has none.
 func (m *Mirror) Obstacle(d *sched.Decisions, why sched.Reason) *apiv1.Obstacle {
 	facts := d.Obstacle(why)
 	limit := m.quotas.known[facts.Quota]
 	resource := apiv1.Obstacle_RESOURCE_JOBS + apiv1.Obstacle_Resource(facts.Measure) // The enum has the order of sched.Use.
 	switch {
-	case m.customs.level < level.Obstacles:
-		return nil
 	case facts.IsReservation:
 		return &apiv1.Obstacle{Kind: apiv1.Obstacle_KIND_RESERVATION}
 	case limit == nil || limit.Key.Kind == tally.License:

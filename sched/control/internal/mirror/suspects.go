@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/shape"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -23,7 +22,7 @@ type suspectTimers struct {
 
 // isStillAvoiding reports whether a waiting job still does without its suspects, and then notes until when.
 func (s *suspectTimers) isStillAvoiding(v *fsm.View, j *apiv1.Job) bool {
-	if v.Level() < level.ConfirmedSuspects || j.Status.Completing {
+	if j.Status.Completing {
 		return true
 	}
 	until := max(Time(j.Status.EligibleTime), Time(j.Status.NotBefore)) + patience(v)
@@ -62,9 +61,6 @@ func (m *Mirror) NextWake() sched.Time {
 // hasOverdueVacancy reports whether a replica group has waited for a node beyond the job's patience. The state's time
 // is recent, because the leases of a running job pass through the log.
 func hasOverdueVacancy(v *fsm.View, a *apiv1.Attempt) bool {
-	if v.Level() < level.ConfirmedSuspects {
-		return false
-	}
 	return slices.ContainsFunc(a.Membership.GetChanges(), func(c *apiv1.NodeChange) bool {
 		isVacant := c.Replacement == "" && slices.Contains(a.Membership.Vacant, v.NodeByName(c.Node).GetNumber())
 		return isVacant && Time(c.Time)+patience(v) <= Time(v.Now())
@@ -112,7 +108,7 @@ func isInService(n *apiv1.Node) bool {
 
 // isLastResort reports whether a restarting job may get a suspect back if no other node is free. It may while it makes progress there.
 func isLastResort(v *fsm.View, j *apiv1.Job, keep *sched.Keep, n *apiv1.Node) bool {
-	hasExcusedFailures := v.Level() >= level.ConfirmedSuspects && j.Status.Streak.GetExcused() > 0
+	hasExcusedFailures := j.Status.Streak.GetExcused() > 0
 	if keep == nil || j.Status.StalledRestarts > 0 || hasExcusedFailures {
 		return false
 	}

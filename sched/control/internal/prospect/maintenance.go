@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -115,7 +114,7 @@ func (m *MaintenanceAdvisor) findNodesBeforeMaintenance(v *fsm.View, draft *apiv
 
 func describeMaintenance(v *fsm.View, spec *apiv1.JobSpec, next maintenance) string {
 	remedies := "a --time or --time-min that ends before then"
-	if spec.Kind == apiv1.JobKind_JOB_KIND_BATCH && v.Level() >= level.ContinuedRuns {
+	if spec.Kind == apiv1.JobKind_JOB_KIND_BATCH {
 		remedies += ", or --auto-resume with --checkpoint-dir"
 	}
 	return fmt.Sprintf("the job cannot start before maintenance %s (%s to %s), because its time limit reaches into it; to start sooner, give %s",
