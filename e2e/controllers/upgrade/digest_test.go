@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/e2e/controllers/upgrade/release"
 	"github.com/muster-hpc/muster/e2e/harness/cluster"
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -48,16 +49,16 @@ func runWorkload(t *testing.T, c *cluster.Cluster) {
 }
 
 // expectEqualDigests waits until all controllers have applied the same entry, and compares their own states there.
-func expectEqualDigests(t *testing.T, c *cluster.Cluster, level uint32) {
+func expectEqualDigests(t *testing.T, c *cluster.Cluster, featureLevel uint32) {
 	t.Helper()
 	addresses := []string{c.Process("c1").Address, c.Process("c2").Address, c.Process("c3").Address}
 	stale := &apiv1.GetClusterRequest{Read: &apiv1.ReadOptions{Consistency: apiv1.ReadConsistency_READ_CONSISTENCY_STALE}}
-	c.Eventually(cluster.Slack(30*time.Second), fmt.Sprint("all controllers are at one revision of level ", level), func() bool {
+	c.Eventually(cluster.Slack(30*time.Second), fmt.Sprint("all controllers are at one revision of level ", featureLevel), func() bool {
 		members, indexes, digests := map[string]bool{}, map[uint64]bool{}, map[string]bool{}
 		for _, address := range addresses {
 			// A new client each time: one that was sent on to the leader stays there.
 			answer, err := c.Direct(address).Cluster().GetCluster(t.Context(), stale)
-			if err != nil || answer.Level != level {
+			if err != nil || answer.Level != featureLevel {
 				return false
 			}
 			members[answer.AnsweredBy], indexes[answer.Info.Revision.Index], digests[answer.Digest] = true, true, true
@@ -66,15 +67,15 @@ func expectEqualDigests(t *testing.T, c *cluster.Cluster, level uint32) {
 			return false
 		}
 		if len(digests) > 1 {
-			t.Fatalf("at level %d the controllers have the digests %v", level, digests)
+			t.Fatalf("at level %d the controllers have the digests %v", featureLevel, digests)
 		}
 		return true
 	})
 }
 
 func TestOldAndNewControllersAgreeOnManyRefusals(t *testing.T) {
-	const lastLevelWithText = 7
-	old, current := release.List(t)[lastLevelWithText-1].Build(t), cluster.Bin(t)
+	previous := release.Previous(t)
+	old, current := previous.Build(t), cluster.Bin(t)
 	c := cluster.Up(t, "--nodes", "2", "--bin", old)
 	upgrade := func(names ...string) {
 		for _, name := range names {
@@ -89,19 +90,19 @@ func TestOldAndNewControllersAgreeOnManyRefusals(t *testing.T) {
 
 	upgrade("c1", "c2", "n1")
 	runWorkload(t, c)
-	expectEqualDigests(t, c, lastLevelWithText)
+	expectEqualDigests(t, c, previous.Level)
 
 	// Whichever controller led so far, a current one leads from here on.
 	c.Dev("stop", "c3")
 	c.Dev("start", "--bin", old, "c3")
 	runWorkload(t, c)
-	expectEqualDigests(t, c, lastLevelWithText)
+	expectEqualDigests(t, c, previous.Level)
 
 	upgrade("c3")
 	c.Eventually(cluster.Slack(30*time.Second), "the level is raised", func() bool {
-		return c.Run(c.Dir, "muster", "cluster", "level", "raise", fmt.Sprint(lastLevelWithText+1)).Code == 0
+		return previous.Level == level.Max || c.Run(c.Dir, "muster", "cluster", "level", "raise", fmt.Sprint(level.Max)).Code == 0
 	})
 	runWorkload(t, c)
 	upgrade("c1")
-	expectEqualDigests(t, c, lastLevelWithText+1)
+	expectEqualDigests(t, c, level.Max)
 }

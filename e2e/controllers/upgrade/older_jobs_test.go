@@ -32,8 +32,7 @@ func TestJobsFromBeforePoliciesAreSafeOrToldAfterTheUpgrade(t *testing.T) {
 	launched := s.must(old, "sbatch --parsable --auto-resume -J launched -o launched.out --wrap 'srun ./deepspeed'")
 	s.await(old, "grep 'step 3/' short.out && grep 'step 3/' launched.out")
 
-	s.must(current, pageCommand(t, "muster cluster upgrade run"))
-	s.must(current, pageCommand(t, "muster cluster upgrade finalize\n"))
+	s.raiseOffline(old, current)
 
 	t.Log("a job has the new limit for a standstill, and its owner can change it")
 	s.must(current, "muster policy show "+short+" | grep 'Limits .*standstill=9m confirmed-standstill=210s'")

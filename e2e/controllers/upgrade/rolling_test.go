@@ -51,21 +51,11 @@ func rollbackCommand(t *testing.T, to release.Release, version string) string {
 }
 
 func TestTheUpgradePageUpgradesAndRollsBackUnderLoad(t *testing.T) {
-	releases := []release.Release{release.Previous(t)}
-	if cluster.Campaign() {
-		releases = append(releases, releaseAt(t, 7)) // The manual covers the upgrade from there on.
-	}
-	for _, from := range releases {
-		t.Run(from.Name, func(t *testing.T) { followUpgradePage(t, from) })
-	}
-}
-
-func followUpgradePage(t *testing.T, from release.Release) {
-	s := newSite(t)
+	s, from := newSite(t), release.Previous(t)
 	old, current := s.addRelease(from.Build(t)), s.addRelease(cluster.Bin(t))
 	s.start(old)
 	s.await(current, "muster cluster upgrade check c1 && [ $(sinfo -hN -t idle | wc -l) = 3 ]")
-	// New commands meet old controllers on a host that is upgraded early. There, API clients' jobs have a umask of 0 by default.
+	// New commands meet old controllers on a host that is upgraded early.
 	s.must(current, "umask 0; [ $(srun sh -c umask) = 0000 ]")
 
 	s.write("rank", "#!/bin/bash\necho $SLURM_JOB_ID.$SLURM_PROCID >>starts\nuntil [ -e finish ]; do sleep 0.2; done\n")
@@ -89,9 +79,6 @@ func followUpgradePage(t *testing.T, from release.Release) {
 	s.must(current, pageCommand(t, "muster cluster upgrade finalize --dry-run"))
 	isAtOldLevel := fmt.Sprintf("muster cluster level | grep '^level %d;'", from.Level)
 	s.must(current, isAtOldLevel)
-	if from.Level == 7 {
-		s.mustRefuse(current, "muster console", "at level 7; upgrade every controller, then run `muster cluster upgrade finalize`")
-	}
 	s.must(current, finalize)
 	s.await(current, "muster console | grep '^https://.*/login#'")
 	stop()

@@ -5,16 +5,11 @@ import (
 	"path/filepath"
 )
 
-// rankScript runs examples/train, of which only rank 0 prints. In the first attempt the other ranks' own logs have a NaN
-// that the training has got over. Release 0.10 does not read those files, and an upgrade must not hold them against the job.
-// The ranks wait for rank 0, because agents up to 0.11 reset a connection that reaches MASTER_PORT before that has started.
+// rankScript runs examples/train, of which only rank 0 prints.
+// The ranks wait for rank 0, which listens on MASTER_PORT.
 const rankScript = `#!/bin/bash
 echo $$ >>$SLURM_JOB_NAME.pids.$SLURM_PROCID
 until [ -e $SLURM_JOB_NAME.pids.0 ]; do sleep 0.05; done
-if [ $SLURM_PROCID != 0 ] && [ -z "$SLURM_RESTART_COUNT" ] && [[ $1 = */0.10.0/* ]]; then
-	exec >$SLURM_JOB_NAME.log.$SLURM_PROCID
-	printf 'step: %d  loss: %s\n' 1 2.3 2 nan 3 2.2
-fi
 exec "$1" --dir $SLURM_JOB_NAME --steps 1000000 --pace 250ms --log-every 4 --save-every 40 --keep 100
 `
 

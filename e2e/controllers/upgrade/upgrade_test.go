@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -12,13 +13,14 @@ import (
 
 	"github.com/muster-hpc/muster/e2e/controllers/upgrade/release"
 	"github.com/muster-hpc/muster/e2e/harness/cluster"
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
 // make test-parallel runs this test by itself first, so that no build competes with running clusters.
 func TestTheReleasesUnderTestBuild(t *testing.T) {
-	for _, r := range []release.Release{releaseAt(t, 7), releaseAt(t, 8), release.Previous(t)} {
+	for _, r := range []release.Release{releaseAt(t, level.Witnesses-1), releaseAt(t, level.Min-1), releaseAt(t, level.Min), release.Previous(t)} {
 		if _, err := os.Stat(filepath.Join(r.Build(t), "muster-controller")); err != nil {
 			t.Errorf("release %s: %v", r.Name, err)
 		}
@@ -26,7 +28,7 @@ func TestTheReleasesUnderTestBuild(t *testing.T) {
 }
 
 func TestEveryProcessIsUpgradedUnderLoadAndThereIsAWayBack(t *testing.T) {
-	from := release.List(t)
+	from := slices.DeleteFunc(release.List(t), func(r release.Release) bool { return r.Level < level.Min })
 	if !cluster.Campaign() {
 		from = []release.Release{release.Previous(t)}
 	}

@@ -262,7 +262,7 @@ func upgradeFinalizeCommand(a *cli.App) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing; only check, and warn about users who would lose access")
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing; only check")
 	return c
 }
 
