@@ -1,0 +1,36 @@
+//go:build integration
+
+package inslurm
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/muster-hpc/muster/cmd/muster-bench/slurmpeer"
+	"github.com/muster-hpc/muster/e2e/controllers/upgrade/release"
+	"github.com/muster-hpc/muster/e2e/harness/cluster"
+	"github.com/muster-hpc/muster/fsm/level"
+)
+
+func TestHeavyARunOfAReleaseBelowTheLowestLevelContinues(t *testing.T) {
+	t.Parallel()
+	if !cluster.OwnNetwork(t) {
+		return
+	}
+	releases := release.List(t)
+	old := releases[slices.IndexFunc(releases, func(r release.Release) bool { return r.Level == level.Min-1 })].Build(t)
+	s := startSite(t, slurmpeer.Config{Nodes: 3, Accounting: true})
+	s.inRepository("mkdir -p $PREFIX/bin && cp " + old + "/muster " + old + "/muster-* $PREFIX/bin")
+	s.write("save.sbatch", saver)
+	const submit = "sbatch --parsable -N3 --exclusive --time=30 --no-kill --wrap 'muster start save.sbatch & echo $! >pid; wait $!; echo exit $?'"
+	first := s.run(submit)
+	s.awaitOutput(first, "version 1 from step 0")
+	s.run("kill $(cat pid)")
+	s.awaitOutput(first, "^exit 75$")
+	s.await("squeue -h | wc -l", "^0$")
+
+	s.inRepository("rm $PREFIX/bin/*")
+	s.copyPrograms()
+	s.expect(s.run("muster attach save.muster squeue -h -o %i"), "^5001001$")
+	s.awaitOutput(s.run(submit), "(?s)now at feature level 12.*job 5001001 again.*version 1 from step 100")
+}
