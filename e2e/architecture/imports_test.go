@@ -82,7 +82,6 @@ var rules = []rule{
 	{"proto/inventory", []string{"proto/muster/api", "proto/notation"}},
 	{"proto/roles", []string{"proto/muster/api"}},
 	{"proto/containerspec", []string{"proto/muster/api", "proto/imageref"}},
-	{"proto/advisory", []string{"proto/muster/api"}},
 	{"proto/jobmail", []string{"proto/muster/api"}},
 	{"proto/adoption", []string{"proto/muster/api", "proto/outage"}},
 	{"proto/outage", []string{"proto/muster/api"}},

@@ -26,7 +26,7 @@
 //	ballast       reserved space, given up when the disk is full
 //	quarantine    why this member must not serve; only a rejoin or a restore removes it
 //	skipped-INDEX the command for which SkipEntry emptied that entry; the member proposes none like it
-//	seed/         a restored member that is being moved into place; the files that it replaces go to replaced-TIME/
+//	seed/         a restored or raised member that is being moved into place; the files that it replaces go to replaced-TIME/
 //
 // # Who calls it
 //
