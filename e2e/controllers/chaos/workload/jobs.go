@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/e2e/controllers/chaos/history"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -108,20 +107,10 @@ func (w *Workload) submitTrainer(ctx context.Context, owner *connection, job *ap
 		return 0, err
 	}
 	job.Spec.Checkpoint = &apiv1.CheckpointOptions{Directories: []string{dir}, ScanIntervalS: 5, Keep: keptCheckpoints}
-	if owner == w.userAPI && w.featureLevel(ctx) >= level.LocalCheckpoints {
+	if owner == w.userAPI {
 		job.Spec.Checkpoint.LocalDirMb = 1
 	}
 	return w.submit(ctx, owner, job, history.Constraints{Keep: keptCheckpoints, ElasticUpTo: int(job.Spec.Resources.NodesMax)})
-}
-
-// awaitLevel reports whether the cluster reached a feature level before the workload wound down.
-func (w *Workload) awaitLevel(ctx context.Context, least uint32) bool {
-	for w.featureLevel(ctx) < least {
-		if !wake.Sleep(w.active, 5*time.Second) {
-			return w.featureLevel(ctx) >= least // The raise may have been the last fault.
-		}
-	}
-	return true
 }
 
 // useAutoResume leaves the restart after a crash to --auto-resume instead of a rule.
@@ -131,9 +120,6 @@ func useAutoResume(job *apiv1.JobSubmission) {
 
 // runElastic submits a trainer with --auto-resume that crashes now and then, shrinks for failures and urgent jobs, and soon grows again.
 func (w *Workload) runElastic(ctx context.Context, _ *rand.Rand) {
-	if !w.awaitLevel(ctx, level.AutoResume) {
-		return
-	}
 	job := w.newJob(history.Trainer, "elastic", 1, "train", "every", "8", "crash_after", "45")
 	useAutoResume(job)
 	job.Spec.Resources.NodesMax, job.Spec.Recovery.Elastic = uint32(len(w.config.Nodes)), &apiv1.Elasticity{GrowIntervalS: 15}
@@ -143,11 +129,8 @@ func (w *Workload) runElastic(ctx context.Context, _ *rand.Rand) {
 	}
 }
 
-// runReplicas submits a job with two replica groups as soon as the feature level allows. The third node is its replacement.
+// runReplicas submits a job with two replica groups. The third node is its replacement.
 func (w *Workload) runReplicas(ctx context.Context, _ *rand.Rand) {
-	if !w.awaitLevel(ctx, level.ReplicaGroups) {
-		return
-	}
 	job := w.newJob("replicas", "1", 2, "replica")
 	job.Spec.Recovery.GroupSize = 1
 	if _, err := w.submit(ctx, w.userAPI, job, history.Constraints{}); err != nil {
@@ -164,18 +147,13 @@ func (w *Workload) runPipelines(ctx context.Context, random *rand.Rand) {
 // runPipeline submits a chain of stages, and waits for the last. The first fails once, for which no node may be charged.
 func (w *Workload) runPipeline(ctx context.Context, name string) {
 	var previous uint32
-	clusterLevel := w.featureLevel(ctx)
 	for stage := range stageCount {
 		job := w.newJob(history.Stage, fmt.Sprintf("%s.%d", name, stage+1), 1, "work", shortSteps)
 		if stage == 0 {
 			job.Spec.Args[0] = "fail_once"
 		}
-		if clusterLevel >= level.AutoResume {
-			useAutoResume(job)
-		}
-		if clusterLevel >= level.IdempotencyKeys {
-			job.IdempotencyKey = job.Spec.Name
-		}
+		useAutoResume(job)
+		job.IdempotencyKey = job.Spec.Name
 		if previous != 0 {
 			job.Spec.Dependencies = []*apiv1.Dependency{{Kind: apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_OK, JobId: previous}}
 			job.Spec.KillOnInvalidDependency = true
@@ -188,16 +166,6 @@ func (w *Workload) runPipeline(ctx context.Context, name string) {
 		previous = id
 	}
 	w.awaitJob(ctx, previous)
-}
-
-// featureLevel asks each time, because an upgrade raises the level during the run.
-func (w *Workload) featureLevel(ctx context.Context) uint32 {
-	var cluster *apiv1.GetClusterResponse
-	_ = w.api.insist(ctx, func(ctx context.Context, api *client.Client) (err error) { // The submission fails too, and reports that.
-		cluster, err = api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
-		return err
-	})
-	return cluster.GetLevel()
 }
 
 // runUrgentJobs asks for all nodes but one, which preempts at least one trainer. The first job comes early, so that a short run has a

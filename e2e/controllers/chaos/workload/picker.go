@@ -7,16 +7,12 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/e2e/controllers/chaos/history"
-	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // runPicker runs a trainer that loads the newest directory by itself, tears a save after every 15 s, and is rolled back.
 // It has no retention, so every save must remain. It has one rank, because a late second one would see a save under way.
 func (w *Workload) runPicker(ctx context.Context, random *rand.Rand) {
-	if !w.awaitLevel(ctx, level.SetAside) {
-		return
-	}
 	job := w.newJob(history.Trainer, "picker", 1, "pick", "20")
 	dir := filepath.Join(w.dir, "checkpoints", job.Spec.Name)
 	if err := makeSharedDir(dir); err != nil {

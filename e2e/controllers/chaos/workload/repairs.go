@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -16,9 +15,6 @@ const mostRepairActions = 8
 
 // enableRepairs adds a health check that fails while the file broken.NODE exists, and a repair rule that deletes the file.
 func (w *Workload) enableRepairs(ctx context.Context, _ *rand.Rand) {
-	if !w.awaitLevel(ctx, level.Repairs) {
-		return
-	}
 	marker := filepath.Join(w.config.Dir, "broken.$SLURMD_NODENAME")
 	check := &apiv1.HealthCheck{
 		Name: "hardware", Command: []string{"/bin/sh", "-c", "[ ! -e " + marker + " ]"}, IntervalS: 5, EndsWork: true,

@@ -7,16 +7,13 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/controllers/chaos/history"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
 func (w *Workload) runRestarts(ctx context.Context, random *rand.Rand) {
-	if w.awaitLevel(ctx, level.Restarts) {
-		w.keepRestarting(ctx, random, w.fastTrainer)
-	}
+	w.keepRestarting(ctx, random, w.fastTrainer)
 }
 
 // keepRestarting rolls a job back, and restarts it, in turn. Each try has a new request id, so only the key protects it.
