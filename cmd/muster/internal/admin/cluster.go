@@ -259,7 +259,7 @@ func levelCommand(a *cli.App) *cobra.Command {
 			})
 		},
 	}
-	raise.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing; only warn about users who would lose access")
+	raise.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing; only check")
 	c.AddCommand(raise)
 	return c
 }

@@ -155,5 +155,5 @@ func describeUpgrade(cluster *apiv1.GetClusterResponse, otherAgents uint32) []st
 	default:
 		return nil
 	}
-	return []string{step + "; `muster upgrade` shows the next step"}
+	return []string{step + "; `muster cluster upgrade` shows the next step"}
 }
