@@ -8,7 +8,6 @@ import (
 	"connectrpc.com/connect/v2/connectproto"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Refuse makes the error for a refused call. The reason is upper snake case and stable; the subject names the thing
@@ -36,19 +35,6 @@ func FromDetail(detail *apiv1.ErrorDetail) error {
 	return WithDetail(CodeOf(detail.Reason), detail)
 }
 
-// Detail returns the detail that travels in err, or nil if there is none.
-func Detail(err error) *apiv1.ErrorDetail { return errdetail.Of(err) }
-
-// Sentence returns what a person should read of err: the detail's sentence if there is one, the message of a connect
-// error, or the error's text.
-func Sentence(err error) string { return errdetail.Sentence(err) }
-
-// AsOf says how old an answer is that was given without a quorum, after the error err which said so.
-func AsOf(info *apiv1.ReadInfo, err error) string { return errdetail.AsOf(info, err) }
-
-// Reason returns the reason code of err, or "" if it carries none.
-func Reason(err error) string { return errdetail.Reason(err) }
-
 // Local makes an error fit to be returned by a handler: errors that came from a peer are made the handler's own (they
 // would be hidden otherwise), context errors keep their code, and anything else keeps its text as an internal error,
 // because callers inside a cluster are better served by a reason than by "unknown".
@@ -74,10 +60,6 @@ func Local(err error) error {
 	}
 	return connect.NewError(connect.CodeInternal, err.Error()).WithCause(err)
 }
-
-// NeedsUpgrade reports whether a request was refused because the controllers are too old for it, or the feature level is too low.
-// The caller may repeat the request without its newer fields.
-func NeedsUpgrade(err error) bool { return errdetail.NeedsUpgrade(err) }
 
 // RetryAfterHeader has a refusal's ErrorDetail.retry_after_ms in whole seconds, rounded up.
 const RetryAfterHeader = "Retry-After"

@@ -250,13 +250,9 @@ type knownToken struct {
 	roots *x509.CertPool
 }
 
-// NewVerifier returns a Verifier against the given CA of tokens for one audience. A nil now means the cluster's time.
-func NewVerifier(roots *x509.CertPool, audience nodev1.TokenAudience, now func() time.Time) *Verifier {
-	return NewRotatingVerifier(func() *x509.CertPool { return roots }, audience, now)
-}
-
-// NewRotatingVerifier is NewVerifier for CAs that change. When roots returns another pool, every token is verified anew.
-func NewRotatingVerifier(roots func() *x509.CertPool, audience nodev1.TokenAudience, now func() time.Time) *Verifier {
+// NewVerifier returns a Verifier of tokens for one audience. When roots returns another pool, every token is verified anew. A nil now
+// means the cluster's time.
+func NewVerifier(roots func() *x509.CertPool, audience nodev1.TokenAudience, now func() time.Time) *Verifier {
 	if now == nil {
 		now = clustertime.Now
 	}

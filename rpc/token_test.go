@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/base64"
 	"errors"
 	"strings"
@@ -132,7 +133,7 @@ func TestForgedTokensAreRefused(t *testing.T) {
 		if token, err := rpc.VerifyToken(text, n1.Roots, controllers, now); err == nil {
 			t.Errorf("%s: accepted as %v", name, token)
 		}
-		if _, err := rpc.NewVerifier(n1.Roots, controllers, func() time.Time { return now }).Verify(text); err == nil {
+		if _, err := rpc.NewVerifier(func() *x509.CertPool { return n1.Roots }, controllers, func() time.Time { return now }).Verify(text); err == nil {
 			t.Errorf("%s: accepted by the Verifier", name)
 		}
 	}
@@ -156,7 +157,7 @@ func TestTokenIsGoodForItsAudienceOnly(t *testing.T) {
 			if _, err := rpc.VerifyToken(text, n1.Roots, at, now); (err == nil) != want {
 				t.Errorf("a token for %v shown to %v: %v", audience, at, err)
 			}
-			verifier := rpc.NewVerifier(n1.Roots, at, nil)
+			verifier := rpc.NewVerifier(func() *x509.CertPool { return n1.Roots }, at, nil)
 			for range 2 { // also when it was seen before
 				if _, err := verifier.Verify(text); (err == nil) != want {
 					t.Errorf("a token for %v shown to the Verifier of %v: %v", audience, at, err)
@@ -201,7 +202,7 @@ func TestTokenExpiresWithLeewayAlsoWhenRemembered(t *testing.T) {
 	n1 := issue(t, newCA(t), "n1", rpc.RoleNode)
 	text := sign(t, aliceAt("n1", now), n1.Certificate)
 	clock := now
-	verifier := rpc.NewVerifier(n1.Roots, controllers, func() time.Time { return clock })
+	verifier := rpc.NewVerifier(func() *x509.CertPool { return n1.Roots }, controllers, func() time.Time { return clock })
 	for _, c := range []struct {
 		at      time.Duration
 		ok      bool
@@ -224,7 +225,7 @@ func TestTokenExpiresWithLeewayAlsoWhenRemembered(t *testing.T) {
 
 func TestRememberedTokenCostsNoSignatureCheck(t *testing.T) {
 	n1 := issue(t, newCA(t), "n1", rpc.RoleNode)
-	verifier := rpc.NewVerifier(n1.Roots, controllers, nil)
+	verifier := rpc.NewVerifier(func() *x509.CertPool { return n1.Roots }, controllers, nil)
 	text := sign(t, aliceAt("n1", time.Now()), n1.Certificate)
 	first, err := verifier.Verify(text)
 	if err != nil {
@@ -252,7 +253,7 @@ func BenchmarkVerifyRemembered(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	verifier := rpc.NewVerifier(n1.Roots, controllers, nil)
+	verifier := rpc.NewVerifier(func() *x509.CertPool { return n1.Roots }, controllers, nil)
 	for b.Loop() {
 		if _, err := verifier.Verify(text); err != nil {
 			b.Fatal(err)

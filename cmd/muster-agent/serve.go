@@ -196,7 +196,7 @@ func answer(ctx context.Context, agent *node.Agent, calls *client.Client, identi
 		return err
 	}
 	h := host{agent}
-	guard := &rpc.Guard{Verifier: rpc.NewRotatingVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_AGENTS, nil), Settings: agent.Settings, Log: log}
+	guard := &rpc.Guard{Verifier: rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_AGENTS, nil), Settings: agent.Settings, Log: log}
 	api := serve.Handler(hostWithOperators{h, calls}, guard, log)
 	if observer != nil {
 		api = observer.Serve(api, guard)

@@ -34,6 +34,7 @@ import (
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/ops/version"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 func main() {
@@ -48,7 +49,7 @@ func main() {
 	if err == nil {
 		return
 	}
-	fmt.Fprintln(os.Stderr, "muster-controller: "+rpc.Sentence(err))
+	fmt.Fprintln(os.Stderr, "muster-controller: "+errdetail.Sentence(err))
 	if errors.Is(err, errUsage) || errors.Is(err, daemonconfig.ErrInvalid) {
 		os.Exit(2)
 	}
@@ -80,7 +81,7 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 	}
 	switch verb {
 	case "check":
-		if _, err := pki.Open(filepath.Join(o.dir, "tls"), o.name, pki.RoleController); err != nil {
+		if _, err := pki.Open(filepath.Join(o.dir, "tls"), o.name, rpc.RoleController); err != nil {
 			return err
 		}
 		return o.completeAddresses(ctx, o.listen)

@@ -78,7 +78,7 @@ func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 	telemetry.LogErrors(log)
 	tracer, stopTracing := traces.Start(ctx, "muster-controller", o.name, log)
 	defer stopTracing()
-	identity, err := pki.Open(filepath.Join(o.dir, "tls"), o.name, pki.RoleController)
+	identity, err := pki.Open(filepath.Join(o.dir, "tls"), o.name, rpc.RoleController)
 	if err != nil {
 		return err
 	}
@@ -113,16 +113,16 @@ func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 	c.former, c.formerErr = readMarker(o.dir)
 	c.marker = c.former
 	c.mayFound.Store(o.bootstrap != nil && c.former.ClusterID == "")
-	c.peers = client.OpenDirect(client.Direct{Controllers: o.join, TLS: identity.ClientTLS(pki.RoleController, ""), Log: log})
+	c.peers = client.OpenDirect(client.Direct{Controllers: o.join, TLS: identity.ClientTLS(rpc.RoleController, ""), Log: log})
 	peers := server.NewPeers(c.peers, member, c.seeds())
-	c.control = newControl(c, peers, client.OpenWitnesses(identity.ClientTLS(pki.RoleNode, "")))
+	c.control = newControl(c, peers, client.OpenWitnesses(identity.ClientTLS(rpc.RoleNode, "")))
 	c.server = server.New(server.Config{
 		Replica:       historyGuardedMember{member, c.history},
 		Control:       c.control,
 		ErrNotLeading: control.ErrNotLeading,
 		Self: &apiv1.Member{Name: o.name, RaftAddress: member.Address(), ApiAddress: o.advertise,
 			SupportedLevel: fsm.MaxLevel, Version: version.Version, ConsoleUrl: c.consoleURL()},
-		Agents:     client.OpenPeers(identity.ClientTLS(pki.RoleNode, "")),
+		Agents:     client.OpenPeers(identity.ClientTLS(rpc.RoleNode, "")),
 		Peers:      peers,
 		Identity:   identity,
 		Founder:    c,
@@ -130,7 +130,7 @@ func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 		Backups:    c.backupAuthor(),
 		Archive:    c.history,
 		Directives: apiscript.Directives{},
-		Verifier:   rpc.NewRotatingVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, nil),
+		Verifier:   rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, nil),
 		Log:        log,
 	})
 	raftPeers.server.Store(c.server)

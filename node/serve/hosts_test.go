@@ -61,7 +61,7 @@ func (s hostSite) issue(name string) *pki.Identity {
 func (s hostSite) serve(access *apiv1.HostAccess, owner *apiv1.JobOwner) string {
 	host := informedHost{&stand{changed: make(chan struct{}), steps: map[uint32]*Step{0: {Attempt: 1, Owner: owner}}, where: Place{Owner: owner}}, access}
 	identity, log := s.issue("n1"), slog.New(slog.DiscardHandler)
-	guard := &rpc.Guard{Verifier: rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_AGENTS, nil), Settings: host.Settings, Log: log}
+	guard := &rpc.Guard{Verifier: rpc.NewVerifier(func() *x509.CertPool { return identity.Roots }, nodev1.TokenAudience_TOKEN_AUDIENCE_AGENTS, nil), Settings: host.Settings, Log: log}
 	server := httptest.NewUnstartedServer(NewRelay(host, Handler(host, guard, log), log))
 	server.TLS = identity.ServerTLS()
 	server.StartTLS()

@@ -3,6 +3,7 @@ package serve
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -140,7 +141,7 @@ func newFixture(t *testing.T) *fixture {
 	}
 	f := &fixture{stand: &stand{changed: make(chan struct{}), steps: map[uint32]*Step{}}, t: t, dir: t.TempDir(), identity: identity}
 	log := slog.New(slog.DiscardHandler)
-	guard := &rpc.Guard{Verifier: rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_AGENTS, nil), Settings: f.Settings, Log: log}
+	guard := &rpc.Guard{Verifier: rpc.NewVerifier(func() *x509.CertPool { return identity.Roots }, nodev1.TokenAudience_TOKEN_AUDIENCE_AGENTS, nil), Settings: f.Settings, Log: log}
 	server := httptest.NewUnstartedServer(Handler(f, guard, log))
 	server.TLS = identity.ServerTLS()
 	server.EnableHTTP2 = true

@@ -19,7 +19,7 @@ import (
 // Handler returns the real agent's API for this node. roots returns the CAs that users' tokens are checked against.
 func (a *Agent) Handler(roots func() *x509.CertPool) http.Handler {
 	h, log := host{a}, slog.New(slog.DiscardHandler)
-	guard := &rpc.Guard{Verifier: rpc.NewRotatingVerifier(roots, nodev1.TokenAudience_TOKEN_AUDIENCE_AGENTS, nil), Settings: h.Settings, Log: log}
+	guard := &rpc.Guard{Verifier: rpc.NewVerifier(roots, nodev1.TokenAudience_TOKEN_AUDIENCE_AGENTS, nil), Settings: h.Settings, Log: log}
 	return serve.Handler(h, guard, log)
 }
 

@@ -21,15 +21,6 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Role is what the holder of a certificate is; it is the certificate's organisational unit.
-type Role = rpc.Role
-
-// The roles, as in package rpc.
-const (
-	RoleController = rpc.RoleController
-	RoleNode       = rpc.RoleNode
-)
-
 // Lifetimes of certificates, and how far they are dated back against clocks that disagree.
 const (
 	CALifetime          = 20 * 365 * 24 * time.Hour

@@ -1,6 +1,6 @@
 // Package errdetail reads the ErrorDetail that Muster's errors carry.
 //
-// Package rpc offers the same functions. This one links neither HTTP nor TLS, for programs that must start quickly.
+// Package rpc makes those errors. This one links neither HTTP nor TLS, for programs that must start quickly.
 //
 // It is not meant for other programs.
 package errdetail

@@ -35,16 +35,6 @@ func HadNoEffect(reason string) bool {
 	return false
 }
 
-// NeedsUpgrade reports whether a request was refused because the controllers are too old for it, or the feature level is too low.
-// The caller may repeat the request without its newer fields.
-func NeedsUpgrade(err error) bool {
-	switch Reason(err) {
-	case "LEVEL_NOT_RAISED", "LEVEL_TOO_LOW", "UNKNOWN_FIELD":
-		return true
-	}
-	return false
-}
-
 // IsThrottled reports whether a call was refused by the limit on a user's calls per second. Such a call has had no effect, and may be
 // repeated with the same request id.
 func IsThrottled(err error) bool {

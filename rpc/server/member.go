@@ -10,8 +10,8 @@ import (
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/server/internal/core"
 )
 
@@ -74,7 +74,7 @@ func (s *Server) JoinCluster(ctx context.Context, c *client.Client) error {
 			return ctx.Err()
 		}
 		if err != nil {
-			s.log.Warn("joining the cluster failed; trying again", "error", rpc.Sentence(err))
+			s.log.Warn("joining the cluster failed; trying again", "error", errdetail.Sentence(err))
 			if !wake.Sleep(ctx, joinPause) {
 				return ctx.Err()
 			}

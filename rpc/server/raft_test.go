@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -100,7 +101,7 @@ func (c *raftCluster) start(n *raftNode, seeds ...string) {
 	n.peers = c.open(client.Direct{Controllers: seeds, TLS: identity.ClientTLS(rpc.RoleController, "")})
 	n.server = New(Config{Replica: n.member, Control: idleControl{n.member}, Peers: NewPeers(n.peers, n.member, seeds),
 		Self:     &apiv1.Member{Name: n.name, RaftAddress: n.member.Address(), ApiAddress: n.address, SupportedLevel: fsm.MaxLevel, Version: "test"},
-		Verifier: rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, nil), Log: log})
+		Verifier: rpc.NewVerifier(func() *x509.CertPool { return identity.Roots }, nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, nil), Log: log})
 	web := NewHTTPServer(n.server.Handler(), log)
 	web.TLSConfig = identity.ServerTLS()
 	ctx, cancel := context.WithCancel(context.Background())

@@ -78,7 +78,7 @@ type Peers interface {
 	Quarantine(ctx context.Context, member string, request *peerv1.QuarantineRequest) error
 }
 
-// Faults is deprecated and has no effect; see package planted.
+// Faults names the bugs that the overlay of e2e/controllers/chaos/planted can switch on. Without it they have no effect.
 type Faults struct{ GrantWithoutCommit, StartUnprepared, PlaceTwice bool }
 
 // Config describes a Control.
@@ -101,7 +101,7 @@ type Config struct {
 	Log *slog.Logger
 	// Observer is told what the control loops do; it may be nil.
 	Observer Observer
-	// Faults is deprecated and has no effect.
+	// Faults is for tests with planted bugs.
 	Faults Faults
 	// Fault is called before and after each decision is proposed ("before Place", "after Place"), for tests that kill the leader there; nil in
 	// programs.

@@ -19,7 +19,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/host/startcheck"
 	"github.com/muster-hpc/muster/ops/host/subprocess"
 	"github.com/muster-hpc/muster/ops/host/wake"
-	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -162,7 +162,7 @@ func listenAddress(address string) string {
 func (h *host) startController(c controller, stateDir, logDir string, all []string, flags ...string) error {
 	dataDir := filepath.Join(stateDir, c.Name)
 	address, _, _ := net.SplitHostPort(c.API)
-	if err := h.dir.certify(dataDir, c.Name, pki.RoleController, address); err != nil {
+	if err := h.dir.certify(dataDir, c.Name, rpc.RoleController, address); err != nil {
 		return err
 	}
 	return h.keepRunning("muster-controller", filepath.Join(logDir, c.Name+".log"), append(flags,
@@ -180,7 +180,7 @@ const loginName = "muster-login"
 
 // logIn starts an agent that is no node, through which this user's commands reach the cluster.
 func (h *host) logIn(ctx context.Context, controllers []string) (*client.Client, error) {
-	if err := h.dir.certify(h.agentDir(), loginName, pki.RoleNode, "localhost"); err != nil {
+	if err := h.dir.certify(h.agentDir(), loginName, rpc.RoleNode, "localhost"); err != nil {
 		return nil, err
 	}
 	if err := h.startAgent(loginName, controllers, "--login"); err != nil {

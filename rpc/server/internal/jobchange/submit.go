@@ -13,6 +13,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/server/internal/core"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 )
@@ -299,7 +300,7 @@ func (s *Service) submitWithTrace(ctx context.Context, request *apiv1.SubmitJobs
 	response, err := s.submit(core.WithSubmissionTrace(ctx, trace), request)
 	failure := ""
 	if err != nil {
-		failure = rpc.Sentence(err)
+		failure = errdetail.Sentence(err)
 	}
 	trace.End(rpc.PrincipalOf(ctx).GetName(), response.GetResults(), failure)
 	return response, err
